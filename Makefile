@@ -56,5 +56,5 @@ clean:  ## remove what the other targets made, but not ./var
 .venv/.dev: requirements/dev.txt tools/setup
 	@tools/setup dev
 
-.venv/.installed: $(SOURCES) requirements/run.txt tools/setup
+.venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/cflags
 	@tools/setup run

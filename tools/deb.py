@@ -26,6 +26,7 @@ PREFIX: Final = Path("opt/forebay")
 PARTS: Final = ("gateway", "sparkplug", "firmware_profiles", "systemd", "pyproject.toml", "README.md", "LICENSE")
 PINS: Final = ROOT / "requirements" / "deb.txt"
 BUILD_PINS: Final = ROOT / "requirements" / "run.txt"
+FLAGS: Final = ROOT / "tools" / "cflags"
 SCRIPTS: Final = ROOT / "images" / "deb"
 MAINTAINER: Final = "Forebay <forebay@localhost>"
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}  # as Debian and as Python call them
@@ -137,7 +138,7 @@ def _target(architecture: str, debian: str) -> Target:
         "PYTHONPATH": str(apart),
         "_PYTHON_SYSCONFIGDATA_NAME": settings.stem,
         "_PYTHON_HOST_PLATFORM": f"linux-{machine}",
-        "CFLAGS": f"-I{root}/usr/include/python{version} -I{root}/usr/include",
+        "CPPFLAGS": f"-I{root}/usr/include/python{version} -I{root}/usr/include",
     }
     names = [f"manylinux_2_{minor}" for minor in GLIBC] + ["manylinux2014", "linux"]
     wheels = ["--only-binary=:all:", f"--python-version={version}", "--implementation=cp"]
@@ -177,7 +178,8 @@ def _sources() -> Iterator[Path]:
 
 def _wheel(python: Path, target: Target) -> Path:
     """The compiled package; again only when the sources have changed."""
-    digest = hashlib.sha256(run(python, "-VV").encode())
+    flags = " ".join(line for line in FLAGS.read_text().splitlines() if not line.startswith("#"))
+    digest = hashlib.sha256((run(python, "-VV") + flags).encode())
     for file in _sources():
         digest.update(f"{file.relative_to(ROOT)}\0".encode() + file.read_bytes() + b"\0")
     kept = WORK / "wheel" / target.architecture
@@ -191,8 +193,8 @@ def _wheel(python: Path, target: Target) -> Path:
             shutil.copyfile(file, copy)
         # one path for all builds: what is compiled says where it came from
         env = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "1", "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
-        flags = f"-g0 -ffile-prefix-map={source}=/forebay {target.env.get('CFLAGS', '')}"
-        env |= target.env | {"CFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
+        flags += f" -g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
+        env |= target.env | {"CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
         print("compiling (two minutes) ...", file=sys.stderr, flush=True)
         shutil.rmtree(kept, ignore_errors=True)
         pip = (python, "-m", "pip", "-q", "--disable-pip-version-check")
