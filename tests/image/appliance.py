@@ -145,6 +145,7 @@ def appliance(folder: Path, bundles: Bundles, stick: Path) -> Iterator[Appliance
         vm.write("a/initrd.img", bundles.initrd, "boot")
         vm.write("forebay.toml", CARD.encode())
         vm.reboots = True
+        vm.cores = 1  # a machine on each of ours
         vm.extra += agent.options()
         vm.extra += ["-device", "qemu-xhci", "-drive", f"if=none,id=stick,format=raw,readonly=on,file={stick}"]
         vm.extra += ["-device", "usb-storage,drive=stick,removable=on"]

@@ -21,7 +21,7 @@ FIRMWARE = {
     "arm64": (Path("/usr/share/AAVMF/AAVMF_CODE.fd"), Path("/usr/share/AAVMF/AAVMF_VARS.fd")),
 }
 COMMANDS = {
-    "amd64": ["qemu-system-x86_64", "-machine", "q35", "-accel", "tcg,thread=multi", "-cpu", "max"],
+    "amd64": ["qemu-system-x86_64", "-machine", "q35", "-accel", "tcg,thread=multi", "-cpu", "qemu64"],
     "arm64": ["qemu-system-aarch64", "-machine", "virt", "-accel", "tcg,thread=multi", "-cpu", "cortex-a72"],
     "pi": ["qemu-system-aarch64", "-machine", "raspi3b", "-accel", "tcg,thread=multi"],
 }
@@ -49,6 +49,7 @@ class Machine:
         self.log = folder / "console.log"
         self.ports = {1883: free_port(), 8883: free_port(), 8443: free_port()}
         self.extra: list[str] = []
+        self.cores = 2
         self.reboots = False  # a reset starts it again, rather than ends it
         self.restricted = True  # it reaches nobody by itself; else whom this machine's network namespace reaches
         self._arch = arch
@@ -98,7 +99,8 @@ class Machine:
             command += ["-device", f"usb-net,netdev=net,mac={PI_MAC}"]
             command += ["-serial", "null"]  # the console is the second one
         else:
-            command += ["-smp", "2", "-drive", f"if=pflash,format=raw,readonly=on,file={FIRMWARE[self._arch][0]}"]
+            command += ["-smp", str(self.cores)]
+            command += ["-drive", f"if=pflash,format=raw,readonly=on,file={FIRMWARE[self._arch][0]}"]
             command += ["-drive", f"if=pflash,format=raw,file={self._folder / 'firmware.vars'}"]
             command += ["-drive", f"{drive},if=none,id=disk", "-device", "virtio-blk-pci,drive=disk,bootindex=0"]
             command += ["-device", "virtio-net-pci,netdev=net,romfile="]
