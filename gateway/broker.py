@@ -28,7 +28,7 @@ from gateway.engine.late import LateEngine
 from gateway.entrance import Entrance
 from gateway.log import Log, LogHandler
 from gateway.machine import disk_of
-from gateway.net.connection import Turn
+from gateway.net.connection import Clock, Turn
 from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
 from gateway.net.tls import TlsError
@@ -36,7 +36,7 @@ from gateway.recovery import Recovery
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.status import Reporter, compiled
 from gateway.store.backup import DATABASE
-from gateway.store.clock import boottime_ms, read_clocks
+from gateway.store.clock import read_clocks
 from gateway.store.errors import StoreError
 from gateway.store.frozen import FrozenStore, why_frozen
 from gateway.store.pump import StorePump
@@ -126,15 +126,13 @@ class Broker:
         self._stopping = asyncio.Event()
         board = None if settings.on_board == NONE else board_of(settings.on_board)
         self._wear = Wear(disk_of(settings.data_dir), board)
+        self._clock = Clock()
+        self.now = self._clock.now
         self._pump = StorePump(self.now, log, self._wear.rows)
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next look at the wall clock
         self._page = StatusPage(log)
-
-    def now(self) -> int:
-        """Gateway time, ms."""
-        return boottime_ms() + self._pump.offset_ms
 
     async def serve(self) -> int:
         """Start, serve until told to stop, shut down; returns the exit status."""
@@ -220,6 +218,7 @@ class Broker:
             )  # fmt: skip
         snapshot = self._store.open()
         self._pump.restore(snapshot.meta)
+        self._clock.offset_ms = self._pump.offset_ms
         now, clocks = self.now(), read_clocks()
         self._wear.restore(snapshot.meta, clocks.boot_id, now)
         self._router = Router(

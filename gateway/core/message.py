@@ -50,7 +50,7 @@ class PendingAck:
         self.reason: int = 0
 
 
-@mypyc_attr(acyclic=True)
+@mypyc_attr(acyclic=True, free_list_len=1)
 @final
 class Message(PendingAck):
     """``deadline`` is in gateway ms (0 = never expires); ``seq`` is its position in the log (0 = memory only)."""

@@ -100,7 +100,7 @@ class Route:
         self.renamed: bool = False  # the frame has another topic
 
 
-@mypyc_attr(acyclic=True)
+@mypyc_attr(acyclic=True, free_list_len=1)
 @final
 class Delivery:
     """One message for one session: waiting, or in flight under a packet id."""

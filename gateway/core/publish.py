@@ -40,11 +40,11 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
     topic = p.topic
     if p.alias:
         topic = by_alias(core, c, p)
-    elif not topic:
+    elif len(topic) == 0:  # compiled, the truth of bytes is a call
         raise ProtocolError("empty topic without an alias")
     if p.subscription_identifiers is not None:
         raise ProtocolError("a client must not send subscription identifiers")  # [MQTT-3.3.4-6]
-    if core.uplinks.mark and came_round(core, c, s, p):
+    if len(core.uplinks.mark) and came_round(core, c, s, p):
         return
     route = c.routes.get(topic)
     if route is None or route.generation != core.trie.generation:

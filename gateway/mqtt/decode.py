@@ -42,6 +42,7 @@ class Decoder:
         self._pos: i64 = 0
         self._size: i64 = 0  # of _data
         self._later = bytearray()  # what came after _data
+        self._more: i64 = 0  # its size: compiled, to ask a bytearray is a call
         self.passes_over: bool = False
         self._skip: i64 = 0  # bytes to come of a payload that is passed over
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
@@ -49,7 +50,7 @@ class Decoder:
     @property
     def buffered(self) -> int:
         """Bytes received and not yet decoded."""
-        return self._size - self._pos + len(self._later)
+        return self._size - self._pos + self._more
 
     def feed(self, data: bytes) -> None:
         """Take received bytes."""
@@ -59,12 +60,13 @@ class Decoder:
             skip = min(self._skip, len(data))
             self._skip -= skip
             data = data[skip:]
-        if self._pos == self._size and not self._later:
+        if self._pos == self._size and not self._more:
             self._data = data
             self._pos = 0
             self._size = len(data)
         else:
             self._later += data
+            self._more += len(data)
 
     def next(self) -> Packet | None:
         """The next packet, None when it is not complete yet; raises PacketError."""
@@ -72,19 +74,21 @@ class Decoder:
             return None
         try:
             packet = self._next()
-            if packet is None and self._later and self.buffered >= self._need:
+            if packet is None and self._more and self.buffered >= self._need:
                 self._join()
                 packet = self._next()
         except PacketError:
             self._dead = True
             self._release()
             self._later = bytearray()
+            self._more = 0
             raise
         return packet
 
     def _join(self) -> None:
         self._data = self._data[self._pos :] + bytes(self._later)
         self._later = bytearray()
+        self._more = 0
         self._pos = 0
         self._size = len(self._data)
 
@@ -139,7 +143,7 @@ class Decoder:
     def _wait(self, need: i64) -> None:
         """Keep the start of a packet, and nothing of what came before it."""
         self._need = need
-        if self._pos > 0 and not self._later:
+        if self._pos > 0 and not self._more:
             self._data = self._data[self._pos :]
             self._size -= self._pos
             self._pos = 0
@@ -181,8 +185,9 @@ class Decoder:
             self._pos = end
         else:
             self._pos = size
-            known = min(rest, len(self._later))
+            known = min(rest, self._more)
             del self._later[:known]
+            self._more -= known
             self._skip = rest - known
         self._need = 0
         p = self._publish(first, start, at, head)

@@ -1,6 +1,7 @@
 """One network connection: bytes in, packets to the core; bytes of the core out, one write for each loop turn."""
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Final, final
 
@@ -17,7 +18,22 @@ LINGER_MS: Final = 1_000  # how long it may take to close its side once they are
 AWAKE_TURNS: Final = 16  # polls for more before the loop sleeps: some 40 us
 TRY_TURNS: Final = 256
 LUCK_MAX: Final = 8
+LONE_TURNS: Final = 4  # in a row with one read each: then no second one is waited for
 READ_BYTES_MAX: Final = 262_144  # of one connection in a turn: uvloop would read eight megabytes before others
+
+
+@final
+class Clock:
+    """Gateway time, compiled: each turn asks for it, and after a sleep the interpreter's code is in no cache."""
+
+    def __init__(self) -> None:
+        self.offset_ms: int = 0
+        self._read: Callable[[int], int] = time.clock_gettime_ns
+        self._which: int = time.CLOCK_BOOTTIME
+
+    def now(self) -> int:
+        """Milliseconds since the machine started, and the offset."""
+        return self._read(self._which) // 1_000_000 + self.offset_ms
 
 
 @final
@@ -46,7 +62,8 @@ class Turn:
         self.number: int = 0  # of turns
         self.resting: list[Connection] = []  # read their share of this turn
         self.lingering: dict[Connection, int] = {}  # said their last word; aborted at that gateway time
-        self.heard: bool = False  # something came in since the last turn
+        self._reads: i64 = 0  # since the last turn
+        self._lone: i64 = 0  # turns in a row that had one read, among those that had any
         self._empty: i64 = 0  # turns in a row in which nothing came
         self._awake: bool = False  # polling instead of sleeping
         self._luck: i64 = 0
@@ -70,16 +87,26 @@ class Turn:
             self._scheduled = True
             self._call_soon(self._run)
 
+    def heard(self, now: int) -> None:
+        """The router has what one read brought. Where reads come one by one, what follows from it leaves at once."""
+        self._reads += 1
+        if self._lone >= LONE_TURNS and not self._scheduled:
+            self._send(now)
+        self.touch()
+
+    def _send(self, now: int) -> None:
+        for client in self.router.take_sends():
+            link = client.link
+            assert isinstance(link, Connection)
+            link.send(now)
+
     def run(self) -> None:
         """Write what the router has for the sockets, let push-backed connections go on, then ``after``."""
         self._scheduled = False
         self.number += 1
         now = self.time()
         self._fresh = False
-        for client in self.router.take_sends():
-            link = client.link
-            assert isinstance(link, Connection)
-            link.send(now)
+        self._send(now)
         for client in self.router.take_resumed(now):
             link = client.link
             assert isinstance(link, Connection)
@@ -100,8 +127,9 @@ class Turn:
         Who publishes one message at a time answers within a few turns: being woken takes as long as all the rest.
         Where it does not pay it is tried again only now and then.
         """
-        if self.heard:
-            self.heard = False
+        if self._reads:
+            self._lone = self._lone + 1 if self._reads == 1 else 0
+            self._reads = 0
             if self._empty:
                 self._luck = min(self._luck + 1, LUCK_MAX)
                 self._empty = 0
@@ -160,17 +188,18 @@ class Connection:
         if client is None:
             return  # after the last word the peer is read only to see it close
         turn = self.turn
-        turn.heard = True
-        turn.router.received(len(data))
         if client.congested:
             self._report_unsent()  # what it acknowledges may find room by now
         client.decoder.feed(data)
-        self._feed_core(client, turn.time())
+        now = turn.time()
+        self._feed_core(client, now)
+        turn.heard(now)
+        turn.router.received(len(data))
         if turn.number != self._turn_number:
             self._turn_number = turn.number
             self._turn_bytes = 0
         self._turn_bytes += len(data)
-        if self._turn_bytes >= READ_BYTES_MAX and not self._paused:
+        if self._turn_bytes >= READ_BYTES_MAX and not self._paused and not client.closing:
             self._pause(True)
             turn.resting.append(self)
 
@@ -204,9 +233,9 @@ class Connection:
         try:
             router = self.turn.router
             data = client.take()
-            if data:
-                router.sent(len(data))
+            if len(data):
                 transport.write(data)
+                router.sent(len(data))
             if client.closing:
                 self._finish(client, transport, len(data) > 0, now)
             else:
@@ -225,6 +254,7 @@ class Connection:
         client = self._client
         if client is not None:
             self._feed_core(client, now)
+            self.turn.touch()
 
     def read_on(self) -> None:
         """A new turn has begun."""
@@ -274,7 +304,6 @@ class Connection:
             self.abort()
         if client.blocked != self._paused:
             self._pause(client.blocked)
-        self.turn.touch()
 
     def _pause(self, pause: bool) -> None:
         self._paused = pause

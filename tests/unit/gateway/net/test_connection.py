@@ -8,10 +8,22 @@ import pytest
 
 from gateway.core.limits import Limits
 from gateway.core.router import Router
-from gateway.net.connection import AWAKE_TURNS, CLOSE_MS, LUCK_MAX, READ_BYTES_MAX, TRY_TURNS, Connection, Turn
+from gateway.net.connection import (
+    AWAKE_TURNS,
+    CLOSE_MS,
+    LONE_TURNS,
+    LUCK_MAX,
+    READ_BYTES_MAX,
+    TRY_TURNS,
+    Clock,
+    Connection,
+    Turn,
+)
+from gateway.store.clock import boottime_ms
 from tests import wire_format as mqtt
 
 PING = b"\xc0\0"
+PONG = b"\xd0\0"
 
 
 @final
@@ -139,6 +151,49 @@ def test_many_packets_of_one_turn_are_one_write(loop: Loop) -> None:
     assert transport.writes == []
     loop.run()
     assert transport.writes == [mqtt.publish("t", b"1") + mqtt.publish("t", b"2") + mqtt.publish("t", b"3")]
+
+
+def one_by_one(loop: Loop) -> tuple[Connection, Transport]:
+    """A connection whose reads have each had a turn to themselves."""
+    connection, transport = loop.connect("lone", 5)
+    for _ in range(LONE_TURNS):
+        connection.data_received(PING)
+        loop.run()
+    transport.writes.clear()
+    return connection, transport
+
+
+def test_reads_that_come_one_by_one_are_answered_at_once_until_a_turn_has_more(loop: Loop) -> None:
+    connection, transport = one_by_one(loop)
+    for expected in ([PONG, 2 * PONG], [3 * PONG]):
+        transport.writes.clear()
+        for _ in range(3):
+            connection.data_received(PING)
+        assert transport.writes == expected[:-1]
+        loop.run()
+        assert transport.writes == expected
+
+
+def test_what_waits_for_the_disk_is_not_answered_at_once(loop: Loop) -> None:
+    connection, transport = one_by_one(loop)
+    connection.data_received(mqtt.frame(0x33, b"\0\x01t\0\x07\0retained"))
+    assert transport.writes == []
+    loop.run()
+    assert [data[0] for data in transport.writes] == [0x40]
+
+
+def test_who_gets_its_last_word_at_once_is_read_on_until_it_closes(loop: Loop) -> None:
+    connection, transport = one_by_one(loop)
+    connection.data_received(b"\x30" + b"\xff" * READ_BYTES_MAX)
+    assert transport.ended
+    loop.run()
+    assert transport.is_reading()
+
+
+def test_the_clock_is_the_one_whose_offset_the_store_keeps() -> None:
+    clock = Clock()
+    clock.offset_ms = -5000
+    assert boottime_ms() <= clock.now() + 5000 <= boottime_ms()
 
 
 def test_packets_may_come_byte_by_byte(loop: Loop) -> None:
