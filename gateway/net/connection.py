@@ -1,4 +1,4 @@
-"""One network connection: bytes in, packets to the core; bytes of the core out, one write for each loop turn."""
+"""One network connection: bytes in, packets to the core; bytes of the core out, together for a loop turn."""
 
 import asyncio
 import time
@@ -199,7 +199,7 @@ class Connection:
             self._turn_number = turn.number
             self._turn_bytes = 0
         self._turn_bytes += len(data)
-        if self._turn_bytes >= READ_BYTES_MAX and not self._paused and not client.closing:
+        if self._turn_bytes >= READ_BYTES_MAX and not self._paused and self._client is not None:
             self._pause(True)
             turn.resting.append(self)
 

@@ -307,6 +307,12 @@ def test_one_that_floods_waits_for_the_next_turn(loop: Loop) -> None:
     assert transport.is_reading()
 
 
+def test_one_that_floods_behind_its_goodbye_waits_too(loop: Loop) -> None:
+    connection, transport = loop.connect("flood")
+    connection.data_received(mqtt.disconnect(4) + bytes(READ_BYTES_MAX))
+    assert not transport.is_reading()
+
+
 def test_who_does_not_read_its_answers_is_read_no_further() -> None:
     limits = Limits()
     limits.out_high_bytes, limits.max_packet_bytes = 10_000, 1_000
