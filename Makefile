@@ -33,8 +33,8 @@ format: .venv/.dev  ## write the code in the one format
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev .venv/.installed  ## measure against an installed mosquitto
-	PYTHONSAFEPATH=1 .venv/bin/python tests/bench
+bench: .venv/.dev .venv/.installed  ## measure against an installed mosquitto; fails when a target is missed
+	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check
 
 drill: .venv/.dev .venv/.installed  ## ten hours without a collector, two kills and a dead link, by Sparkplug nodes
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill

@@ -4,6 +4,7 @@
 (medians), and dressed over plain for the rate, the broker's CPU for each message and the 99th percentile of the
 delivery (medians of the ratios of neighbouring runs). Dressed: rules for every topic, a listener with TLS, metrics read
 each second, one page that is looked at. The load comes by plain TCP both times: what TLS itself costs is OpenSSL's.
+Exit status 1 when a rate, or the CPU of a paced row, is more than 5 per cent worse.
 """
 
 import contextlib
@@ -11,7 +12,6 @@ import json
 import os
 import signal
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
@@ -24,13 +24,15 @@ from gateway.certificates import Authority
 from gateway.cli.control import RefusedError, ask
 from gateway.store.clock import read_clocks
 from tests.bench.measuring import Bench, Figures
-from tests.bench.pages import SETTLE_S, page_of
+from tests.bench.pages import events_of, opened, page_of
 from tests.bench.workloads import FOREBAY, Row, selected
-from tests.harness import Server, beside_env, free_port, process_cpu_s
+from tests.harness import Server, free_port, process_cpu_s
 from tests.page import Page
 
 MEASURED: Final = "W1,W2,W3,W4/20,W4/200,off/20x20,off/50x200,off/20x1,off/1x1,W6/0,W6/1,W6/kept,W7,W8,W9"
 SCRAPE_S: Final = 1.0  # between two readings of the metrics: fifteen times as often as is usual
+SETTLE_S: Final = 2.0  # for what the first event and the first metrics load
+WITHIN: Final = 0.05
 RULES: Final = (
     {"deny": "write", "topic": "recipes/#"},
     {"deny": "readwrite", "topic": "load/secret/#", "client_id": "panel-*"},
@@ -76,10 +78,8 @@ class Dressed:
         self.broker = broker
         self._http = Page(port).wait()
         self._page = page_of(broker)
-        self._watch = subprocess.Popen(
-            [sys.executable, "-m", "tests.bench.pages", "look", str(port), "1"],
-            stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, env=beside_env(),
-        )  # fmt: skip
+        self._open = contextlib.ExitStack()
+        (self._stream,) = self._open.enter_context(opened(port, 1))
         self._ended, self._running = threading.Event(), threading.Event()
         self._running.set()
         self._scraping = threading.Thread(target=self._scrape)
@@ -91,6 +91,7 @@ class Dressed:
         while not self._ended.wait(SCRAPE_S):
             if self._running.wait():
                 self._http.get("/metrics")
+                events_of(self._stream)
 
     def stand_still(self, still: bool) -> None:
         (self._running.clear if still else self._running.set)()
@@ -103,7 +104,7 @@ class Dressed:
         self.stand_still(False)
         self._ended.set()
         self._scraping.join()
-        self._watch.communicate()
+        self._open.close()
 
 
 def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> Figures:
@@ -167,15 +168,18 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
     return round(statistics.median(a / b for a, b in zip(ours, theirs, strict=True)), 3)
 
 
-def main(given: Sequence[str]) -> None:
+def main(given: Sequence[str]) -> int:
     """ROUNDS, MS, ROWS; each may be left out."""
-    rounds, run_ms, names = [*given, *("15", "400", MEASURED)[len(given) :]][:3]
+    rounds, run_ms, names = [*given, *("21", "400", MEASURED)[len(given) :]][:3]
+    missed = False
     with tempfile.TemporaryDirectory() as folder:
         bench = Bench(Path(folder))
         for row in selected(names):
             found: dict[str, Any] = measure(bench, row, int(rounds), int(run_ms))
             print(json.dumps(found), flush=True)
+            missed |= found["cpu"] > 1 + WITHIN if "rate" in row.load else found["rate"] < 1 - WITHIN
+    return int(missed)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    sys.exit(main(sys.argv[1:]))

@@ -2,7 +2,7 @@
 
 ``python -m tests.bench.logins [LOGINS_PER_S] [SECONDS]`` prints one line of JSON: microseconds from PUBLISH to delivery
 (p50, p99, p99.9) before, during and after, the reason codes, and the broker's CPU share. The broker, with what
-it hashes, has one core; the traffic and, behind it, the flood the other.
+it hashes, has one core; the traffic and, behind it, the flood the other. Exit status 1 when the p99 doubles.
 """
 
 import json
@@ -16,13 +16,13 @@ from typing import Final
 from gateway.auth import Passwords
 from tests import wire_format as mqtt
 from tests.bench.applications import live
-from tests.bench.measuring import Bench, cores, pinned
+from tests.bench.measuring import Bench, Figures, cores, pinned
 from tests.harness import Broker
 
 WRONG: Final = mqtt.connect("guess", 5, username="operator", password="wrong")
 
 
-def measure(rate: int, seconds: float) -> dict[str, object]:
+def measure(rate: int, seconds: float) -> Figures:
     with tempfile.TemporaryDirectory() as folder:
         bench, data = Bench(Path(folder)), Path(folder) / "data"
         Passwords(data / "passwd").add("operator", b"secret")
@@ -57,4 +57,6 @@ def measure(rate: int, seconds: float) -> dict[str, object]:
 
 if __name__ == "__main__":
     given = [*sys.argv[1:], *("1000", "10")[len(sys.argv) - 1 :]]
-    print(json.dumps(measure(int(given[0]), float(given[1]))))
+    found = measure(int(given[0]), float(given[1]))
+    print(json.dumps(found))
+    sys.exit(found["p99_ratio"] >= 2)

@@ -3,56 +3,51 @@
 ``python -m tests.bench.pages [ROUNDS] [MS]`` prints a line of JSON for each row: messages per second of both (medians),
 the median of the ratios of neighbouring runs, the share of a core that the page's process took, and events per second
 that came to one page. The status page's process runs where the system puts it; broker and load have a core each.
+Exit status 1 when a ratio is below 0.95.
 """
 
-import asyncio
 import contextlib
 import json
 import os
+import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from gateway.process import give_way
-from tests.bench.measuring import Bench
+from tests.bench.measuring import Bench, Figures
 from tests.bench.workloads import FOREBAY, ROWS, Row
-from tests.harness import Server, beside_env, free_port, process_cpu_s
+from tests.harness import Server, free_port, process_cpu_s
 from tests.page import Page
 
 PAGES: Final = 20
 MEASURED: Final = ("W1", "W4/20", "on/20x20")
 EVENT: Final = b"event: view"
-SETTLE_S: Final = 2.0  # for the first events
+LEAST: Final = 0.95  # of the rate alone
 
 
-async def look(port: int, count: int) -> None:
-    """Read the events of so many pages until the standard input ends, then tell how many came to each in a second."""
+@contextlib.contextmanager
+def opened(port: int, count: int) -> Iterator[list[socket.socket]]:
+    """The event streams of so many pages. Browsers are on other machines: here the kernel takes what they are sent."""
+    with contextlib.ExitStack() as stack:
+        pages = [stack.enter_context(socket.create_connection(("127.0.0.1", port), 30)) for _ in range(count)]
+        for page in pages:
+            page.sendall(b"GET /live?view=overview HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+        for page in pages:
+            assert page.recv(65_536).startswith(b"HTTP/1.1 200")
+            page.setblocking(False)
+        yield pages
 
-    os.nice(19)  # browsers are elsewhere
-    give_way()
 
-    async def one() -> int:
-        reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        writer.write(b"GET /live?view=overview HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
-        events, rest = 0, b""
-        with contextlib.suppress(asyncio.CancelledError):
-            while block := await reader.read(65_536):
-                events += (rest + block).count(EVENT)
-                rest = block[1 - len(EVENT) :]
-        writer.close()
-        return events
-
-    began = time.monotonic()
-    pages = [asyncio.create_task(one()) for _ in range(count)]
-    await asyncio.to_thread(sys.stdin.read)
-    for page in pages:
-        page.cancel()
-    events = await asyncio.gather(*pages)
-    print(sum(events) / count / (time.monotonic() - began))
+def events_of(page: socket.socket) -> int:
+    """That came since the last look."""
+    try:
+        return page.recv(1 << 22).count(EVENT)
+    except BlockingIOError:
+        return 0
 
 
 def page_of(broker: Server) -> int:
@@ -63,7 +58,7 @@ def page_of(broker: Server) -> int:
     return pid
 
 
-def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> dict[str, object]:
+def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> Figures:
     """Turn about: alone, with pages, with pages, alone, ..."""
     port = free_port()
     rates: dict[bool, list[float]] = {False: [], True: []}
@@ -74,20 +69,15 @@ def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> dict[str, objec
         for turn in range(rounds):
             pair: dict[bool, float] = {}
             for looked_at in (False, True) if turn % 2 else (True, False):
-                watch = subprocess.Popen(
-                    [sys.executable, "-m", "tests.bench.pages", "look", str(port), str(PAGES if looked_at else 0)],
-                    stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=beside_env(),
-                )  # fmt: skip
-                time.sleep(SETTLE_S)
-                cpu, began = process_cpu_s(page), time.monotonic()
-                found = bench.run_load(broker, {**row.load, "run_ms": run_ms, "warm_ms": min(500, run_ms)})
-                share = (process_cpu_s(page) - cpu) / (time.monotonic() - began)
-                told, _ = watch.communicate()
+                with opened(port, PAGES if looked_at else 0) as pages:
+                    cpu, began = process_cpu_s(page), time.monotonic()
+                    found = bench.run_load(broker, {**row.load, "run_ms": run_ms, "warm_ms": min(200, run_ms)})
+                    took_s = time.monotonic() - began
+                    if looked_at:
+                        shares.append((process_cpu_s(page) - cpu) / took_s)
+                        events.append(min(map(events_of, pages)) / took_s)
                 pair[looked_at] = found["messages"] / found["seconds"]
                 rates[looked_at].append(pair[looked_at])
-                if looked_at:
-                    shares.append(share)
-                    events.append(float(told))
             ratios.append(pair[True] / pair[False])
     return {
         "row": row.name, "alone": round(statistics.median(rates[False])),
@@ -97,17 +87,18 @@ def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> dict[str, objec
     }  # fmt: skip
 
 
-def main(rounds: int, run_ms: int) -> None:
+def main(rounds: int, run_ms: int) -> int:
+    missed = False
     with tempfile.TemporaryDirectory() as folder:
         bench = Bench(Path(folder))
         for row in ROWS:
             if row.name in MEASURED:
-                print(json.dumps(measure(bench, row, rounds, run_ms)), flush=True)
+                found = measure(bench, row, rounds, run_ms)
+                print(json.dumps(found), flush=True)
+                missed |= found["ratio"] < LEAST or not found["events_s"]
+    return int(missed)
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["look"]:
-        asyncio.run(look(int(sys.argv[2]), max(int(sys.argv[3]), 0)) if int(sys.argv[3]) else asyncio.sleep(0))
-    else:
-        given = [*sys.argv[1:], *("5", "2000")[len(sys.argv) - 1 :]]
-        main(int(given[0]), int(given[1]))
+    given = [*sys.argv[1:], *("21", "1000")[len(sys.argv) - 1 :]]
+    sys.exit(main(int(given[0]), int(given[1])))

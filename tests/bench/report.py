@@ -142,4 +142,4 @@ def show(figures: Figures, out: TextIO) -> bool:
         sign = ">=" if target.least else "<="
         print(f"  {'holds ' if target.held(value) else 'MISSED'} {target.text}: {value:,.2f} ({sign} {target.bound:g})",
               file=out)  # fmt: skip
-    return all(target.held(value) for target, value in found)
+    return not figures["interpreted"] and all(target.held(value) for target, value in found)

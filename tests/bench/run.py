@@ -151,7 +151,9 @@ def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
         "--only", default="", help=f"rows or groups, as in W1,paced; {', '.join(SCALES)} are names of their own"
     )
     parser.add_argument("--broker", choices=[FOREBAY, MOSQUITTO], help="measure one of the two")
-    parser.add_argument("--check", action="store_true", help="exit 1 when a target is missed")
+    parser.add_argument(
+        "--check", action="store_true", help="exit 1 when a target is missed, or a module is not compiled"
+    )
     parser.add_argument("--dir", type=Path, help="the disk to measure on (the one of temporary files)")
     return parser.parse_args(arguments)
 
