@@ -64,7 +64,7 @@ class Appliance:
     def status(self) -> dict[str, Any]:
         """Once the unit has had its say, which is up to the first start after an update."""
         self.ok(
-            "until systemctl show -P ActiveState forebay-confirm.service | grep -Exq 'active|failed'; do sleep 1; done"
+            "until systemctl show -P ActiveState forebay-confirm.service | grep -Exq 'active|failed'; do sleep 5; done"
         )
         found: dict[str, Any] = json.loads(self.ok("forebay update status --json"))
         return found

@@ -11,6 +11,7 @@ import time
 import pytest
 
 from tests import wire_format as mqtt
+from tests.image.conftest import Built
 from tests.image.machine import MIB, Machine
 from tests.wire import Wire
 from tests.wire_format import WireError
@@ -69,6 +70,10 @@ def shut_down(gateway: Machine, since: int) -> None:
     gateway.wait_for("start again? y", since)
     gateway.type("y\n")
     gateway.wait()
+
+
+def test_it_is_small_enough_to_be_sent(built: Built) -> None:
+    assert built.image.stat().st_size <= 200_000_000
 
 
 def test_the_first_start_puts_the_card_in_force(gateway: Machine) -> None:

@@ -235,5 +235,5 @@ def test_nothing_is_said_of_all_on_the_common_gateway(stage: Stage) -> None:
     assert [f["code"] for f in general if f["severity"] != "note"] == []
 
 
-def test_the_exit_code_says_that_messages_are_lost(stage: Stage) -> None:
+def test_what_loses_messages_is_counted_as_an_error(stage: Stage) -> None:
     assert stage.reports["common"]["counts"]["error"] > 10
