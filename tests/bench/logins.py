@@ -42,8 +42,8 @@ def measure(rate: int, seconds: float) -> Figures:
             during = live(bench, broker, round(seconds * 1000))
             share = (broker.cpu_s() - cpu) / (time.monotonic() - at)
             assert flood.stdout is not None
-            codes = flood.stdout.read()
-            flood.wait()
+            with flood:
+                codes = flood.stdout.read()
             after = live(bench, broker, round(seconds * 1000))
     return {
         "before_us": before,

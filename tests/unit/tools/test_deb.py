@@ -62,7 +62,7 @@ def test_another_machine_is_told_to_compiler_and_pip(tmp_path: Path, monkeypatch
     assert [path.name for path in folder.iterdir()] == [settings.name]  # nothing else of that machine's Python
     assert target.env["_PYTHON_SYSCONFIGDATA_NAME"] == settings.stem
     assert target.env["_PYTHON_HOST_PLATFORM"] == f"linux-{machine}"
-    assert f"-I{unpacked}/usr/include/python{version}" in target.env["CFLAGS"].split()
+    assert f"-I{unpacked}/usr/include/python{version}" in target.env["CPPFLAGS"].split()
     assert f"--platform=manylinux_2_28_{machine}" in target.wheels
     assert f"--abi=cp{version.replace('.', '')}" in target.wheels
 
