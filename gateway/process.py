@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import ctypes
+import fcntl
 import gc
 import os
 import resource
@@ -13,6 +15,9 @@ from typing import Final, NoReturn
 # some 50 us: with a longer wait each of them wakes the thread too late to get it and too early to ask, for seconds.
 SWITCH_INTERVAL_S: Final = 0.00001
 GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycles are rare
+DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the start, 8 bytes each
+# Else glibc gives the buffers of each turn back to the kernel and faults them in again: half the rate of a fan-out.
+MALLOC_BYTES: Final = {-1: 16 << 20, -3: 4 << 20}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
@@ -25,10 +30,15 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
 
 
 def raise_descriptor_limit() -> None:
-    """As many open files as this user may have: each connection is one."""
+    """As many open files as this user may have: each connection is one.
+
+    Linux's table of them is made large now: once there are threads, each doubling stops accept() for 10 to 20 ms.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    with contextlib.suppress(OSError), open(os.devnull, "rb") as any_file:
+        os.close(fcntl.fcntl(any_file, fcntl.F_DUPFD, min(hard, DESCRIPTORS) - 1))
 
 
 def settle() -> None:
@@ -37,6 +47,9 @@ def settle() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
+    with contextlib.suppress(AttributeError):  # another C library
+        for parameter, size in MALLOC_BYTES.items():
+            ctypes.CDLL(None).mallopt(parameter, size)
 
 
 def give_way() -> None:

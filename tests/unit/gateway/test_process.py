@@ -18,6 +18,30 @@ def test_the_descriptor_limit_goes_to_the_hard_one() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
+def printed(code: str) -> str:
+    """By a fresh process."""
+    return subprocess.check_output([sys.executable, "-c", "from gateway import process\n" + code], text=True)
+
+
+def test_the_table_of_descriptors_need_not_grow_while_clients_come() -> None:
+    words = printed("process.raise_descriptor_limit(); print(open('/proc/self/status').read())").split()
+    most = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], process.DESCRIPTORS)
+    assert int(words[words.index("FDSize:") + 1]) >= most
+
+
+def test_buffers_that_come_and_go_with_each_turn_are_not_faulted_in_again() -> None:
+    code = """
+import resource
+process.settle()
+faults = []
+for _ in range(20):
+    [b"x" * 100_000 for _ in range(50)]
+    faults.append(resource.getrusage(resource.RUSAGE_SELF).ru_minflt)
+print(faults[-1] - faults[0])
+"""
+    assert int(printed(code)) < 1200, "the pages of one turn"
+
+
 def test_settle_sets_switch_interval_and_collector() -> None:
     before = sys.getswitchinterval(), gc.get_threshold()
     try:
