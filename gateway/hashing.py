@@ -61,7 +61,13 @@ class Hashing:
         path = ["-P"] if sys.flags.safe_path else []
         line = [sys.executable, *path, "-m", "gateway.hashing", *([EAGER] if eager else [])]
         # a group of its own, for Ctrl-C; no session: Linux gives each its share of a core, whatever runs in it
-        return subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, process_group=0)
+        process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, process_group=0)
+        # from here, so that the start of its interpreter gives way too
+        with contextlib.suppress(OSError, AttributeError):  # not allowed in a sandbox, or not known here
+            os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
+            if not eager:
+                os.sched_setscheduler(process.pid, os.SCHED_IDLE, os.sched_param(0))
+        return process
 
     def _give(self, process: "subprocess.Popen[bytes]") -> None:
         with self._lock:
@@ -104,15 +110,11 @@ def matches(hashed: str, password: bytes) -> bool:
         return False
 
 
-def main(questions: BinaryIO, eager: bool, idle_s: float = IDLE_S) -> None:
+def main(questions: BinaryIO, idle_s: float = IDLE_S) -> None:
     """Answer each line ``HASH PASSWORD`` (in hexadecimal digits) with 1 or 0 on the output.
 
     To the end of the input, or until none has come for ``idle_s``.
     """
-    with contextlib.suppress(OSError, AttributeError):  # not allowed in a sandbox, or not known here
-        os.nice(NICENESS)
-        if not eager:
-            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     while select.select([questions], [], [], idle_s)[0]:
         line = questions.readline()
         if not line.endswith(b"\n"):
@@ -123,4 +125,4 @@ def main(questions: BinaryIO, eager: bool, idle_s: float = IDLE_S) -> None:
 
 if __name__ == "__main__":
     with contextlib.suppress(KeyboardInterrupt, BrokenPipeError):
-        main(sys.stdin.buffer, EAGER in sys.argv[1:])
+        main(sys.stdin.buffer)

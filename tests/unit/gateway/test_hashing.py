@@ -20,7 +20,8 @@ RIGHT = CHEAP.hash(b"right")
 
 
 @pytest.fixture
-def made() -> Iterator[Hashing]:
+def made(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hashing]:
+    monkeypatch.setattr("gateway.hashing.PATIENCE_S", 120.0)  # other tests may want every core
     hashing = Hashing()
     yield hashing
     hashing.close()
@@ -111,11 +112,10 @@ def test_it_ends_with_its_input() -> None:
     assert ended(line + line[:-1]) == (0, b"1\n"), "half a line is no question"
 
 
-def test_it_ends_when_nobody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "nice", lambda _: 0)
+def test_it_ends_when_nobody_asks() -> None:
     reading, writing = os.pipe()
     with open(reading, "rb") as questions:
-        hashing.main(questions, True, 0.01)
+        hashing.main(questions, 0.01)
     os.close(writing)
 
 
