@@ -85,10 +85,12 @@ async def collected(port: int, peer: peers.Peer, plan: dict[str, Any]) -> dict[s
     await link.open()
     await link.subscribe([Subscription(f"spBv1.0/peers/+/{peer.node}/#")])
     await asyncio.to_thread(peers.run, peer, port, plan)
-    async with asyncio.timeout(60):
-        while not found.keys() >= {"NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH", "NDEATH"}:
-            came.clear()
-            await came.wait()
+    while missing := {"NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH", "NDEATH"} - found.keys():
+        came.clear()
+        try:
+            await asyncio.wait_for(came.wait(), 60)
+        except TimeoutError:
+            pytest.fail(f"{sorted(missing)} did not come")
     await link.close()
     return found
 

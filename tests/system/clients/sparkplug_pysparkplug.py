@@ -2,6 +2,7 @@
 
 import json
 import sys
+import threading
 import time
 from typing import Any
 
@@ -24,12 +25,16 @@ def metrics(values: dict[str, list[Any]]) -> list[Metric]:
 node = EdgeNode("peers", "pysparkplug", metrics(plan["birth"]))
 device = Device("device", metrics(plan["birth"]))
 node.register(device)
+born, answered = threading.Event(), threading.Event()
+paho = node._client._client
+paho.on_subscribe = lambda *_: born.set()  # it calls itself connected before its births are published
+paho.on_unsubscribe = lambda *_: answered.set()
 node.connect("127.0.0.1", port=port)
-while not node._connected:
-    time.sleep(0.01)
+assert born.wait(60)
 for _ in range(plan.get("rounds", 1)):
     node.update(metrics(plan["data"]))
     node.update_device("device", metrics(plan["data"]))
     time.sleep(plan.get("pause_s", 0))
 node.deregister("device")
+assert answered.wait(60)  # to close with an answer unread is a reset, which throws away what is not sent yet
 node.disconnect()
