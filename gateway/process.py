@@ -17,7 +17,8 @@ SWITCH_INTERVAL_S: Final = 0.00001
 GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycles are rare
 DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the start, 8 bytes each
 # Else glibc gives the buffers of each turn back to the kernel and faults them in again: half the rate of a fan-out.
-MALLOC_BYTES: Final = {-1: 16 << 20, -3: 4 << 20}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
+# What is larger than two reads stays out of the heap, where one small block above it would keep it for good.
+MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
