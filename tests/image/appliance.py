@@ -5,6 +5,7 @@ import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -95,16 +96,17 @@ class Appliance:
         raise AssertionError(f"slot {slot} did not come: {self.vm.said()[-4000:]}")
 
     def client(self, client_id: str, clean: bool = False, present: int | None = None) -> Wire:
+        """It is waited for without a client id: a call that was given up may arrive later, and would take over."""
+        connect = partial(Wire.connect, self.vm.ports[1883], username=USER, password=PASSWORD, timeout=30)
         end = time.monotonic() + START_S
         while True:
             try:
-                return Wire.connect(
-                    self.vm.ports[1883], client_id, clean=clean, present=present, username=USER, password=PASSWORD,
-                    timeout=30,
-                )  # fmt: skip
+                connect("", clean=True).close()
+                break
             except (OSError, WireError):
                 assert time.monotonic() < end, "the gateway does not answer"
                 time.sleep(1)
+        return connect(client_id, clean=clean, present=present)
 
     def fill(self, count: int) -> None:
         """That many more messages for a session that is away, all acknowledged."""
