@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, final
@@ -36,7 +37,7 @@ from gateway.recovery import Recovery
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.status import Reporter, compiled
 from gateway.store.backup import DATABASE
-from gateway.store.clock import read_clocks
+from gateway.store.clock import ntp_synchronised, read_clocks
 from gateway.store.errors import StoreError
 from gateway.store.frozen import FrozenStore, why_frozen
 from gateway.store.pump import StorePump
@@ -48,7 +49,8 @@ from gateway.wear import Wear
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # what is due but waits for the disk must not spin the loop
-PACE_MS_MIN: Final = 2  # while a queue is drained at a rate
+PACE_MS_MIN: Final = 1  # while a queue is drained at a rate
+CHORES_MS: Final = 100  # what is due about once a second is not looked at in each of those ticks
 WATERMARK_BYTES_MAX: Final = 262_144
 NEXT_START: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
@@ -132,6 +134,7 @@ class Broker:
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next look at the wall clock
+        self._chores_at = 0
         self._page = StatusPage(log)
 
     async def serve(self) -> int:
@@ -258,20 +261,23 @@ class Broker:
     def _tick(self) -> None:
         now = self.now()
         if now >= self._clock_at:
-            clocks = read_clocks()
-            self._router.bridge.set_utc(clocks.wall_ms, clocks.synced, now)
+            self._router.bridge.set_utc(time.time_ns() // 1_000_000, ntp_synchronised(), now)
             self._clock_at = now + 1000
+        if self._router.paced() != process.LOOP_FIRST.is_set():
+            (process.LOOP_FIRST.set if self._router.paced() else process.LOOP_FIRST.clear)()
         due = now + 1000
         try:
             due = self._router.on_tick(now)
         finally:  # a defect in one tick must not be the end of all ticks
             self._arm(due, now)
-        self._turn.sweep(now)
-        self._bridge.tick(now)
-        self._pump.tick(now)
-        self._entrance.look(now)
-        self._log.sweep()
-        self._recover(now)
+        if now >= self._chores_at:
+            self._chores_at = now + CHORES_MS
+            self._turn.sweep(now)
+            self._bridge.tick(now)
+            self._pump.tick(now)
+            self._entrance.look(now)
+            self._log.sweep()
+            self._recover(now)
         self._after_turn(now)
         self._turn.touch()
 

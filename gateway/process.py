@@ -7,7 +7,9 @@ import fcntl
 import gc
 import os
 import resource
+import struct
 import sys
+import threading
 from collections.abc import Callable
 from typing import Final, NoReturn
 
@@ -19,6 +21,11 @@ DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the sta
 # Else glibc gives the buffers of each turn back to the kernel and faults them in again: half the rate of a fan-out.
 # What is larger than two reads stays out of the heap, where one small block above it would keep it for good.
 MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
+SLICE_NS: Final = 8_000_000  # of a thread that gives way: since Linux 6.12 who has a shorter one may interrupt it
+SCHED_SETATTR: Final = {"x86_64-linux-gnu": 314, "aarch64-linux-gnu": 274}  # system calls; glibc 2.36 has no name
+
+LIBC: Final = ctypes.CDLL(None, use_errno=True)
+LOOP_FIRST: Final = threading.Event()  # set while a queue is drained at a rate, which is done to spare live traffic
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
@@ -50,7 +57,7 @@ def settle() -> None:
     gc.set_threshold(*GC_THRESHOLDS)
     with contextlib.suppress(AttributeError):  # another C library
         for parameter, size in MALLOC_BYTES.items():
-            ctypes.CDLL(None).mallopt(parameter, size)
+            LIBC.mallopt(parameter, size)
 
 
 def give_way() -> None:
@@ -60,6 +67,18 @@ def give_way() -> None:
     """
     with contextlib.suppress(OSError, AttributeError):  # not allowed in a sandbox, or not known here
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+        if call := SCHED_SETATTR.get(sys.implementation._multiarch):
+            nice = os.getpriority(os.PRIO_PROCESS, 0)
+            LIBC.syscall(call, 0, struct.pack("IIQiIQQQ", 48, os.SCHED_BATCH, 0, nice, 0, SLICE_NS, 0, 0), 0)
+
+
+def step_aside() -> None:
+    """Between two steps of a thread, while LOOP_FIRST is set: an event loop that waits for this core gets it.
+
+    The scheduler lets a loop that has just worked wait until the others have caught up, however short its next turn.
+    """
+    if LOOP_FIRST.is_set():
+        LIBC.sched_yield()  # that of ``os`` keeps the interpreter lock
 
 
 def chance() -> int:

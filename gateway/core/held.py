@@ -20,6 +20,7 @@ class Held:
     def __init__(self) -> None:
         self._items: Fifo[Delivery] = Fifo()
         self._live: i64 = 0
+        self.highest: i64 = 0  # no position in flight is above it
 
     def __len__(self) -> int:
         return self._live
@@ -33,6 +34,7 @@ class Held:
     def add(self, d: "Delivery") -> None:
         d.held = True
         self._live += 1
+        self.highest = max(self.highest, d.message.seq)
         self._items.append(d)
 
     def settle(self, d: "Delivery") -> bool:

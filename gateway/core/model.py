@@ -11,7 +11,7 @@ from gateway.core.acl import Rights
 from gateway.core.fifo import Fifo
 from gateway.core.held import Held
 from gateway.core.history import History
-from gateway.core.message import Message, PendingAck
+from gateway.core.message import Message, PendingAck, Segment
 from gateway.core.meter import Meter
 from gateway.core.nodes import Node, Source
 from gateway.core.part import Part
@@ -134,6 +134,7 @@ class Backlog:
         self.cursor: i64 = cursor
         self.loaded: i64 = cursor
         self.read_to: int = 0  # id of the last segment that was read
+        self.segment: Segment | None = None  # in which it read last
         self.ahead: set[int] = set()
         self.ahead_max: int = AHEAD_MAX
         self.owed: dict[int, int] = {}  # segment id -> deliveries not settled
@@ -402,6 +403,11 @@ class Client:
     def jammed(self) -> bool:
         """Congested, gone, or its batch full; a call, since every sending may change it."""
         return self.congested or self.closing or self.batch >= BATCH_MAX
+
+    def drains(self) -> bool:
+        """It gets a queue from the disk at a set rate, so it is in no hurry."""
+        s = self.session
+        return s is not None and s.paced and s.backlog is not None and not s.backlog.live
 
     def set_quick(self) -> None:
         held = self.congested or self.behind0

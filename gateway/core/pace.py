@@ -9,7 +9,7 @@ from gateway.core.state import Core
 
 MESSAGE: Final = 1000  # credit is counted in thousandths, so that it grows by the rate each millisecond
 BURST_MS: Final = 20  # credit of so much time is kept at most: what was missed is not made up at the cost of others
-SHARE: Final = 16  # messages that an application gets in a turn of the loop: all that comes meanwhile waits so long
+SHARE: Final = 24  # messages that an application gets in a turn of the loop: all that comes meanwhile waits so long
 
 
 def held_back(core: Core, s: Session, now: i64) -> bool:

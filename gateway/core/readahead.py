@@ -18,6 +18,7 @@ from gateway.core.state import Core, Reading
 
 READ_BYTES: Final = 262_144  # of segments read at once
 SLICE: Final = 200  # messages that one call takes into the window at most
+NONE: Final[set[int]] = set()
 
 
 def refill(core: Core, b: Backlog, always: bool = False) -> bool:
@@ -27,17 +28,15 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
         return False
     if b.live or not (has_room(core, b) if always else wants(core, b)):
         return False
-    ahead = next_segments(core, b, b.read_to)
-    while ahead:
-        first = unread(b.read_to, ahead[0]).start
+    while current(core, b) is not None:
+        first = b.read_to + 1
         if first in b.parts or first in core.unpacked.found:
             taken = take_in(core, b, 0)
             if not b.reading and b.at_hand < READ_BYTES // 2:
                 fetch(core, b, max(b.fetched, b.read_to))
             if taken:
                 return True
-            ahead = next_segments(core, b, b.read_to)  # none of it was for this queue
-            continue
+            continue  # none of it was for this queue
         if not b.reading:
             b.rewind()
             fetch(core, b, b.read_to)
@@ -77,10 +76,14 @@ def wants(core: Core, b: Backlog) -> bool:
     return len(b.ram) <= half - min(slice_of(b), half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
 
 
-def slice_of(b: Backlog) -> i64:
-    """What is held to a rate is never in a hurry, and its turns of the loop are short."""
+def paced(b: Backlog) -> bool:
+    """What is held to a rate is never in a hurry: its reads and its turns of the loop are short."""
     s = b.session
-    return SHARE if s is not None and s.paced else SLICE
+    return s is not None and s.paced
+
+
+def slice_of(b: Backlog) -> i64:
+    return SHARE if paced(b) else SLICE
 
 
 def has_room(core: Core, b: Backlog) -> bool:
@@ -88,10 +91,28 @@ def has_room(core: Core, b: Backlog) -> bool:
     return len(b.ram) * 2 <= limits.window_messages and b.ram_bytes * 2 <= limits.window_bytes
 
 
+def current(core: Core, b: Backlog) -> Segment | None:
+    """The segment that it reads in next, with ``read_to`` moved up to it; None at the end of what is on disk.
+
+    It is remembered: a dict finds its first key only behind all that were taken from it.
+    """
+    segment = b.segment
+    if segment is not None and segment.id <= b.read_to + 1 <= segment.upto:
+        if segment.id in b.owed and core.segments.get(segment.id) is segment:
+            return segment
+    ahead = next_segments(core, b, b.read_to)
+    if not ahead:
+        return None
+    b.segment = ahead[0]
+    b.read_to = max(b.read_to, ahead[0].id - 1)
+    return b.segment
+
+
 def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
     """What it reads behind this stored id; none at the end of what is on disk."""
     ahead: list[Segment] = []
     size: i64 = 0
+    most: i64 = READ_BYTES // 4 if paced(b) else READ_BYTES
     for id in b.owed:
         segment = core.segments.get(id)
         if segment is None or segment.upto <= after:
@@ -100,7 +121,7 @@ def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
             break
         ahead.append(segment)
         size += segment.bytes
-        if size >= READ_BYTES:
+        if size >= most:
             break
     return ahead
 
@@ -175,28 +196,26 @@ def take_in(core: Core, b: Backlog, now: i64) -> bool:
     """Into the window what comes next for this queue, as far as it is at hand; True when there was something."""
     before = len(b.ram)
     most = before + slice_of(b)
-    flying = b.held.seqs()
-    for segment in next_segments(core, b, b.read_to):
-        for id in unread(b.read_to, segment):
-            part = b.parts.get(id) or core.unpacked.found.get(id)
-            if part is None:
-                return len(b.ram) > before
-            if b.part != id:
-                b.part = id
-                b.part_at = 0
-            e = part.entry(b.part_at)
-            while e is not None:
-                if len(b.ram) >= most or not has_room(core, b):
-                    return True
-                b.part_at += 1
-                take_one(core, b, e, flying)
-                e = part.entry(b.part_at)
-            if b.parts.pop(id, None) is not None:
-                b.at_hand -= part.size
-            b.read_to = id
-            if part.damaged:
-                segment.damaged = True  # nothing joins it any more
-        if segment.damaged:
+    flying = b.held.seqs() if b.held.highest > b.loaded else NONE
+    while (segment := current(core, b)) is not None:
+        id = b.read_to + 1
+        part = b.parts.get(id) or core.unpacked.found.get(id)
+        if part is None:
+            break
+        if b.part != id:
+            b.part = id
+            b.part_at = 0
+        while (e := part.entry(b.part_at)) is not None:
+            if len(b.ram) >= most or not has_room(core, b):
+                return True
+            b.part_at += 1
+            take_one(core, b, e, flying)
+        if b.parts.pop(id, None) is not None:
+            b.at_hand -= part.size
+        b.read_to = id
+        if part.damaged:
+            segment.damaged = True  # nothing joins it any more
+        if segment.damaged and id == segment.upto:
             lost(core, b, segment, now)
     return len(b.ram) > before
 
@@ -205,10 +224,10 @@ def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
     m = e.message
     if m.seq <= b.loaded:
         return
-    if m.seq in flying or m.seq in b.ahead:
+    if (flying and m.seq in flying) or (b.ahead and m.seq in b.ahead):
         b.loaded = m.seq
         return
-    again = b.restored.pop(m.seq, None)
+    again = b.restored.pop(m.seq, None) if b.restored else None
     if again is not None:
         push(b, again)
         return

@@ -7,7 +7,7 @@ MQTT variable byte integers unless fixed-width, big endian.
 
 from typing import TYPE_CHECKING, Final, final
 
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.envelope import TAILS
 from gateway.core.message import Message
@@ -261,6 +261,7 @@ def unpack_segment_targets(data: bytes) -> tuple[int, int, int, list[StoredSet]]
     return first, time, expires, out
 
 
+@mypyc_attr(acyclic=True)
 @final
 class Entry:
     """A message of a segment and the set of targets it was written for."""

@@ -62,6 +62,7 @@ class Turn:
         self.number: int = 0  # of turns
         self.resting: list[Connection] = []  # read their share of this turn
         self.lingering: dict[Connection, int] = {}  # said their last word; aborted at that gateway time
+        self._last: dict[Connection, bool] = {}  # that drain: written to once in a turn, behind all others
         self._reads: i64 = 0  # since the last turn
         self._lone: i64 = 0  # turns in a row that had one read, among those that had any
         self._empty: i64 = 0  # turns in a row in which nothing came
@@ -87,18 +88,22 @@ class Turn:
             self._scheduled = True
             self._call_soon(self._run)
 
-    def heard(self, now: int) -> None:
+    def heard(self, client: Client, now: int) -> None:
         """The router has what one read brought. Where reads come one by one, what follows from it leaves at once."""
-        self._reads += 1
-        if self._lone >= LONE_TURNS and not self._scheduled:
-            self._send(now)
+        if not client.drains():
+            self._reads += 1
+            if self._lone >= LONE_TURNS and self._reads == 1:
+                self._send(now)
         self.touch()
 
     def _send(self, now: int) -> None:
         for client in self.router.take_sends():
             link = client.link
             assert isinstance(link, Connection)
-            link.send(now)
+            if client.drains():
+                self._last[link] = True
+            else:
+                link.send(now)
 
     def run(self) -> None:
         """Write what the router has for the sockets, let push-backed connections go on, then ``after``."""
@@ -107,6 +112,11 @@ class Turn:
         now = self.time()
         self._fresh = False
         self._send(now)
+        last = self._last
+        if last:
+            self._last = {}
+            for connection in last:
+                connection.send(now)
         for client in self.router.take_resumed(now):
             link = client.link
             assert isinstance(link, Connection)
@@ -193,7 +203,7 @@ class Connection:
         client.decoder.feed(data)
         now = turn.time()
         self._feed_core(client, now)
-        turn.heard(now)
+        turn.heard(client, now)
         turn.router.received(len(data))
         if turn.number != self._turn_number:
             self._turn_number = turn.number

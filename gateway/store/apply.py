@@ -15,6 +15,7 @@ from gateway.core.batch import Batch
 
 Parameters = tuple[int | bytes | str | None, ...]
 
+_JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _COLUMNS: Final = (
     "segment_id, segment_last, targets_crc, records_crc, targets, records, dead, gone, sessions, cursors,"
     " unsubscribed, subscriptions, unretained, retained, unwilled, wills, unbridged, bridge, undelayed,"
@@ -56,18 +57,32 @@ _STEPS: Final = (
     f"INSERT OR REPLACE INTO meta (key, value) SELECT {_fields('01')} FROM json_each(NEW.meta)",
 )
 
-APPLY: Final = f"INSERT INTO apply ({_COLUMNS}) VALUES ({', '.join('?' * len(_COLUMNS.split(',')))})"
+_APPLY: Final = f"INSERT INTO apply ({_COLUMNS}) VALUES ({', '.join('?' * len(_COLUMNS.split(',')))})"
+# Most commits only add to the log and take from it, and a step that finds nothing to do still opens its tables.
+_LOG_COLUMNS: Final = 7
+_LOG_STEPS: Final = 2
+_APPLY_LOG: Final = f"INSERT INTO apply_log VALUES ({', '.join('?' * _LOG_COLUMNS)})"
 
 
 def prepare(connection: sqlite3.Connection) -> None:
-    """Make the view and its trigger; both are temporary, so that no file carries them."""
-    nulls = ", ".join("NULL" for _ in _COLUMNS.split(","))
-    connection.execute(f"CREATE TEMP VIEW apply ({_COLUMNS}) AS SELECT {nulls}")
-    connection.execute(f"CREATE TEMP TRIGGER apply_batch INSTEAD OF INSERT ON apply BEGIN {'; '.join(_STEPS)}; END")
+    """Make the views and their triggers; they are temporary, so that no file carries them."""
+    every = _COLUMNS.split(",")
+    for view, columns, steps in (("apply", every, _STEPS), ("apply_log", every[:_LOG_COLUMNS], _STEPS[:_LOG_STEPS])):
+        nulls = ", ".join("NULL" for _ in columns)
+        connection.execute(f"CREATE TEMP VIEW {view} ({','.join(columns)}) AS SELECT {nulls}")
+        connection.execute(f"CREATE TEMP TRIGGER on_{view} INSTEAD OF INSERT ON {view} BEGIN {'; '.join(steps)}; END")
 
 
-def parameters(batch: Batch) -> Parameters:
-    """The parameters for APPLY."""
+def commit(connection: sqlite3.Connection, batch: Batch) -> None:
+    """Write all of the batch or nothing, on a prepared connection. Raises sqlite3.Error."""
+    values = _parameters(batch)
+    if any(values[_LOG_COLUMNS:]):
+        connection.execute(_APPLY, values)
+    else:
+        connection.execute(_APPLY_LOG, values[:_LOG_COLUMNS])
+
+
+def _parameters(batch: Batch) -> Parameters:
     packed: list[bytes] = []
     cursors, used = _pack(batch.cursors, packed, 0)
     retained, used = _pack(batch.retained, packed, used)
@@ -115,4 +130,4 @@ def _pack(
 
 def _rows(rows: object) -> str | None:
     # NULL: json_each yields no row and parses nothing
-    return json.dumps(rows, ensure_ascii=False, separators=(",", ":")) if rows else None
+    return _JSON.encode(rows) if rows else None

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, final
 
+from gateway.process import LIBC
+
 PLAUSIBLE_GAP_MS: Final = 10 * 365 * 86_400_000  # a longer gap is a broken clock, synchronised or not
 
 KEY_BOOT_ID: Final = "clock.boot_id"
@@ -76,7 +78,7 @@ def ntp_synchronised() -> bool:
     """
     try:
         timex = _Timex()
-        state: int = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.byref(timex))
+        state: int = LIBC.adjtimex(ctypes.byref(timex))
     except (OSError, AttributeError):
         return False
     if state < 0 and ctypes.get_errno() == errno.EPERM:

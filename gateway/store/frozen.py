@@ -105,6 +105,9 @@ class FrozenStore:
         else:
             self._on_read(token, [(id, b"") for id in ids])
 
+    def used_bytes(self) -> int:
+        return 0
+
     def stats(self) -> StoreStats:
         stats = StoreStats()
         stats.failed_commits = self._failed

@@ -142,5 +142,5 @@ class StorePump:
 
     def _report_usage(self, now: int) -> None:
         self._usage_at = now + USAGE_MS
-        self._router.on_store_usage(self._store.stats().used_bytes, now)
+        self._router.on_store_usage(self._store.used_bytes(), now)
         self._answered()

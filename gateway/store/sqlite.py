@@ -154,6 +154,10 @@ class Store:
         assert self._reader is not None
         self._reader.submit(token, ids)
 
+    def used_bytes(self) -> int:
+        """That figure of ``stats`` alone, without a question to the file system."""
+        return 0 if self._writer is None else self._writer.used_bytes()
+
     def stats(self) -> StoreStats:
         """A reading that waits for no lock; sizes are refreshed at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()

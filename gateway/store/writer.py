@@ -12,7 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, final
 
 from gateway.core.batch import Batch
-from gateway.process import give_way
+from gateway.process import give_way, step_aside
 from gateway.store import apply
 from gateway.store.connection import LOST, PAGE_BYTES, Connect, is_corrupt, one_line
 from gateway.store.spare import Spare, is_full
@@ -99,9 +99,13 @@ class Writer:
             self._connection.close()
             self._connection = None
 
+    def used_bytes(self) -> int:
+        """Of the pages in use, with those that are still in the log."""
+        return self._pages_used * PAGE_BYTES
+
     def report(self, stats: StoreStats) -> None:
         """Fill in the writer's figures."""
-        stats.used_bytes = self._pages_used * PAGE_BYTES  # with those that are still in the log
+        stats.used_bytes = self.used_bytes()
         stats.free_bytes = self._free_bytes
         stats.commits = self._commits
         stats.failed_commits = self._failed
@@ -129,7 +133,9 @@ class Writer:
             if not isinstance(job, Batch):
                 job()
                 continue
+            step_aside()
             reason = self._commit(job)
+            step_aside()
             self._on_done(job.number, reason)
             self._after_commit()
             wait = _IDLE_S
@@ -143,7 +149,8 @@ class Writer:
                 if self._connection is None:
                     self._reopen()
                 assert self._connection is not None
-                self._connection.execute(apply.APPLY, apply.parameters(batch))
+                step_aside()
+                apply.commit(self._connection, batch)
                 refusal = self._lost() or self._unsynced()
         except Exception as error:  # whatever it was, the caller must hear of its batch
             refusal = one_line(error)

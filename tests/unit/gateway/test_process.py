@@ -42,6 +42,31 @@ print(faults[-1] - faults[0])
     assert int(printed(code)) < 1200, "the pages of one turn"
 
 
+def test_who_gives_way_keeps_its_niceness_and_has_a_long_slice_where_linux_knows_of_one() -> None:
+    code = """
+import ctypes, os, struct, sys
+nice = os.nice(3)
+process.give_way()
+assert (os.sched_getscheduler(0), os.nice(0)) == (os.SCHED_BATCH, nice)
+attributes = ctypes.create_string_buffer(48)
+if call := process.SCHED_SETATTR.get(sys.implementation._multiarch):
+    assert process.LIBC.syscall(call + 1, 0, attributes, 48, 0) == 0  # sched_getattr
+print(*struct.unpack_from("Q", attributes, 24))
+"""
+    assert int(printed(code)) in (process.SLICE_NS, 0)
+
+
+def test_a_thread_steps_aside_only_while_that_is_asked_for() -> None:
+    code = """
+process.LIBC.sched_yield = lambda: print("yields")
+process.step_aside()
+process.LOOP_FIRST.set()
+print("asked")
+process.step_aside()
+"""
+    assert printed(code).split() == ["asked", "yields"]
+
+
 def test_settle_sets_switch_interval_and_collector() -> None:
     before = sys.getswitchinterval(), gc.get_threshold()
     try:

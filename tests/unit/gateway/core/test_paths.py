@@ -356,7 +356,7 @@ def test_what_is_held_to_a_rate_gets_small_shares_of_many_turns() -> None:
     b.hold()
     Station(b, "app")
     found = writes(b, "app")
-    assert [len(one) for one in found] == [SHARE] * 15 + [10]
+    assert [len(one) for one in found] == [SHARE] * 10 + [10]
     assert [number for one in found for number in one] == list(range(250))
 
 

@@ -7,6 +7,7 @@ from typing import cast, final
 import pytest
 
 from gateway.core.limits import Limits
+from gateway.core.pace import SHARE
 from gateway.core.router import Router
 from gateway.net.connection import (
     AWAKE_TURNS,
@@ -19,8 +20,10 @@ from gateway.net.connection import (
     Connection,
     Turn,
 )
+from gateway.settings.table import Sources, load
 from gateway.store.clock import boottime_ms
 from tests import wire_format as mqtt
+from tests.memory import DictStore
 
 PING = b"\xc0\0"
 PONG = b"\xd0\0"
@@ -92,6 +95,7 @@ class Loop:
         self.faults: list[Exception] = []
         self.admit = True
         self.commits = True
+        self.store = DictStore()
         self.turn = Turn(self.router, lambda: self.now, self.soon.append, self.after, self.on_fault)
 
     def on_fault(self, peer: str, error: Exception) -> None:
@@ -103,7 +107,11 @@ class Loop:
                 self.router.on_authenticated(client, True, self.now)
                 self.turn.touch()
         if self.commits and (batch := self.router.take_batch(self.now)) is not None:
+            self.store.apply(batch)
             self.router.on_committed(batch.number, self.now)
+            self.turn.touch()
+        for token, ids in self.router.take_reads():
+            self.router.on_segments(token, self.store.read_now(ids), self.now)
             self.turn.touch()
 
     def run(self) -> int:
@@ -172,6 +180,31 @@ def test_reads_that_come_one_by_one_are_answered_at_once_until_a_turn_has_more(l
         assert transport.writes == expected[:-1]
         loop.run()
         assert transport.writes == expected
+
+
+def test_a_paced_drain_gets_one_share_in_a_turn_and_others_do_not_wait_for_it() -> None:
+    sets = ("client_type=app=application", "application_log.drain_rate=1000000", "mqtt.max_inflight=1000")
+    loop = Loop(load(Sources(sets=sets), {}).limits())
+    app, _ = loop.open()
+    app.data_received(mqtt.connect("app", clean=False) + mqtt.subscribe([("t", 1)], 1))
+    loop.run()
+    loop.lose(app)
+    live, heard = one_by_one(loop)
+    for _ in range(3000):
+        live.data_received(mqtt.publish("t", b"x", 1, pid=1, version=5))
+        loop.run()
+    app, drained = loop.open()
+    app.data_received(mqtt.connect("app", clean=False))
+    while len(drained.writes) < 3:
+        loop.soon.pop()()
+    order = drained.writes = heard.writes = []
+    app.data_received(PING)
+    live.data_received(PING)
+    assert order == [PONG]
+    live.data_received(PING)
+    loop.soon.pop()()
+    assert [data.count(b"\x32\x06\0\x01t") for data in order] == [0, 0, SHARE]
+    assert order[2].endswith(PONG)
 
 
 def test_what_waits_for_the_disk_is_not_answered_at_once(loop: Loop) -> None:

@@ -44,7 +44,7 @@ def test_the_statements_of_a_commit_do_not_grow_with_its_rows(connection: sqlite
     for rows in (1, 10, 500):
         traced: list[str] = []
         connection.set_trace_callback(traced.append)
-        connection.execute(apply.APPLY, apply.parameters(batch_of(rows)))
+        apply.commit(connection, batch_of(rows))
         connection.set_trace_callback(None)
         # the statements of the trigger repeat the outer one's text
         assert {text.split("(")[0].lstrip("- ") for text in traced} == {"INSERT INTO apply "}
@@ -70,14 +70,46 @@ def test_every_change_of_a_table_is_looked_up_by_its_key(connection: sqlite3.Con
 def test_a_statement_that_fails_half_way_leaves_nothing(connection: sqlite3.Connection) -> None:
     connection.execute("CREATE TRIGGER stop BEFORE INSERT ON meta BEGIN SELECT raise(ABORT, 'stop'); END")
     with pytest.raises(sqlite3.IntegrityError):
-        connection.execute(apply.APPLY, apply.parameters(batch_of(5)))
+        apply.commit(connection, batch_of(5))
     assert not connection.in_transaction
     for table in ("segment", "session", "cursor", "subscription", "retained", "will", "bridge", "delayed", "counter"):
         assert connection.execute(f"SELECT count(*) FROM {table}").fetchone() == (0,)
 
 
+@pytest.mark.parametrize(
+    ("field", "table"),
+    [("sessions", "session"), ("cursors", "cursor"), ("subscriptions", "subscription"), ("retained", "retained"),
+     ("wills", "will"), ("bridge", "bridge"), ("delayed", "delayed"), ("counters", "counter")],
+)  # fmt: skip
+def test_any_one_kind_of_row_goes_along_with_the_log(connection: sqlite3.Connection, field: str, table: str) -> None:
+    batch = Batch(1)
+    batch.segment_id = 1
+    setattr(batch, field, getattr(batch_of(6), field))
+    apply.commit(connection, batch)
+    assert connection.execute(f"SELECT count(*) FROM segment, {table}").fetchone()[0] > 0
+
+
+def test_a_session_may_end_in_a_commit_of_its_own(connection: sqlite3.Connection) -> None:
+    apply.commit(connection, batch_of(2))
+    batch = Batch(2)
+    batch.gone = [1]
+    apply.commit(connection, batch)
+    assert connection.execute("SELECT sid FROM session").fetchall() == [(2,)]
+
+
+def test_a_commit_of_the_log_alone_takes_the_short_way(connection: sqlite3.Connection) -> None:
+    apply.commit(connection, batch_of(1))
+    batch = Batch(2)
+    batch.segment_id, batch.records, batch.dead_segments = 2, b"new", [1]
+    traced: list[str] = []
+    connection.set_trace_callback(traced.append)
+    apply.commit(connection, batch)
+    assert len(traced) <= 4
+    assert connection.execute("SELECT id, records FROM segment").fetchall() == [(2, b"new")]
+
+
 def test_an_empty_batch_is_a_commit_too(connection: sqlite3.Connection) -> None:
-    connection.execute(apply.APPLY, apply.parameters(Batch(1)))
+    apply.commit(connection, Batch(1))
     assert connection.execute("SELECT count(*) FROM segment").fetchone() == (0,)
 
 
@@ -88,7 +120,7 @@ def test_blobs_are_cut_out_of_the_packed_one_exactly(connection: sqlite3.Connect
     batch.wills = {"w": b"6"}
     batch.bridge = {"birth 3 t": b"78", "birth 1 t": None}
     batch.delayed = {2: b"9", 3: None}
-    connection.execute(apply.APPLY, apply.parameters(batch))
+    apply.commit(connection, batch)
     assert connection.execute("SELECT state FROM cursor ORDER BY sid").fetchall() == [
         (b"",), (b"\x00",), (b"\xff" * 3,), (b"",),
     ]  # fmt: skip
