@@ -121,6 +121,8 @@ def box(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Box]
 def test_each_of_these_heals_by_itself(box: Box) -> None:
     """systemctl restart, kill -9, SIGSTOP, a full data partition, a data partition that is made read-only."""
     assert box.ok("systemctl list-units --state=failed --plain --no-legend") == ""
+    timers = box.ok("systemctl list-units --type=timer --state=active --plain --no-legend")
+    assert "forebay-trim" in timers and "apt-daily" not in timers and "dpkg" not in timers
     held = box.ok("systemctl show -P Listen forebay.socket")
     assert "0.0.0.0:1883 (Stream)" in held and "0.0.0.0:8883 (Stream)" in held
     box.ok(FAULTS + "restart kill freeze full remount")
