@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from tests.bench.measuring import Bench, Figures, finished, urgent
+from tests.bench.measuring import BEHIND, Bench, Figures, finished
 from tests.bench.workloads import FOREBAY
 from tests.harness import Server
 
@@ -12,9 +12,9 @@ APPLICATIONS: Final = {"client_type": "load-*=application", "store.max_bytes": "
 GROUP: Final = {"publishers": 20, "window": 20}  # up to 400 messages in each commit
 PAYLOAD_BYTES: Final = 200
 WINDOW: Final = 200
-LIVE_RATE: Final = 1000  # messages/s on the direct path, beside the drain
+LIVE_RATE: Final = 997  # messages/s on the direct path; not that of the stream, so that they meet its commits anywhere
 STREAM_RATE: Final = 1000  # messages/s into the log that is drained
-PACED_RUNS: Final = 5  # the one in the middle counts: 10 ms of somebody else decide a 99th percentile
+PACED_RUNS: Final = 9  # the one in the middle counts: 10 ms of somebody else decide a 99th percentile
 
 
 def readers(bench: Bench, count: int, run_ms: int) -> Figures:
@@ -44,9 +44,14 @@ def drain(bench: Bench, count: int, live_ms: int) -> Figures:
         found["rate"], found["live_beside_us"] = beside(bench, broker, count, live_ms)
         found["rss"] = broker.rss_bytes()
     pace = max(1, int(found["rate"] / 2))
-    part = max(1, min(count, pace * live_ms // 500))
-    runs = [at_pace(bench, pace, part, live_ms) for _ in range(PACED_RUNS)]
-    return found | sorted(runs, key=lambda run: run["paced_beside_us"][1] / run["paced_before_us"][1])[PACED_RUNS // 2]
+    part = max(1, min(count, pace * live_ms // 800))
+    runs = sorted((at_pace(bench, pace, part, live_ms) for _ in range(PACED_RUNS)), key=harm)
+    return found | runs[PACED_RUNS // 2] | {"paced_ratios": [round(harm(run), 2) for run in runs]}
+
+
+def harm(run: Figures) -> float:
+    """The live p99 beside a paced drain over that before it."""
+    return float(run["paced_beside_us"][1] / run["paced_before_us"][1])
 
 
 def at_pace(bench: Bench, pace: int, count: int, live_ms: int) -> Figures:
@@ -70,7 +75,7 @@ def live_load(live_ms: int) -> Mapping[str, object]:
 
 
 def live(bench: Bench, broker: Server, live_ms: int) -> list[int]:
-    times: list[int] = bench.run_load(broker, live_load(live_ms), *urgent())["delivery_us"]
+    times: list[int] = bench.run_load(broker, live_load(live_ms))["delivery_us"]
     return times
 
 
@@ -78,9 +83,7 @@ def beside(bench: Bench, broker: Server, count: int, live_ms: int) -> tuple[floa
     """Messages/s of the drain, each of them checked to be the next of its publisher; the live times meanwhile."""
     stream = {"publishers": 1, "first": 100, "rate": STREAM_RATE, "calm": 1, "order": 1}
     draining = {"qos": 1, "payload": PAYLOAD_BYTES, "collectors": 1, "resume": 1, "messages": count, "warm_ms": 0}
-    reader = bench.start_load(broker, {**draining, **stream})
-    times: list[int] = finished(bench.start_load(broker, {**live_load(live_ms), "warm_ms": 100}, *urgent()))[
-        "delivery_us"
-    ]
+    reader = bench.start_load(broker, {**draining, **stream}, *BEHIND)
+    times: list[int] = bench.run_load(broker, {**live_load(live_ms), "warm_ms": 100})["delivery_us"]
     drained = finished(reader)
     return drained["messages"] / drained["seconds"], times

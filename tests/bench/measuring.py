@@ -16,6 +16,8 @@ from tests.harness import Broker, Mosquitto, Server, build_c, gateway_root
 
 Figures = dict[str, Any]
 NICE: Final = -20
+# for a load that shares its core with one that takes times: else these are of waiting for it, not for the broker
+BEHIND: Final = ("chrt", "--idle", "0")
 
 
 def interpreted_modules() -> list[str]:
@@ -57,14 +59,6 @@ def cores() -> tuple[int | None, int | None]:
     """One for the broker, one for the load; nothing is pinned where there is only one."""
     found = sorted(os.sched_getaffinity(0))
     return (found[0], found[-1]) if len(found) > 1 else (None, None)
-
-
-def urgent() -> tuple[str, ...]:
-    """What makes a process go before the others on its core, where that is allowed: else its latencies are theirs.
-
-    Not a real-time class: a load that takes its whole core would stop the kernel's own threads there, and the machine.
-    """
-    return ("nice", "-n", "-20") if os.geteuid() == 0 else ()
 
 
 @final

@@ -35,6 +35,7 @@ SCALES = (
 )
 
 PACED_MORE: Final = 8  # rounds: what sleeps most of the time depends on who else the machine serves
+CLOSE: Final = ("W8", "M/400", "on/20x20")  # as many: nearer to their bounds than one run is to the next
 
 
 def note(text: str) -> None:
@@ -67,7 +68,7 @@ def compare(bench: Bench, rows: Sequence[Row], kinds: Sequence[str], rounds: int
     ceilings: dict[str, float] = {}
     for turn in range(rounds + PACED_MORE if rounds > 1 else rounds):
         for row in rows:
-            if turn >= rounds and "rate" not in row.load:
+            if turn >= rounds and "rate" not in row.load and row.name not in CLOSE:
                 continue
             taking_part = [kind for kind in row.kinds if kind in kinds]
             for kind in taking_part if turn % 2 == 0 else reversed(taking_part):
