@@ -94,8 +94,8 @@ def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[tuple[int, byte
             segment.damaged = True
         else:
             drop_oldest(core, s, b, id, found, old, now)
-        if segment.damaged and id == segment.upto:
-            lost(core, b, segment, now)
+        if segment.damaged and id == segment.upto and (old or held(s) > s.max_bytes):
+            lost(core, b, segment, now)  # only when all that can be read is gone: else that would be settled twice
     n = before - b.count
     if n:
         core.log.append(f"unread messages of {s.client_id} fell off its log: {n}")

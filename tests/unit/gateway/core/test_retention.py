@@ -107,6 +107,25 @@ def test_a_damaged_segment_does_not_stop_it() -> None:
     assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 4}
 
 
+def test_what_may_stay_of_a_damaged_segment_is_not_written_off() -> None:
+    b = rig(app_max_bytes=3 * SIZE)
+    away(b, "app")
+    away(b, "device")
+    publisher = connect(b, "p", clean=True)
+    b.hold()
+    for n in range(6):  # one commit of the first, one of all others
+        publisher.publish("t", b"%d" % n, 1)
+    b.release()
+    first, _second = b.store.segments
+    last, targets, _ = b.store.segments[first]
+    b.store.segments[first] = last, targets, b""
+    b.advance(2000)
+    assert numbers(b, "app") == [4, 5]
+    assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 3}
+    assert numbers(b, "device") == [1, 2, 3, 4, 5]
+    assert backlog_of(b, "app").count == 0
+
+
 def test_a_device_keeps_everything() -> None:
     b = rig(app_max_bytes=1, app_max_age_s=1)
     away(b, "device")
