@@ -263,8 +263,7 @@ class Broker:
         if now >= self._clock_at:
             self._router.bridge.set_utc(time.time_ns() // 1_000_000, ntp_synchronised(), now)
             self._clock_at = now + 1000
-        if self._router.paced() != process.LOOP_FIRST.is_set():
-            (process.LOOP_FIRST.set if self._router.paced() else process.LOOP_FIRST.clear)()
+        process.COURTESY.wanted = self._router.paced()  # who sets a rate wants live traffic spared
         due = now + 1000
         try:
             due = self._router.on_tick(now)
@@ -312,7 +311,7 @@ class Broker:
         """The next tick."""
         if self._timer is not None:
             self._timer.cancel()
-        least = PACE_MS_MIN if self._router.paced() else TICK_MS_MIN
+        least = PACE_MS_MIN if self._router.paced() and due > now - TICK_MS_MIN else TICK_MS_MIN
         wait_ms = min(max(due - now, least), 1000)
         self._due = now + wait_ms
         self._timer = self._loop.call_later(wait_ms / 1000, self._tick)

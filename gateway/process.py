@@ -9,9 +9,9 @@ import os
 import resource
 import struct
 import sys
-import threading
+import time
 from collections.abc import Callable
-from typing import Final, NoReturn
+from typing import Final, NoReturn, final
 
 # The store's thread asks for the interpreter lock after this time. A busy loop lets go of it at every poll, in turns of
 # some 50 us: with a longer wait each of them wakes the thread too late to get it and too early to ask, for seconds.
@@ -23,9 +23,10 @@ DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the sta
 MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
 SLICE_NS: Final = 8_000_000  # of a thread that gives way: since Linux 6.12 who has a shorter one may interrupt it
 SCHED_SETATTR: Final = {"x86_64-linux-gnu": 314, "aarch64-linux-gnu": 274}  # system calls; glibc 2.36 has no name
+KEPT_S: Final = 0.003  # a core that was offered and is away for longer did not go to a few turns of the loop
+ADVANCE_S: Final = 1.0  # whose share of such waits may come at once
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
-LOOP_FIRST: Final = threading.Event()  # set while a queue is drained at a rate, which is done to spare live traffic
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
@@ -72,13 +73,29 @@ def give_way() -> None:
             LIBC.syscall(call, 0, struct.pack("IIQiIQQQ", 48, os.SCHED_BATCH, 0, nice, 0, SLICE_NS, 0, 0), 0)
 
 
-def step_aside() -> None:
-    """Between two steps of a thread, while LOOP_FIRST is set: an event loop that waits for this core gets it.
+@final
+class Courtesy:
+    """Threads offer their core between two steps, while that is ``wanted``.
 
-    The scheduler lets a loop that has just worked wait until the others have caught up, however short its next turn.
+    Linux lets an event loop that has just worked wait until the others on its core have caught up, however short its
+    next turn. But who never sleeps takes the offer, too, and keeps the core: that may cost a tenth of the time at most.
     """
-    if LOOP_FIRST.is_set():
-        LIBC.sched_yield()  # that of ``os`` keeps the interpreter lock
+
+    def __init__(self, now: Callable[[], float], offer: Callable[[], object]) -> None:
+        self.wanted = False
+        self._now = now  # seconds
+        self._offer = offer
+        self._paid_at = 0.0  # by then what was lost so is a tenth of the time
+
+    def step_aside(self) -> None:
+        if not self.wanted or (began := self._now()) < self._paid_at - ADVANCE_S:
+            return
+        self._offer()
+        if (took := self._now() - began) > KEPT_S:
+            self._paid_at = max(self._paid_at, began) + 10 * took
+
+
+COURTESY: Final = Courtesy(time.monotonic, LIBC.sched_yield)  # that of ``os`` keeps the interpreter lock
 
 
 def chance() -> int:

@@ -405,9 +405,9 @@ class Client:
         return self.congested or self.closing or self.batch >= BATCH_MAX
 
     def drains(self) -> bool:
-        """It gets a queue from the disk at a set rate, so it is in no hurry."""
+        """It has a drain rate, so it is in no hurry."""
         s = self.session
-        return s is not None and s.paced and s.backlog is not None and not s.backlog.live
+        return s is not None and s.paced
 
     def set_quick(self) -> None:
         held = self.congested or self.behind0

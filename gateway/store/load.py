@@ -5,7 +5,7 @@ from typing import Final
 from zlib import crc32
 
 from gateway.core.batch import Snapshot
-from gateway.process import step_aside
+from gateway.process import COURTESY
 from gateway.store.rows import BridgeRows, SegmentRows
 
 READ_SEGMENTS: Final = "SELECT id, records_crc, records FROM segment WHERE id IN (SELECT value FROM json_each(?))"
@@ -84,5 +84,5 @@ def _intact(crc: object, data: object) -> bool:
 def read_segments(connection: sqlite3.Connection, ids_json: str) -> dict[int, bytes | None]:
     """Records by segment id; None where the checksum does not match. Raises sqlite3.Error."""
     rows = connection.execute(READ_SEGMENTS, (ids_json,)).fetchall()
-    step_aside()
+    COURTESY.step_aside()
     return {segment_id: records if _intact(crc, records) else None for segment_id, crc, records in rows}

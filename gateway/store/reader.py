@@ -8,7 +8,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Final, final
 
-from gateway.process import give_way, step_aside
+from gateway.process import COURTESY, give_way
 from gateway.store.connection import Connect, one_line
 from gateway.store.load import read_segments
 
@@ -52,7 +52,7 @@ class SegmentReader:
         give_way()
         while (job := self._jobs.get()) is not None:
             token, ids = job
-            step_aside()
+            COURTESY.step_aside()
             self._on_read(token, self.fetch(ids))
 
     def fetch(self, ids: list[int]) -> list[tuple[int, bytes]]:

@@ -12,7 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, final
 
 from gateway.core.batch import Batch
-from gateway.process import give_way, step_aside
+from gateway.process import COURTESY, give_way
 from gateway.store import apply
 from gateway.store.connection import LOST, PAGE_BYTES, Connect, is_corrupt, one_line
 from gateway.store.spare import Spare, is_full
@@ -133,9 +133,9 @@ class Writer:
             if not isinstance(job, Batch):
                 job()
                 continue
-            step_aside()
+            COURTESY.step_aside()
             reason = self._commit(job)
-            step_aside()
+            COURTESY.step_aside()
             self._on_done(job.number, reason)
             self._after_commit()
             wait = _IDLE_S
@@ -149,7 +149,7 @@ class Writer:
                 if self._connection is None:
                     self._reopen()
                 assert self._connection is not None
-                step_aside()
+                COURTESY.step_aside()
                 apply.commit(self._connection, batch)
                 refusal = self._lost() or self._unsynced()
         except Exception as error:  # whatever it was, the caller must hear of its batch

@@ -56,15 +56,20 @@ print(*struct.unpack_from("Q", attributes, 24))
     assert int(printed(code)) in (process.SLICE_NS, 0)
 
 
-def test_a_thread_steps_aside_only_while_that_is_asked_for() -> None:
-    code = """
-process.LIBC.sched_yield = lambda: print("yields")
-process.step_aside()
-process.LOOP_FIRST.set()
-print("asked")
-process.step_aside()
-"""
-    assert printed(code).split() == ["asked", "yields"]
+@pytest.mark.parametrize(("wanted", "away_s", "share"), [(False, 0.001, 0), (True, 0.001, 0.5), (True, 0.012, 0.1)])
+def test_the_time_that_a_thread_gives_away(wanted: bool, away_s: float, share: float) -> None:
+    worked = waited = 0.0
+
+    def offer() -> None:
+        nonlocal waited
+        waited += away_s
+
+    courtesy = process.Courtesy(lambda: worked + waited, offer)
+    courtesy.wanted = wanted
+    for _ in range(30_000):
+        worked += 0.001
+        courtesy.step_aside()
+    assert waited / (worked + waited) == pytest.approx(share, abs=0.01)
 
 
 def test_settle_sets_switch_interval_and_collector() -> None:
