@@ -1,5 +1,6 @@
 """The log of APPLICATION clients: what many readers of one stream cost, and a long drain beside live traffic."""
 
+import math
 from collections.abc import Mapping
 from typing import Final
 
@@ -14,7 +15,6 @@ PAYLOAD_BYTES: Final = 200
 WINDOW: Final = 200
 LIVE_RATE: Final = 997  # messages/s on the direct path; not that of the stream, so that they meet its commits anywhere
 STREAM_RATE: Final = 1000  # messages/s into the log that is drained
-PACED_RUNS: Final = 9  # the one in the middle counts: 10 ms of somebody else decide a 99th percentile
 
 
 def readers(bench: Bench, count: int, run_ms: int) -> Figures:
@@ -35,32 +35,39 @@ def readers(bench: Bench, count: int, run_ms: int) -> Figures:
     return found
 
 
-def drain(bench: Bench, count: int, live_ms: int) -> Figures:
-    """One application drains ``count`` messages while more come in: at full speed, then at half of it."""
-    found: Figures = {"count": count}
-    with bench.serving(FOREBAY, APPLICATIONS, WINDOW) as broker:
-        fill(bench, broker, count)
-        found["live_before_us"] = live(bench, broker, live_ms)
-        found["rate"], found["live_beside_us"] = beside(bench, broker, count, live_ms)
-        found["rss"] = broker.rss_bytes()
-    pace = max(1, int(found["rate"] / 2))
-    part = max(1, min(count, pace * live_ms // 800))
-    runs = sorted((at_pace(bench, pace, part, live_ms) for _ in range(PACED_RUNS)), key=harm)
-    return found | runs[PACED_RUNS // 2] | {"paced_ratios": [round(harm(run), 2) for run in runs]}
+def drain(bench: Bench, count: int, live_ms: int, rounds: int) -> Figures:
+    """One application drains ``count`` messages while more come in; then some rounds at half speed.
+
+    Of these the one in the middle counts: 10 ms of somebody else decide a 99th percentile.
+    """
+    found = at_pace(bench, 0, count, live_ms)
+    runs = []
+    for _ in range(rounds):
+        pace = int(at_pace(bench, 0, count // 4, live_ms // 4)["rate"] / 2)  # anew: a machine's speed changes
+        runs.append(at_pace(bench, pace, pace * live_ms // 800, live_ms))
+    runs.sort(key=harm)
+    return {**found, "paced": runs[rounds // 2], "paced_runs": runs}
 
 
 def harm(run: Figures) -> float:
-    """The live p99 beside a paced drain over that before it."""
-    return float(run["paced_beside_us"][1] / run["paced_before_us"][1])
+    """The live p99 beside a paced drain over that before it; a drain that fell behind its rate has missed."""
+    if run["rate"] < 0.95 * run["pace"]:
+        return math.inf
+    return float(run["beside"]["transit_us"][1] / run["before"]["transit_us"][1])
 
 
 def at_pace(bench: Bench, pace: int, count: int, live_ms: int) -> Figures:
-    """Live times before and beside a drain that is held to a rate."""
+    """Live traffic before and beside a drain at so many messages/s (0 = all it can), each checked to be the next."""
+    queue = {"qos": 1, "payload": PAYLOAD_BYTES, "messages": count, "warm_ms": 0, "order": 1}
+    stream = {"publishers": 1, "first": 100, "rate": STREAM_RATE, "calm": 1}
     with bench.serving(FOREBAY, {**APPLICATIONS, "application_log.drain_rate": pace}, WINDOW) as broker:
         fill(bench, broker, count)
-        before = live(bench, broker, live_ms)
-        rate, times = beside(bench, broker, count, live_ms)
-    return {"paced_before_us": before, "pace": pace, "paced_rate": rate, "paced_beside_us": times}
+        before = bench.run_load(broker, live_load(live_ms))
+        reader = bench.start_load(broker, {**queue, **stream, "collectors": 1, "resume": 1}, *BEHIND)
+        beside = bench.run_load(broker, {**live_load(live_ms), "warm_ms": 100})
+        drained = finished(reader)
+    rate = drained["messages"] / drained["seconds"]
+    return {"count": count, "pace": pace, "rate": rate, "before": before, "beside": beside}
 
 
 def fill(bench: Bench, broker: Server, count: int) -> None:
@@ -77,13 +84,3 @@ def live_load(live_ms: int) -> Mapping[str, object]:
 def live(bench: Bench, broker: Server, live_ms: int) -> list[int]:
     times: list[int] = bench.run_load(broker, live_load(live_ms))["delivery_us"]
     return times
-
-
-def beside(bench: Bench, broker: Server, count: int, live_ms: int) -> tuple[float, list[int]]:
-    """Messages/s of the drain, each of them checked to be the next of its publisher; the live times meanwhile."""
-    stream = {"publishers": 1, "first": 100, "rate": STREAM_RATE, "calm": 1, "order": 1}
-    draining = {"qos": 1, "payload": PAYLOAD_BYTES, "collectors": 1, "resume": 1, "messages": count, "warm_ms": 0}
-    reader = bench.start_load(broker, {**draining, **stream}, *BEHIND)
-    times: list[int] = bench.run_load(broker, {**live_load(live_ms), "warm_ms": 100})["delivery_us"]
-    drained = finished(reader)
-    return drained["messages"] / drained["seconds"], times

@@ -10,7 +10,8 @@
  * each publisher. ahead: messages sent and not yet received by the slowest fast collector, so that no broker is driven
  * into dropping; at the end every message must have arrived and every publish must be acknowledged. With rate the load
  * is paced: it spins (calm: it sleeps until 50 us before the next message or until something comes, so that another on its
- * core gets on), and latencies count from the time a message was due. With order each publisher counts its messages, and
+ * core gets on), and latencies count from the time a message was due; transit from when the load came to send it, which
+ * never waits for the broker. With order each publisher counts its messages, and
  * every one must reach the collectors, once and in order.
  */
 #define _GNU_SOURCE
@@ -20,7 +21,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
-enum { READ = 1 << 18, LIMIT = 512, MARKS = 1024 };
+enum { READ = 1 << 18, LIMIT = 512, MARKS = 1024, SENT_AT = 16 /* in the payload */ };
 enum kind { FAST, SLOW, PUBLISHER };
 struct peer {
     int fd, kind, number;
@@ -35,7 +36,7 @@ struct peer {
 };
 static struct peer peers[LIMIT];
 static unsigned char buffer[READ];
-static struct latencies delivery, puback;
+static struct latencies delivery, puback, transit;
 static size_t frame, id_at, block_frames;
 static double port, pid, qos = 1, publishers, collectors, slow, away, persistent, resume, payload = 64, window = 20;
 static double sparkplug, order, first_number, calm, ahead = 800, rate, warm_ms = 300, run_ms = 1000, messages;
@@ -80,6 +81,7 @@ static void feed(struct peer *peer, double t, uint64_t done, uint64_t *total, in
         double due = rate ? due_at(peer, index) : 0;
         memcpy(stamp, &due, sizeof due);
         if (order) memcpy(stamp + sizeof due, &index, sizeof index);
+        if (rate) memcpy(stamp + SENT_AT, &t, sizeof t);
     }
     peer->planned += share, *total += share;
     uint64_t size = peer->planned * frame - peer->sent;
@@ -123,9 +125,10 @@ static void walk(struct peer *peer, const unsigned char *data, size_t size, doub
         if (have + take < frame) break;
         if ((whole[0] & 0xf6) != (qos ? 0x32 : 0x30)) die("not the frame that was sent");
         if (rate && peer->kind == FAST && t0 && !t1) {
-            double due;
+            double due, sent;
             memcpy(&due, whole + frame - (size_t)payload, sizeof due);
-            if (due >= t0) note(&delivery, t - due);
+            memcpy(&sent, whole + frame - (size_t)payload + SENT_AT, sizeof sent);
+            if (due >= t0) note(&delivery, t - due), note(&transit, t - sent);
         }
         if (!qos) continue;
         if (order) {
@@ -224,10 +227,11 @@ static int assemble(int poll) {
 static void show(double seconds, double count, double total, double cpu, double disk) {
     printf("{\"seconds\": %.6f, \"messages\": %.0f, \"total\": %.0f, \"cpu_s\": %.6f, \"written\": %.0f", seconds, count,
            total, cpu, disk);
-    const struct latencies *all[] = {&delivery, &puback};
-    for (int i = 0; i < 2; i++)
+    const struct latencies *all[] = {&delivery, &puback, &transit};
+    const char *names[] = {"delivery", "puback", "transit"};
+    for (int i = 0; i < 3; i++)
         if (all[i]->count)
-            printf(", \"%s_us\": [%d, %d, %d]", i ? "puback" : "delivery", percentile(all[i], 50), percentile(all[i], 99),
+            printf(", \"%s_us\": [%d, %d, %d]", names[i], percentile(all[i], 50), percentile(all[i], 99),
                    percentile(all[i], 99.9));
     printf("}\n");
 }
@@ -372,6 +376,7 @@ int main(int count, char **args) {
         if (!length || key == sizeof keys / sizeof *keys) return fprintf(stderr, "load: what is %s?\n", args[i]), 64;
         *keys[key].value = atof(value + 1);
     }
+    if (rate && payload < SENT_AT + sizeof(double)) die("rate needs 24 bytes");
     if (order && (payload < 16 || !qos)) die("order needs QoS 1 and 16 bytes");
     if (count > 2 && !strcmp(args[1], "run")) return run();
     if (count > 2 && !strcmp(args[1], "idle")) return idle();

@@ -71,15 +71,12 @@ def show_scale(figures: Figures, out: TextIO) -> None:
             shown = ", ".join(f"{n}: {one[f'{where}_{n}']:,.0f}" for n in applications.READERS)
             print(f"  {text}: {shown}", file=out)
     for one in figures["scale"].get("drain", {}).values():
-        print(
-            f"\n{one['count']:,} messages drained by one APPLICATION: {one['rate']:,.0f}/s in order, 1,000/s coming in;"
-            f"\n  live p50 / p99 {one['live_before_us'][0]:,} / {one['live_before_us'][1]:,} us before,"
-            f" {one['live_beside_us'][0]:,} / {one['live_beside_us'][1]:,} us beside it;"
-            f"\n  at drain_rate {one['pace']:,} {one['paced_rate']:,.0f}/s,"
-            f" live {one['paced_before_us'][0]:,} / {one['paced_before_us'][1]:,} us before,"
-            f" {one['paced_beside_us'][0]:,} / {one['paced_beside_us'][1]:,} us beside it",
-            file=out,
-        )
+        print(f"\n{one['count']:,} messages drained by one APPLICATION, in order, 1,000/s coming in", file=out)
+        print("  live p99 in us before and beside it: from when a message was sent (from when it was due)", file=out)
+        for run in (one, *one["paced_runs"]):
+            pace = f"drain_rate {run['pace']:,}" if run["pace"] else "full speed"
+            times = [f"{live['transit_us'][1]} ({live['delivery_us'][1]})" for live in (run["before"], run["beside"])]
+            print(f"  {pace}: {run['rate']:,.0f}/s; {', '.join(times)}", file=out)
     for one in figures["scale"].get("uplinks", {}).values():
         written = ", ".join(f"{n}: {one[f'written_{n}']:,.0f}" for n in uplinks.COUNTS)
         print(

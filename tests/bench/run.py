@@ -55,7 +55,7 @@ def summary(runs: Sequence[Figures]) -> Figures:
         "written_each": statistics.median(one["written"] / n for one, n in zip(runs, messages, strict=True)),
         "rss": max(one["rss"] for one in runs),
     }
-    for what in ("delivery_us", "puback_us"):
+    for what in ("delivery_us", "puback_us", "transit_us"):
         if what in runs[0]:
             figures[what] = [statistics.median(one[what][i] for one in runs) for i in range(3)]
             figures[f"{what}_p99s"] = [one[what][1] for one in runs]
@@ -108,7 +108,8 @@ def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool
         found["scale"]["apps"] = {FOREBAY: applications.readers(bench, 20_000 if quick else 100_000, 2000)}
     if "drain" in names and FOREBAY in kinds:
         note("drain")
-        found["scale"]["drain"] = {FOREBAY: applications.drain(bench, 200_000 if quick else 1_000_000, 2000)}
+        size = (200_000, 500, 1) if quick else (1_000_000, 2000, 11)
+        found["scale"]["drain"] = {FOREBAY: applications.drain(bench, *size)}
     if "uplinks" in names and FOREBAY in kinds:
         note("uplinks")
         count = 200_000 if quick else 1_000_000

@@ -61,12 +61,11 @@ def apps_ratio(figures: Figures, where: str) -> float:
 
 
 def drain_p99_ms(figures: Figures) -> float:
-    return float(figures["scale"]["drain"][FOREBAY]["live_beside_us"][1] / 1000)
+    return float(figures["scale"]["drain"][FOREBAY]["beside"]["delivery_us"][1] / 1000)
 
 
-def pace_kept(figures: Figures) -> float:
-    found = figures["scale"]["drain"][FOREBAY]
-    return float(found["paced_rate"] / found["pace"])
+def paced_ratio(figures: Figures) -> float:
+    return harm(figures["scale"]["drain"][FOREBAY]["paced"])
 
 
 def uplink_ratio(figures: Figures, one: str, other: str) -> float:
@@ -146,8 +145,7 @@ TARGETS: Final = [
     Target("uplink: drain / that of a local subscriber", lambda f: uplink_ratio(f, "uplink", "local"), 0.8),
     Target("uplinks: bytes written, 3 / 1", lambda f: uplink_ratio(f, "written_3", "written_1"), 1.1, False),
     Target("drain: live p99 beside it, ms", lambda f: drain_p99_ms(f), 5, False),
-    Target("drain at half speed: live p99 beside it / before", lambda f: harm(f["scale"]["drain"][FOREBAY]), 2, False),
-    Target("drain at half speed: its rate / drain_rate", pace_kept, 0.95),
+    Target("drain at half speed: live p99 beside it / before", paced_ratio, 2, False),
     *(Target(f"queued in commits of {group}: RSS, MB for 1,000,000", partial(million_mb, group), 150, False)
       for group in ("1", "10", "100")),
     *(Target(f"{name}: QoS 1 messages/s consumed", partial(consumed, name), bound)

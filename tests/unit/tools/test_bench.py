@@ -102,11 +102,12 @@ def test_an_uplink_is_drained_and_several_share_the_disk(bench: Bench) -> None:
 def test_applications_read_one_stream_and_drain_it(bench: Bench) -> None:
     found = applications.readers(bench, 2000, 1000)
     assert all(found[f"{where}_{number}"] > 0 for where in ("away", "here") for number in applications.READERS)
-    drained = applications.drain(bench, 3000, 300)
-    assert drained["rate"] > 0 and drained["paced_rate"] > 0
-    assert drained["pace"] == int(drained["rate"] / 2)
-    for name in ("live_before_us", "live_beside_us", "paced_before_us", "paced_beside_us"):
-        assert drained[name][1] >= drained[name][0] > 0
+    drained = applications.drain(bench, 3000, 300, 1)
+    paced = drained["paced"]
+    assert drained["rate"] > 0 and paced["rate"] > 0 and paced["pace"] > 0
+    for live in (drained["before"], drained["beside"], paced["before"], paced["beside"]):
+        assert live["delivery_us"][1] >= live["transit_us"][1] >= live["transit_us"][0] > 0
+    assert applications.harm({**paced, "rate": paced["pace"] / 2}) == float("inf")
 
 
 def test_queued_messages_have_a_price_by_group() -> None:
