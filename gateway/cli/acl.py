@@ -4,13 +4,13 @@ import json
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.access import Access
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, say
 from gateway.cli.telling import tell_broker
+from gateway.cli.terminal import stdout
 from gateway.core.acl import READ, ROLES, WRITE, Rights, Rule, expand
 from gateway.core.topics import check_filter, split_share
 from gateway.settings.rule_kinds import ACCESS, AclRules
@@ -72,7 +72,7 @@ def list_rules(config: ConfigOption = None, data_dir: DataDirOption = None, as_j
         rule = f"allow {row['allow']}" if "allow" in row else f"deny {row['deny']}"
         cells = [row.get(name, "") for name in ("username", "client_id", "role")]
         table.add_row(str(row.get("number", "")), str(row["from"]), rule, str(row["topic"]), *map(str, cells))
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 @app.command()

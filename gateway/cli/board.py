@@ -5,13 +5,13 @@ import json
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.boards import CLASSES, NONE, Board, board, names
 from gateway.cli.control import RefusedError
 from gateway.cli.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, say, size
+from gateway.cli.terminal import stdout
 from gateway.machine import disk_of, model
 from gateway.settings.board import defaults_of, found
 from gateway.settings.table import TABLE, Settings
@@ -58,7 +58,7 @@ def board_command(
     table.add_column(overflow="fold")
     for row in _lines(told):
         table.add_row(*row)
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _ask_smart(settings: Settings, as_json: bool) -> None:

@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.certificates import AUTHORITY_DAYS, DAYS, Authority, Issued
 from gateway.cli.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.status import JsonOption, say
+from gateway.cli.terminal import stdout
 from gateway.store.clock import read_clocks
 
 app = typer.Typer(
@@ -108,7 +108,7 @@ def list_certificates(
         table.add_column(heading, overflow="fold")
     for one in rows:
         table.add_row(one.name, "server" if one.server else "client", ", ".join(one.hosts), _until(one), one.serial)
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _until(one: Issued) -> str:

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.access import Access
@@ -20,6 +19,7 @@ from gateway.cli.doctor import OutageOption, seconds_of
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, say
 from gateway.cli.telling import tell_broker
+from gateway.cli.terminal import stdout
 from gateway.core.acl import READ, Rule
 from gateway.core.rules import rule_of
 from gateway.core.topics import check_filter, split_share
@@ -121,7 +121,7 @@ def list_collectors(config: ConfigOption = None, data_dir: DataDirOption = None,
     for row in found:
         user = "yes" if row["user"] else "no"
         table.add_row(row["name"], row["product"], row["client_id"], ", ".join(row["topics"]), user)
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _row(settings: Settings, name: str, client_id: str, product: str, topics: list[str]) -> dict[str, Any]:

@@ -4,13 +4,12 @@ import json
 from typing import Annotated, Any, Final
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, span
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import shown, stdout
 from gateway.doctor.snapshot import Ask
 from gateway.settings.kinds import Duration
 
@@ -65,7 +64,7 @@ def doctor(
 
 
 def _print(report: dict[str, Any]) -> None:
-    console = Console(highlight=False, markup=False)
+    console = stdout()
     if report["flows"]:
         table = Table(box=None, pad_edge=False)
         for heading in ("publisher", "topics", "collector", "QoS", "buffered", "because"):

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway import profiles
@@ -17,7 +16,7 @@ from gateway.bridge.standing import standing
 from gateway.cli.control import ask
 from gateway.cli.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.status import JsonOption, say
-from gateway.cli.terminal import confirm, shown
+from gateway.cli.terminal import confirm, shown, stdout
 from gateway.profiles import Profile
 from gateway.settings.table import Settings
 
@@ -48,7 +47,7 @@ def ladder(
         for row in rows:
             cells = ("node", "step", "verdict", "source", "profile", "remains")
             table.add_row(*(shown(row[name]) for name in cells))
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def upgrade(

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway import profiles
 from gateway.cli.control import RefusedError, ask
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption
+from gateway.cli.terminal import stdout
 from gateway.profiles import Profile, ProfileError
 
 app = typer.Typer(help="Device profiles: how families of Sparkplug devices publish.", no_args_is_help=True)
@@ -35,7 +35,7 @@ def list_profiles(config: ConfigOption = None, data_dir: DataDirOption = None, a
             profile.name, brief["verdict"], brief["confidence"], "can" if can else "-", "yes" if stores else "-",
             "own" if brief["own"] else "ours",
         )  # fmt: skip
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 @app.command()

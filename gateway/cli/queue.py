@@ -31,7 +31,7 @@ from gateway.cli.connecting import (
 from gateway.cli.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say, size
-from gateway.cli.terminal import bar, confirm, shown
+from gateway.cli.terminal import bar, confirm, shown, stdout
 from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, RefusedError
 from gateway.core.envelope import PREFIX
@@ -87,7 +87,7 @@ def peek(
         payload = row["payload"] if "payload" in row else f"base64 {row['payload_base64']}"
         short = payload if len(payload) <= 120 else payload[:117] + "..."
         table.add_row(str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"]), shown(short))
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 @app.command()

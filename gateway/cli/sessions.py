@@ -4,14 +4,13 @@ import json
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.cli import completing, watching
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import shown, stdout
 from gateway.cli.watching import WatchOption
 
 app = typer.Typer(help="Sessions and shared groups, and what waits for them.", no_args_is_help=True)
@@ -95,7 +94,7 @@ def show(
         )
     for subscription in row["subscriptions"]:
         table.add_row("subscription", f"{shown(subscription['filter'])} (QoS {subscription['qos']})")
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 @app.command()

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
-from rich.console import Console
 from rich.progress import Progress, TimeRemainingColumn
 from rich.table import Table
 
@@ -21,6 +20,7 @@ from gateway.cli.doctor import OutageOption, seconds_of
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
+from gateway.cli.terminal import stdout
 from gateway.doctor.size import Load, Sized, size
 from gateway.settings.file import planned, write
 from gateway.settings.kinds import Size
@@ -137,7 +137,7 @@ def _print(load: Load, board: Board, sized: Sized) -> None:
     table.add_column(overflow="fold")
     for name, text in _lines(load, board, sized):
         table.add_row(name, text)
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _lines(load: Load, board: Board, sized: Sized) -> list[tuple[str, str]]:

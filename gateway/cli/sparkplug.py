@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.cli.options import UsageError
@@ -15,7 +14,7 @@ from gateway.cli.sparkplug_nodes import nodes, rebirth
 from gateway.cli.sparkplug_republish import republish
 from gateway.cli.sparkplug_simulate import simulate
 from gateway.cli.sparkplug_watch import watch
-from gateway.cli.terminal import metric_value, shown, time_of
+from gateway.cli.terminal import metric_value, shown, stdout, time_of
 from sparkplug.model import Payload, PayloadError
 from sparkplug.payload import decode
 from sparkplug.plain import plain
@@ -108,4 +107,4 @@ def _print(payload: Payload) -> None:
             time_of(metric.get("timestamp")),
             " ".join(flags),
         )
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)

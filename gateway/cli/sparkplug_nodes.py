@@ -4,13 +4,12 @@ import json
 from typing import Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say
-from gateway.cli.terminal import shown, time_of
+from gateway.cli.terminal import shown, stdout, time_of
 
 
 def nodes(
@@ -60,7 +59,7 @@ def _list(rows: list[dict[str, Any]]) -> None:
             f"{row['rebirths_answered']}/{row['rebirths_asked']}",
             str(len(row["loss_windows"])),
         )
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _show(row: dict[str, Any]) -> None:
@@ -76,7 +75,7 @@ def _show(row: dict[str, Any]) -> None:
         count = "" if window["messages"] is None else f", {window['messages']} messages"
         span = f"{time_of(window['from_ms'])} to {time_of(window['to_ms'])}"
         table.add_row("may be lost", f"{span}: {window['why']}{count}")
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _facts(row: dict[str, Any]) -> list[tuple[str, str]]:

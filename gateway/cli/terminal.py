@@ -14,6 +14,12 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 from gateway.cli.options import UsageError
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_PIPE_COLUMNS = 1000
+
+
+def stdout() -> Console:
+    """For tables. In a pipe or a file a row is one line: grep finds no name that is folded."""
+    return Console(highlight=False, markup=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
 
 
 def metric_value(metric: dict[str, Any]) -> str:

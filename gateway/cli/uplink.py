@@ -13,7 +13,7 @@ from gateway.cli.control import RefusedError
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import Broker, broker_at
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import shown, stdout
 
 app = typer.Typer(help="Brokers that messages go to, or come from.", no_args_is_help=True)
 app.command("add")(uplink_add.add)
@@ -40,7 +40,7 @@ def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as
         table.add_column(heading, justify="right" if right else "left", overflow="fold")
     for row in rows:
         table.add_row(*map(shown, _cells(row)))
-    Console(highlight=False, markup=False).print(table)
+    stdout().print(table)
 
 
 def _cells(row: Row) -> list[str]:

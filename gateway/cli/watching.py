@@ -6,8 +6,10 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console, RenderableType
+from rich.console import RenderableType
 from rich.live import Live
+
+from gateway.cli.terminal import stdout
 
 WatchOption = Annotated[
     float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Again every so many seconds; 0 = once.")
@@ -16,7 +18,7 @@ WatchOption = Annotated[
 
 def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json: bool, every_s: float) -> None:
     """Print what ``ask`` gives, drawn or as JSON; with ``every_s`` over and over, as JSON one line each time."""
-    console = Console(highlight=False, markup=False)
+    console = stdout()
     if not every_s:
         answer = ask()
         if as_json:

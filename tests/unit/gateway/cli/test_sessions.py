@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.command import Forebay
 from tests.harness import Broker
 from tests.wire import Wire
@@ -33,6 +35,14 @@ def test_names_that_a_terminal_would_act_on(forebay: Forebay, tmp_path: Path) ->
         assert "a\\x1b[2J" in listed and "\x1b" not in listed
         shown = forebay("sessions", "show", "a\x1b[2J", *data).out
         assert "a\\x1b[2J" in shown and "t/\\x1b[31m" in shown and "\x1b" not in shown
+
+
+def test_in_a_pipe_a_session_is_one_line(forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("COLUMNS")
+    name = "historian-of-line-4-" * 10
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, name):
+        listed = forebay("sessions", "list", "--data-dir", str(tmp_path / "data")).out
+    assert [line.split()[0] for line in listed.splitlines()] == ["client", name]
 
 
 def test_list_show_remove(forebay: Forebay, tmp_path: Path) -> None:
