@@ -56,7 +56,8 @@ def withdraw(kept: Path, passwords: Passwords, access: Access) -> bool:
         passwords.remove(USER)
         with access.change():
             access.roles.pop(USER, None)
-    kept.unlink(missing_ok=True)
+    if kept.exists():  # a read-only partition refuses even what is not there
+        kept.unlink(missing_ok=True)
     return found
 
 
