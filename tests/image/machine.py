@@ -122,8 +122,8 @@ class Machine:
             (self._folder / name).write_bytes(self.read(told["os_prefix"] + name, "boot"))
             words += [option, str(self._folder / name)]
         line = self.read(f"{told['os_prefix']}cmdline.txt", "boot").decode().strip()
-        # QEMU's watchdog resets as soon as it is set up
-        return [*words, "-append", f"{line} systemd.watchdog_sec=0"]
+        # QEMU's watchdog resets as soon as it is set up; two drivers race for its USB network, one of them wrong
+        return [*words, "-append", f"{line} systemd.watchdog_sec=0 module_blacklist=cdc_subset"]
 
     def said(self) -> str:
         """What the serial console has shown, of all starts."""
