@@ -84,7 +84,9 @@ def _asked(process: "subprocess.Popen[bytes]", line: bytes) -> bytes | None:
         while line:
             line = line[process.stdin.write(line) or 0 :]
         waits = isinstance(process.args, list) and EAGER not in process.args
-        late = waits and not select.select([process.stdout], [], [], PATIENCE_S)[0]
+        answers = select.poll()  # select() takes no descriptor above 1023, and each connection has one
+        answers.register(process.stdout, select.POLLIN)
+        late = waits and not answers.poll(PATIENCE_S * 1000)
         return None if late else process.stdout.readline()
     except BrokenPipeError:
         return b""

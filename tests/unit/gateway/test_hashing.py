@@ -31,6 +31,17 @@ def pids(made: Hashing) -> list[int]:
     return [process.pid for process in made._free]
 
 
+def test_beside_a_thousand_connections() -> None:
+    code = f"""
+import os
+from gateway import hashing, process
+process.raise_descriptor_limit()
+while os.dup(1) < 1100: pass
+assert hashing.Hashing().verify({RIGHT!r}, b"right")
+"""
+    subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
+
+
 def test_right_and_wrong_in_one_process_that_gives_way(made: Hashing) -> None:
     assert made.verify(RIGHT, b"right")
     (pid,) = pids(made)
