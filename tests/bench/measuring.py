@@ -88,9 +88,9 @@ class Bench:
             with pinned(cores()[0]):
                 broker.start()
             with broker:
-                if kind == INTERPRETED and "(interpreted)" not in broker.log():
-                    raise RuntimeError(f"the interpreted copy is not what runs:\n{broker.log()}")
                 yield broker
+                if kind == INTERPRETED and "(interpreted)" not in broker.log():  # it says so only once it listens
+                    raise RuntimeError(f"the interpreted copy is not what runs:\n{broker.log()}")
 
     def start_load(self, broker: Server | None, load: Mapping[str, object], *prefix: str) -> subprocess.Popen[str]:
         """Begin a run of the load on the other core."""
