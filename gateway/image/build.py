@@ -1,9 +1,11 @@
 """From packages to an image that can be flashed: the steps of ``forebay image build`` in their order."""
 
+import fcntl
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
@@ -54,10 +56,30 @@ def source_epoch(tree: Path) -> int:
     return int(given)
 
 
+@contextmanager
+def alone_in(folder: Path) -> Iterator[None]:
+    """A second build there would begin by deleting this one's work. Raises BuildError when this is the second."""
+    folder.mkdir(parents=True, exist_ok=True)
+    held = os.open(folder, os.O_RDONLY)
+    try:
+        try:
+            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise BuildError(f"{folder}: another build is under way there") from None
+        yield
+    finally:
+        os.close(held)
+
+
 def build(order: Order, say: Callable[[str], None]) -> Path:
     """Build it; the path of the compressed image, beside which the other files lie. Raises BuildError."""
     require()
     allow(order.plan)
+    with alone_in(order.out):
+        return _build(order, say)
+
+
+def _build(order: Order, say: Callable[[str], None]) -> Path:
     plan, work = order.plan, order.out / "work"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)

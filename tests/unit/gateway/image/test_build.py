@@ -2,10 +2,16 @@ from pathlib import Path
 
 import pytest
 
-from gateway.image.build import source_epoch
+from gateway.image.build import alone_in, source_epoch
 from gateway.image.plan import BuildError
 
 TOP = Path(__file__).parents[4]
+
+
+def test_one_build_at_a_time_in_a_folder(tmp_path: Path) -> None:
+    for _ in range(2):
+        with alone_in(tmp_path / "out"), pytest.raises(BuildError, match="another build"), alone_in(tmp_path / "out"):
+            pass
 
 
 def test_the_time_of_a_build_is_that_of_its_sources(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
