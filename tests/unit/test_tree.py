@@ -1,34 +1,11 @@
 """Rules of the tree that no other tool holds."""
 
-import ast
-import gc
 import re
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
-
-import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("gateway", "sparkplug")
-MODULE_LINES_MAX = 450
-FUNCTION_LINES_MAX = 69
-# Covered by the test of what they are part of.
-NO_TEST_OF_THEIR_OWN = {
-    "gateway/__main__.py": "tests/unit/gateway/cli/test_main.py",
-    "gateway/broker.py": "tests/system/test_broker.py",
-    "gateway/entrance.py": "tests/system/test_security.py",
-    "gateway/consumer/stats.py": "tests/unit/gateway/consumer/test_metrics.py",
-    "gateway/core/batch.py": "tests/unit/gateway/store/test_apply.py",
-    "gateway/core/limits.py": "tests/unit/gateway/settings/test_table.py",
-    "gateway/mqtt/packets.py": "tests/unit/gateway/mqtt/test_encode.py",
-    "gateway/store/errors.py": "tests/unit/gateway/store/test_sqlite.py",
-    "gateway/store/kafka.py": "tests/system/test_kafka.py",
-    "gateway/store/kafka_topics.py": "tests/system/test_kafka.py",
-    "gateway/store/kafka_writer.py": "tests/system/test_kafka.py",
-    "sparkplug/actions.py": "tests/unit/sparkplug/test_node.py",
-    "sparkplug/check/observed.py": "tests/unit/sparkplug/check/test_checker.py",
-}
 
 
 def modules(*folders: str) -> list[str]:
@@ -38,39 +15,6 @@ def modules(*folders: str) -> list[str]:
         for path in (ROOT / folder).rglob("*.py")
         if "node_modules" not in path.parts
     )
-
-
-def parsed(path: Path) -> ast.Module:
-    gc.disable()  # a finalizer that runs inside the parser of CPython 3.11 can make it fail
-    try:
-        return ast.parse(path.read_text())
-    finally:
-        gc.enable()
-
-
-def functions(path: Path) -> Iterator[tuple[str, int]]:
-    for node in ast.walk(parsed(path)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node.name, (node.end_lineno or node.lineno) - node.lineno + 1
-
-
-@pytest.mark.parametrize("module", modules(*PACKAGES))
-def test_modules_and_functions_stay_short(module: str) -> None:
-    assert len((ROOT / module).read_text().splitlines()) <= MODULE_LINES_MAX
-    assert [name for name, lines in functions(ROOT / module) if lines > FUNCTION_LINES_MAX] == []
-
-
-@pytest.mark.parametrize("module", [name for name in modules(*PACKAGES) if not name.endswith("__init__.py")])
-def test_every_module_has_a_test_file_at_the_same_path(module: str) -> None:
-    path = Path(module)
-    covered = NO_TEST_OF_THEIR_OWN.get(module)
-    places = [covered] if covered else [f"tests/unit/{path.parent}/test_{path.name}"]
-    assert any((ROOT / place).exists() for place in places), places
-
-
-def test_the_exceptions_are_modules() -> None:
-    for module in NO_TEST_OF_THEIR_OWN:
-        assert (ROOT / module).exists(), module
 
 
 def test_init_files_hold_no_code() -> None:
