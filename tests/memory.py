@@ -67,6 +67,9 @@ class DictStore:
         self.meta.update(batch.meta)
         for segment in batch.dead_segments:
             self.segments.pop(segment, None)
+        for segment, last, targets, records in batch.compacted:
+            assert segment in self.segments, "a deleted segment was written again"
+            self.segments[segment] = last, targets, records
         if batch.segment_id:
             assert batch.segment_id not in self.segments, "sequence numbers were used twice"
             self.segments[batch.segment_id] = batch.segment_last, batch.targets, batch.records

@@ -1,7 +1,7 @@
 """What one commit carries to the store, and what the store gives back at the start."""
 
 from collections.abc import Iterable, Sequence
-from typing import final
+from typing import Final, final
 
 # (sid, client id or "$share/group/filter", kind 0 session 1 shared group, session expiry in s, deadline in ms or 0)
 SessionRow = tuple[int, str, int, int, int]
@@ -9,6 +9,10 @@ SessionRow = tuple[int, str, int, int, int]
 SubscriptionRow = tuple[int, str, int, int]
 # (segment_id, segment_last, targets)
 SegmentRow = tuple[int, int, bytes]
+# The result of reading one stored segment: (segment_id, records). Records are None after an I/O error (try later),
+# b"" when the row is missing or corrupt, and PARTIAL followed by the intact records when only some are corrupt.
+ReadRow = tuple[int, bytes | None]
+PARTIAL: Final = b"\xff"
 
 
 @final
@@ -26,6 +30,8 @@ class Batch:
         self.targets: bytes = b""  # who must get how much of it; read at the start without the records
         self.records: bytes = b""
         self.dead_segments: list[int] = []  # settled by all: delete
+        self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
+        self.measure: bool = False  # the store's size must be up to date when this commit is reported
         self.sessions: list[SessionRow] = []  # insert or replace
         self.gone: list[int] = []  # sids: delete session, cursor and subscriptions (before the inserts of this batch)
         self.cursors: dict[int, bytes] = {}  # sid -> packed state, insert or replace

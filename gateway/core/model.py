@@ -250,6 +250,7 @@ class Session:
         self.id_asked: i64 = 0  # gateway ms
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
         self.awaiting_since: dict[int, int] = {}  # gateway ms; only while such ids are given up after a time
+        self.incomplete: bool = False  # stored rows of it were lost: its client must subscribe again
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk
         self.feeds: Fifo[Feed] = Fifo()  # retained messages that wait for room
