@@ -62,6 +62,10 @@ _APPLY: Final = f"INSERT INTO apply ({_COLUMNS}) VALUES ({', '.join('?' * len(_C
 _LOG_COLUMNS: Final = 7
 _LOG_STEPS: Final = 2
 _APPLY_LOG: Final = f"INSERT INTO apply_log VALUES ({', '.join('?' * _LOG_COLUMNS)})"
+_DELETE_SEGMENTS: Final = "DELETE FROM segment WHERE id IN (SELECT value FROM json_each(?))"
+_INSERT_SEGMENT: Final = (
+    "INSERT OR REPLACE INTO segment (id, last, targets_crc, records_crc, targets, records) VALUES (?, ?, ?, ?, ?, ?)"
+)
 
 
 def prepare(connection: sqlite3.Connection) -> None:
@@ -75,6 +79,22 @@ def prepare(connection: sqlite3.Connection) -> None:
 
 def commit(connection: sqlite3.Connection, batch: Batch) -> None:
     """Write all of the batch or nothing, on a prepared connection. Raises sqlite3.Error."""
+    if not batch.compacted:
+        _apply(connection, batch)
+        return
+    with connection:
+        connection.execute("BEGIN IMMEDIATE")
+        # Delete all rows first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
+        connection.execute(_DELETE_SEGMENTS, (_rows([row[0] for row in batch.compacted]),))
+        connection.executemany(_INSERT_SEGMENT, [_segment(*row) for row in sorted(batch.compacted)])
+        _apply(connection, batch)  # last, so that a segment that is both compacted and dead is deleted
+
+
+def _segment(id: int, last: int, targets: bytes, records: bytes) -> Parameters:
+    return id, last, crc32(targets), crc32(records), targets, records
+
+
+def _apply(connection: sqlite3.Connection, batch: Batch) -> None:
     values = _parameters(batch)
     if any(values[_LOG_COLUMNS:]):
         connection.execute(_APPLY, values)
@@ -90,12 +110,7 @@ def _parameters(batch: Batch) -> Parameters:
     bridge, used = _pack(batch.bridge, packed, used)
     delayed, used = _pack(batch.delayed, packed, used)
     return (
-        batch.segment_id,
-        batch.segment_last,
-        crc32(batch.targets),
-        crc32(batch.records),
-        batch.targets,
-        batch.records,
+        *_segment(batch.segment_id, batch.segment_last, batch.targets, batch.records),
         _rows(batch.dead_segments),
         _rows(batch.gone),
         _rows(batch.sessions),

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.core.batch import Batch, Snapshot
+from gateway.core.batch import Batch, ReadRow, Snapshot
 from gateway.core.limits import NEVER
 from gateway.store.connection import one_line
 from gateway.store.load import load
@@ -84,7 +84,7 @@ class FrozenStore:
             raise
         return connection
 
-    def read_now(self, ids: list[int]) -> list[tuple[int, bytes]]:
+    def read_now(self, ids: list[int]) -> list[ReadRow]:
         return [(id, b"") for id in ids] if self._reader is None else self._reader.fetch(ids)
 
     def start(self) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, ReadRow
 from gateway.core.router import Router
 from gateway.log import Log
 from gateway.store.clock import offset_at_start, read_clocks, stamp
@@ -113,7 +113,7 @@ class StorePump:
         assert self._loop is not None
         self._loop.call_soon_threadsafe(self._done, number, error)
 
-    def on_read(self, token: int, rows: list[tuple[int, bytes]]) -> None:
+    def on_read(self, token: int, rows: list[ReadRow]) -> None:
         """The store's thread: the answer of a read."""
         assert self._loop is not None
         self._loop.call_soon_threadsafe(self._segments, token, rows)
@@ -136,7 +136,7 @@ class StorePump:
             self._stamp_at = now + RETRY_MS
         self._answered()
 
-    def _segments(self, token: int, rows: list[tuple[int, bytes]]) -> None:
+    def _segments(self, token: int, rows: list[ReadRow]) -> None:
         self._router.on_segments(token, rows, self._now())
         self._answered()
 

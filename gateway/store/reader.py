@@ -8,13 +8,14 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Final, final
 
+from gateway.core.batch import ReadRow
 from gateway.process import COURTESY, give_way
 from gateway.store.connection import Connect, one_line
 from gateway.store.load import read_segments
 
 _log: Final = logging.getLogger("forebay.store")
 
-OnRead = Callable[[int, list[tuple[int, bytes]]], None]
+OnRead = Callable[[int, list[ReadRow]], None]
 
 
 @final
@@ -55,7 +56,7 @@ class SegmentReader:
             COURTESY.step_aside()
             self._on_read(token, self.fetch(ids))
 
-    def fetch(self, ids: list[int]) -> list[tuple[int, bytes]]:
+    def fetch(self, ids: list[int]) -> list[ReadRow]:
         """The records of these segments, now, on this thread."""
         try:
             found = read_segments(self._connection, json.dumps(ids))

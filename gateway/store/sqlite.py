@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.batch import Batch, Snapshot
+from gateway.core.batch import Batch, ReadRow, Snapshot
 from gateway.store import salvage
 from gateway.store.connection import PAGE_BYTES, connect, is_damage, one_line
 from gateway.store.errors import StoreError
@@ -123,7 +123,7 @@ class Store:
     def _connect_reader(self) -> sqlite3.Connection:
         return connect(self._path, self._durability, _READER_CACHE_BYTES)
 
-    def read_now(self, ids: list[int]) -> list[tuple[int, bytes]]:
+    def read_now(self, ids: list[int]) -> list[ReadRow]:
         """Records of segments on the caller's thread; only before ``start``."""
         assert self._reader is not None and not self._running
         return self._reader.fetch(ids)

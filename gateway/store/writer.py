@@ -135,6 +135,8 @@ class Writer:
                 continue
             COURTESY.step_aside()
             reason = self._commit(job)
+            if job.measure:
+                self._gauge()
             COURTESY.step_aside()
             self._on_done(job.number, reason)
             self._after_commit()

@@ -186,3 +186,19 @@ def test_the_thread_answers_when_it_comes_to_it(opened: Open) -> None:
     release.set()
     assert answered.wait(WAIT_S)
     assert store.commit(full_batch(1)) is None
+
+
+def test_compaction_frees_pages_and_is_measured_before_it_is_reported(opened: Callable[..., Opened]) -> None:
+    one = opened(durability="os")
+    for number in range(1, 101):
+        batch = Batch(number)
+        batch.segment_id = batch.segment_last = number
+        batch.records, batch.measure = bytes(3000), True
+        assert one.commit(batch) is None
+    before = one.store.used_bytes()
+    batch = Batch(101)
+    batch.compacted = [(number, number, b"", b"small") for number in range(1, 101)]
+    batch.dead_segments, batch.measure = [2], True
+    assert one.commit(batch) is None
+    assert before - one.store.used_bytes() > 90 * 4096
+    assert one.read(1, 2) == [(1, b"small"), (2, b"")]
