@@ -194,7 +194,7 @@ def _wheel(python: Path, target: Target) -> Path:
         # one path for all builds: what is compiled says where it came from
         env = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "1", "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
         flags += f" -g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
-        env |= target.env | {"CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
+        env |= {**target.env, "CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
         print("compiling (two minutes) ...", file=sys.stderr, flush=True)
         shutil.rmtree(kept, ignore_errors=True)
         pip = (python, "-m", "pip", "-q", "--disable-pip-version-check")
@@ -209,7 +209,7 @@ def _environment(tree: Path, debian: str, python: Path, wheel: Path, target: Tar
     site = home / "lib" / f"python{version}" / "site-packages"
     (home / "bin").mkdir(parents=True)
     site.mkdir(parents=True)
-    pip = (
+    pip: tuple[str | Path, ...] = (
         python,
         "-m",
         "pip",
