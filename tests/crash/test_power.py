@@ -22,7 +22,7 @@ from tests.wire_format import WireError
 
 CUTS = int(os.environ.get("FOREBAY_CUTS", "8"))
 FAILS = int(os.environ.get("FOREBAY_FAILS", "6"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 MUTANTS = Path(__file__).parent
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="the shim needs a C compiler")

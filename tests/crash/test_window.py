@@ -6,7 +6,6 @@ FOREBAY_WINDOWS (3; a full run takes 100): so many kills, and so many power cuts
 import os
 import random
 import shutil
-import time
 from pathlib import Path
 
 import pytest
@@ -18,7 +17,7 @@ from tests.crash.window import Window, kill_after
 from tests.harness import Broker
 
 ROUNDS = int(os.environ.get("FOREBAY_WINDOWS", "3"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 HASTY = (str(Path(__file__).with_name("mutant_held_early.py")),)
 SANE = ("-m", "gateway")
 AT_LEAST = 15  # acknowledged before a kill

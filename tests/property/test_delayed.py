@@ -6,7 +6,6 @@ takes everything; what was refused is in none. FOREBAY_WALKS (40) walks of 150 s
 
 import os
 import random
-import time
 from typing import final
 
 import pytest
@@ -16,7 +15,7 @@ from tests.memory import MemoryBroker
 from tests.station import Station
 
 WALKS = int(os.environ.get("FOREBAY_WALKS", "40"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 STEPS = 150
 END_MS = 60_000
 

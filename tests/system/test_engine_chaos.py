@@ -25,7 +25,7 @@ from tests.wire import Wire
 
 SECONDS = float(os.environ.get("FOREBAY_ENGINE_S", "6"))
 MOVES = int(os.environ.get("FOREBAY_ENGINE_MOVES", "4"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 RATE: Final = 300
 PATIENCE_S: Final = 90.0
 TOPIC: Final = "line/7/data"

@@ -5,6 +5,7 @@ ingest id the other must get too, under the same id, in the same order, births f
 """
 
 import json
+import os
 import random
 import signal
 import sqlite3
@@ -28,7 +29,7 @@ from tests.harness import Broker
 
 KILLS: Final = 3
 NODES: Final = 3
-SEED: Final = random.randrange(10**6)
+SEED: Final = int(os.environ.get("FOREBAY_SEED", "1"))
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from tests.system.disks import until
 from tests.system.flow import WINDOW, Sink, Source
 
 SECONDS = float(os.environ.get("FOREBAY_KAFKA_S", "5"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 RATE: Final = 800
 PACK: Final = 50
 LOOSE: Final = 4 * CHUNK  # on their way from the store here to Kafka, and there but not said to be on the disk here

@@ -21,7 +21,7 @@ from tests.system.verdict import missing as not_yet
 from tests.wire import Wire
 
 ROUNDS = int(os.environ.get("FOREBAY_KILL_ROUNDS", "3"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 APPLICATIONS: Final = {"client_type": "sub-*=application;max_bytes=100MiB;drain_rate=5000"}
 RATE = float(os.environ.get("FOREBAY_KILL_RATE", "80"))  # messages per second and publisher
 

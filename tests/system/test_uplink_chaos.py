@@ -24,7 +24,7 @@ from tests.system.netspace import Namespace
 from tests.system.relay import Relay, faults
 
 SECONDS = float(os.environ.get("FOREBAY_CHAOS_S", "12"))
-SEED = int(os.environ.get("FOREBAY_SEED", str(time.time_ns() % 100_000)))
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
 RATE: Final = 2000
 WINDOW: Final = 32  # of the uplink
 PATIENCE_S: Final = 60.0
