@@ -2,6 +2,7 @@
 
 import contextlib
 import importlib.util
+import json
 import os
 import secrets
 import signal
@@ -9,6 +10,7 @@ import socket
 import subprocess
 import sys
 import time
+import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self, final
@@ -51,6 +53,15 @@ def gateway_root() -> Path:
     return Path(next(iter(spec.submodule_search_locations))).resolve().parent
 
 
+def modules_to_compile() -> list[str]:
+    """List the modules of the package under test that pyproject.toml gives to mypyc."""
+    project = tomllib.loads((REPO / "pyproject.toml").read_text())
+    patterns = project["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["mypyc"]["include"]
+    root = gateway_root()
+    paths = sorted(path for pattern in patterns for path in root.glob(pattern.lstrip("/")))
+    return [".".join(path.relative_to(root).with_suffix("").parts) for path in paths if path.stem != "__init__"]
+
+
 def beside_env() -> dict[str, str]:
     """The environment of a process that runs a module of these tests with the gateway of this process."""
     return {**os.environ, "PYTHONPATH": os.pathsep.join([str(gateway_root()), str(REPO)])}
@@ -78,15 +89,19 @@ class Server:
     def environment(self) -> dict[str, str]:
         return {**os.environ, **self.env}
 
+    def _prepare(self) -> tuple[list[str], dict[str, str]]:
+        """Return the command and environment of the next start."""
+        return self.command(), self.environment()
+
     def start(self, wait: bool = True) -> Self:
         """Start the process; with ``wait`` return once it accepts connections (RuntimeError with its log if not)."""
         assert self.process is None or self.process.poll() is not None, "already running"
         self.log_file.parent.mkdir(parents=True, exist_ok=True)
+        command, env = self._prepare()
         with self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
-                self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=self.environment(), cwd=self.log_file.parent,
-            )  # fmt: skip
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env, cwd=self.log_file.parent
+            )
         if wait:
             self.wait_ready()
         return self
@@ -167,18 +182,22 @@ class Broker(Server):
     by a script of the tests; ``root`` is the directory that ``gateway`` comes from instead; ``faketime`` (``+14d``,
     ``-1y``, ``+0``) runs it under libfaketime with a true monotonic clock, and ``set_faketime`` moves the wall clock
     while it runs.
+
+    Loading the command line takes two thirds of a start. So a broker that has only ``settings`` is started the way
+    ``forebay run`` would start it, without that command. ``cli=True`` always uses the real command.
     """
 
     def __init__(
         self, data_dir: Path, settings: Mapping[str, object] | None = None, env: Mapping[str, str] | None = None,
         preload: Sequence[str | Path] = (), python: str = sys.executable, faketime: str | None = None,
         port: int | None = None, entry: Sequence[str] = ("-m", "gateway"), arguments: Sequence[str] = (),
-        root: Path | None = None,
+        root: Path | None = None, cli: bool = False,
     ) -> None:  # fmt: skip
         super().__init__(data_dir, port, env)
         self.settings = {"board": "none", "safe_mode.crashes": "never", **(settings or {})}  # whatever the tests run on
         self.preload = [str(path) for path in preload]
         self.root = root or gateway_root()
+        self.cli = cli
         self.python, self.entry, self.arguments = python, list(entry), list(arguments)
         self.faketime_file = self.data_dir.with_name(self.data_dir.name + ".faketime")
         self.faketime = faketime
@@ -195,15 +214,32 @@ class Broker(Server):
     def command(self) -> list[str]:
         line = [self.python, *self.entry, "run", "--listen", f"127.0.0.1:{self.port}"]
         line += ["--data-dir", str(self.data_dir)]
-        for key, value in self.settings.items():
-            shown = str(value).lower() if isinstance(value, bool) else str(value)
-            line += ["--set", f"{key}={shown}"]
+        for assignment in self._assignments():
+            line += ["--set", assignment]
         return line + self.arguments
+
+    def _assignments(self) -> list[str]:
+        return [
+            f"{key}={str(value).lower() if isinstance(value, bool) else value}" for key, value in self.settings.items()
+        ]
+
+    def _prepare(self) -> tuple[list[str], dict[str, str]]:
+        same_program = (self.python, self.entry, self.root) == (sys.executable, ["-m", "gateway"], gateway_root())
+        customized = self.arguments or self.env or self.preload or self.faketime or "FOREBAY_CONFIG" in os.environ
+        if self.cli or customized or not same_program:
+            return super()._prepare()
+        from gateway.cli.run import DATABASE, GIVES_BACK, create
+
+        create(self.log_file.parent / self.data_dir / DATABASE)
+        options = [("listen", [f"127.0.0.1:{self.port}"]), ("data_dir", str(self.data_dir))]
+        sources = json.dumps([None, self._assignments(), options])
+        return [self.python, "-P", "-m", "gateway.broker", sources], {**GIVES_BACK, **self.environment()}
 
     def environment(self) -> dict[str, str]:
         env = super().environment()
         env["PYTHONPATH"] = os.pathsep.join(filter(None, [str(self.root), str(REPO), env.get("PYTHONPATH", "")]))
         env["PYTHONUNBUFFERED"] = "1"
+        env.pop("PYTHONDONTWRITEBYTECODE", None)  # else every start from a source tree parses it again
         preload = list(self.preload)
         if self.faketime is not None:
             library = next((path for path in FAKETIME_LIBRARIES if Path(path).exists()), None)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, SAVE_CHANGES, Row
-from tests.harness import Broker, Mosquitto, Server, build_c, gateway_root
+from tests.harness import Broker, Mosquitto, Server, build_c, gateway_root, modules_to_compile
 
 Figures = dict[str, Any]
 NICE: Final = -20
@@ -22,11 +22,7 @@ BEHIND: Final = ("chrt", "--idle", "0")
 
 def interpreted_modules() -> list[str]:
     """Modules that ought to be compiled and are not (mypyc falls back to the .py without a word)."""
-    root = gateway_root()
-    sources = [path for part in ("mqtt", "core") for path in sorted((root / "gateway" / part).glob("*.py"))]
-    sources += [root / "gateway" / "net" / "connection.py", root / "sparkplug" / "scan.py"]
-    names = [".".join(path.relative_to(root).with_suffix("").parts) for path in sources if path.stem != "__init__"]
-    specs = {name: importlib.util.find_spec(name) for name in names}
+    specs = {name: importlib.util.find_spec(name) for name in modules_to_compile()}
     return [name for name, spec in specs.items() if spec is None or not str(spec.origin).endswith(".so")]
 
 
