@@ -1,0 +1,69 @@
+"""The cache of compiled modules: when it is valid, and how it gets into a wheel."""
+
+import runpy
+import shutil
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+
+from tests.harness import REPO
+
+TOOL = runpy.run_path(str(REPO / "tools" / "compiled.py"))
+FILES = {
+    "gateway/core/nested/queue.py": "from sparkplug import names\n",
+    "sparkplug/names.py": "import sparkplug.constants\n",
+    "sparkplug/constants.py": "",
+    "gateway/cli/main.py": "import gateway.core.nested.queue\n",
+}
+
+
+@pytest.fixture
+def tree(tmp_path: Path) -> Path:
+    shutil.copy(REPO / "pyproject.toml", tmp_path)
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("name", "recompiles"),
+    [
+        ("gateway/core/nested/queue.py", True),
+        ("gateway/core/new.py", True),
+        ("sparkplug/constants.py", True),
+        ("gateway/cli/main.py", False),
+        ("pyproject.toml", False),
+    ],
+)
+def test_key_follows_compiled_sources_and_their_imports(tree: Path, name: str, recompiles: bool) -> None:
+    before = TOOL["key"](tree)
+    with (tree / name).open("a") as file:
+        file.write("changed = 1\n")
+    assert (TOOL["key"](tree) != before) == recompiles
+
+
+def test_key_follows_flags_and_options(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    keys = {TOOL["key"](tree)}
+    monkeypatch.setenv("CPPFLAGS", "-DCHANGED")
+    keys.add(TOOL["key"](tree))
+    project = tree / "pyproject.toml"
+    project.write_text(project.read_text().replace('opt_level = "3"', 'opt_level = "0"'))
+    keys.add(TOOL["key"](tree))
+    assert len(keys) == 3
+
+
+def test_merge_takes_only_extension_modules_from_the_cache(tmp_path: Path) -> None:
+    for wheel, names in {"old": ["a.so", "a.py", "removed.py"], "new": ["a.py"]}.items():
+        with ZipFile(tmp_path / wheel, "w") as archive:
+            for name in names:
+                archive.writestr(name, wheel)
+            archive.writestr(f"{wheel}.dist-info/RECORD", "".join(f"{name},{wheel},3\n" for name in names))
+    TOOL["merge"](tmp_path / "old", tmp_path / "new", tmp_path / "merged")
+    with ZipFile(tmp_path / "merged") as merged:
+        assert {name: merged.read(name) for name in merged.namelist()} == {
+            "a.so": b"old",
+            "a.py": b"new",
+            "new.dist-info/RECORD": b"a.so,old,3\na.py,new,3\n",
+        }
