@@ -1,21 +1,26 @@
-.PHONY: help run test image soak lint format bench drill docs lock clean
-SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name '*.py' -o -name '*.typed' -o -path 'systemd/*.*' -o -path '*/devices/*' -o -path '*/boards/*' -o -path '*/web/*/*.*') pyproject.toml
-# -P: the working tree must not shadow what is installed
-PYTEST := PYTHONSAFEPATH=1 .venv/bin/pytest
-INSIDE := $(addprefix tests/,unit/ conformance/ property/)
-# a process for each core, each file in one of them
-APART := -n auto --dist loadfile
+.PHONY: help run test test-slow image soak lint format bench drill docs lock clean
+SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
+# The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
+PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
+# More workers than cores, because many tests wait. Files start in directory order, so the short unit tests come last.
+JOBS ?= $(shell echo $$(( ($$(nproc) * 3 + 1) / 2 )))
+SUITE = $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder --durations=30 --ignore tests/image
+INSTALLED = FOREBAY_EXPECT=$$(cat .venv/.installed) $(SUITE)
+INTERPRETED = FOREBAY_EXPECT=interpreted PYTHONPATH=. $(SUITE)
 
 help:  ## show this list
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## /  make \1\t/' | expand -t 16
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 18
 
 run: .venv/.installed  ## install into .venv and start the broker on 127.0.0.1:1883, data in ./var
 	@exec .venv/bin/forebay run --data-dir var
 
-test: .venv/.dev .venv/.installed  ## run every test: the compiled package, then the in-memory parts interpreted
-	FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) $(APART) $(INSIDE)
-	FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) $(APART) $(filter-out $(INSIDE) tests/bench/ tests/image/ tests/__pycache__/,$(wildcard tests/*/))
-	FOREBAY_EXPECT=interpreted PYTHONPATH=. $(PYTEST) $(APART) $(INSIDE)
+test: .venv/.dev .venv/.installed  ## run the fast tests; those of compiled modules also run interpreted
+	$(INSTALLED) -m 'not slow'
+	$(INTERPRETED) -m 'both_builds and not slow'
+
+test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, browser, fuzzing, NATS and Kafka
+	$(INSTALLED) -m slow
+	$(INTERPRETED) -m 'both_builds and slow'
 
 image: $(if $(filter test faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi); TASK=test, faults, update-test: in QEMU; TASK=twice compares
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
@@ -56,5 +61,5 @@ clean:  ## remove what the other targets made, but not ./var
 .venv/.dev: requirements/dev.txt tools/setup
 	@tools/setup dev
 
-.venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/cflags
+.venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/cflags
 	@tools/setup run

@@ -1,4 +1,4 @@
-"""Says which build is under test and makes sure of it."""
+"""Verify which build is under test, fix the random seeds and assign the test tiers."""
 
 import importlib
 import os
@@ -8,10 +8,16 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import tiers
+from tests.harness import modules_to_compile
+
 EXPECT = os.environ.get("FOREBAY_EXPECT", "")
+SEED = os.environ.get("FOREBAY_SEED")
 
 # A busy machine is no finding.
-settings.register_profile("forebay", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "forebay", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=SEED is None
+)
 settings.load_profile("forebay")
 
 
@@ -26,21 +32,22 @@ def pytest_report_header() -> str:
     return f"forebay: {kind}, from {Path(str(packets.__file__)).parent.parent}"
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m deselects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        for marker in tiers.markers(item.nodeid):
+            item.add_marker(marker)
+
+
+@pytest.hookimpl(tryfirst=True)  # before Hypothesis reads its seed
 def pytest_configure(config: pytest.Config) -> None:
     """A run that was asked for one build must not quietly test the other."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # a background job's; what tests start would inherit it
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    if config.option.hypothesis_seed is None:
+        config.option.hypothesis_seed = SEED
     if not EXPECT:
         return
-    import gateway
-
-    root = Path(str(gateway.__file__)).parent
-    modules = [
-        f"gateway.{path.parent.name}.{path.stem}" for part in ("mqtt", "core") for path in (root / part).glob("*.py")
-    ]
-    modules += ["gateway.net.connection", "sparkplug.scan"]
-    wrong = [
-        name for name in modules if not name.endswith("__init__") and _is_compiled(name) is not (EXPECT == "compiled")
-    ]
+    wrong = [name for name in modules_to_compile() if _is_compiled(name) is not (EXPECT == "compiled")]
     if wrong:
         raise pytest.UsageError(f"expected everything {EXPECT}, but these are not: {', '.join(wrong)}")

@@ -35,11 +35,10 @@ def test_no_build_is_left_in_the_tree() -> None:
     assert [str(path) for folder in PACKAGES for path in (ROOT / folder).rglob("*.so")] == []
 
 
-def test_make_help_lists_every_target_and_there_are_few() -> None:
-    targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+def test_make_help_lists_every_target() -> None:
+    targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     shown = subprocess.run(["make", "-s", "help"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    assert re.findall(r"^  make ([a-z]+) +\S", shown, re.MULTILINE) == targets
-    assert len(targets) <= 12
+    assert re.findall(r"^  make ([a-z-]+) +\S", shown, re.MULTILINE) == targets
 
 
 def test_the_pins_name_no_address() -> None:
@@ -50,7 +49,5 @@ def test_the_pins_name_no_address() -> None:
         assert all("==" in line for line in text.splitlines() if line and not line.startswith(" "))
 
 
-def test_the_ci_script_runs_lint_and_test() -> None:
-    script = (ROOT / ".ci" / "run").read_text()
-    assert "make lint" in script
-    assert "make test" in script
+def test_the_ci_script_runs_lint_and_both_tiers() -> None:
+    assert {"make lint", "make test", "make test-slow"} <= set((ROOT / ".ci" / "run").read_text().splitlines())

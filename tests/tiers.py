@@ -1,0 +1,60 @@
+"""Assign tests to ``make test`` or ``make test-slow``. Patterns match test ids below tests/; ``*`` is the wildcard.
+
+A test can also be marked ``pytest.mark.slow`` or ``pytest.mark.both_builds`` in its own file.
+"""
+
+import re
+from typing import Final
+
+SLOW: Final = (
+    "browser/*",
+    "conformance/*[tcp*",  # the same cases run in memory in the fast tier
+    "crash/*",
+    "drill/test_drill.py*",
+    "fuzz/*",
+    "property/test_sessions.py*",
+    "system/*",
+    "unit/gateway/store/test_nats*",
+    "unit/gateway/test_client_brokers.py*",
+    "unit/tools/test_bench.py*",
+)
+# Exceptions to SLOW: they keep real sockets, crashes, clients and a browser in the fast tier.
+SMOKE: Final = (
+    "browser/test_page.py::test_numbers_move_by_themselves",
+    "conformance/test_delivery.py*",
+    "conformance/test_parsing.py*",
+    "crash/test_power.py::test_power_cuts",
+    "system/test_kill.py::test_real_clients_on_both_sides[device]",
+    "system/test_readme.py*",
+)
+# Tests of the modules that mypyc compiles. They run a second time, interpreted, except over TCP.
+BOTH_BUILDS: Final = (
+    "conformance/*",
+    "property/test_codec.py*",
+    "property/test_delayed.py*",
+    "property/test_hold.py*",
+    "property/test_retained.py*",
+    "property/test_sessions.py*",
+    "property/test_sparkplug*",
+    "property/test_topics.py*",
+    "unit/gateway/core/*",
+    "unit/gateway/mqtt/*",
+    "unit/gateway/net/test_connection.py*",
+    "unit/sparkplug/test_scan.py*",
+)
+
+
+def _any_of(patterns: tuple[str, ...]) -> re.Pattern[str]:
+    return re.compile("|".join(re.escape(f"tests/{pattern}").replace(r"\*", ".*") for pattern in patterns))
+
+
+_SLOW, _SMOKE, _BOTH_BUILDS = map(_any_of, (SLOW, SMOKE, BOTH_BUILDS))
+
+
+def markers(test_id: str) -> list[str]:
+    found = []
+    if _SLOW.fullmatch(test_id) and not _SMOKE.fullmatch(test_id):
+        found.append("slow")
+    if _BOTH_BUILDS.fullmatch(test_id) and "[tcp" not in test_id:
+        found.append("both_builds")
+    return found

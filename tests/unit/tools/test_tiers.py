@@ -1,0 +1,29 @@
+"""The assignment of tests to tiers."""
+
+import pytest
+
+from tests import tiers
+from tests.harness import REPO
+
+
+@pytest.mark.parametrize("pattern", [*tiers.SLOW, *tiers.SMOKE, *tiers.BOTH_BUILDS])
+def test_pattern_names_existing_tests(pattern: str) -> None:
+    """Otherwise a rename would silently remove a smoke test or an interpreted run."""
+    path, _, function = pattern.partition("[")[0].partition("::")
+    files = list((REPO / "tests").glob(path))
+    assert files
+    assert not function or f"def {function}(" in files[0].read_text()
+
+
+@pytest.mark.parametrize(
+    ("test_id", "expected"),
+    [
+        ("conformance/test_wills.py::test_new[memory-5]", ["both_builds"]),
+        ("conformance/test_wills.py::test_new[tcp-5]", ["slow"]),
+        ("system/test_new.py::test_new", ["slow"]),
+        ("system/test_readme.py::test_new", []),
+        ("new/test_new.py::test_new", []),
+    ],
+)
+def test_markers(test_id: str, expected: list[str]) -> None:
+    assert tiers.markers(f"tests/{test_id}") == expected
