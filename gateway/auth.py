@@ -17,7 +17,7 @@ from gateway.hashing import matches
 from gateway.replacing import locked, replace
 
 MEMORY_KIB = 19 * 1024
-_NAME_CHARS_MAX = 1024
+NAME_CHARS_MAX = 1024
 
 
 class AuthError(Exception):
@@ -32,7 +32,7 @@ def check_user(name: str, password: bytes) -> None:
     """What a user is called and proves itself with. Raises UserError."""
     if not is_name(name):
         raise UserError(
-            f"{name!r}: expected a user name of 1 to {_NAME_CHARS_MAX} printable characters without a colon "
+            f"{name!r}: expected a user name of 1 to {NAME_CHARS_MAX} printable characters without a colon "
             "and without # at the start"
         )
     if not password:
@@ -41,7 +41,7 @@ def check_user(name: str, password: bytes) -> None:
 
 def is_name(name: str) -> bool:
     """Whether a user may be called so."""
-    return 0 < len(name) <= _NAME_CHARS_MAX and name.isprintable() and ":" not in name and name[0] != "#"
+    return 0 < len(name) <= NAME_CHARS_MAX and name.isprintable() and ":" not in name and name[0] != "#"
 
 
 def _hasher() -> PasswordHasher:
@@ -68,6 +68,14 @@ class Passwords:
 
     def reload(self) -> None:
         """Read the file again. Raises AuthError and keeps the users as they were."""
+        self.adopt(self.read())
+
+    def adopt(self, content: tuple[dict[str, str], list[str]]) -> None:
+        """Use the users that ``read`` returned."""
+        self._hashes, self.damage = content
+
+    def read(self) -> tuple[dict[str, str], list[str]]:
+        """Return the file's hashes by user, and its faults, without using them yet. Raises AuthError."""
         hashes: dict[str, str] = {}
         damage: list[str] = []
         for number, line in enumerate(_lines(self.path), 1):
@@ -80,7 +88,7 @@ class Passwords:
                 damage.append(f'{self.path}: line {number}: a second line for "{name}"; the first one counts')
             else:
                 hashes[name] = hashed
-        self._hashes, self.damage = hashes, damage
+        return hashes, damage
 
     def verify(self, username: str, password: bytes) -> bool:
         """Whether this user has this password. Blocks for the time of one hash."""

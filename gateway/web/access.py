@@ -82,7 +82,7 @@ class Access:
             user, session, mark = self._cookies.loads(request.cookies.get(COOKIE, ""), max_age=LOGIN_S)
         except (BadData, ValueError, TypeError):
             return Visitor("", secrets.token_urlsafe(16), True)
-        if session in self._ended or (user and mark != self._mark(user)):
+        if session in self._ended or (user and (not mark or mark != self._mark(user))):
             return Visitor("", secrets.token_urlsafe(16), True)
         return Visitor(user, session, False)
 
@@ -108,6 +108,7 @@ class Access:
         """A visitor with that name, or None. Raises BusyError before anything is hashed."""
         if not await self.knows(address, user, password, self._roles.operates):
             return None
+        self._guesses.right(address, user)
         return Visitor(user, secrets.token_urlsafe(16), True)
 
     async def knows(self, address: str, user: str, password: str, may: Callable[[str], bool]) -> bool:
@@ -116,17 +117,17 @@ class Access:
         if self._waiting >= HASHES_WAITING_MAX:
             raise BusyError(1)
         # counted before it is known: many at a time are not told apart from many in a row
-        self._guesses.wrong(address)
+        self._guesses.wrong(address, user)
         self._waiting += 1
         try:
-            self._refresh()
+            mark = self._mark(user)
             loop = asyncio.get_running_loop()
             right = await loop.run_in_executor(self._pool, self._passwords.verify, user, password.encode())
         finally:
             self._waiting -= 1
-        if not (right and may(user)):
+        if not (right and mark == self._mark(user) and may(user)):  # the user may have changed during the hash
             return False
-        self._guesses.right(address)
+        self._guesses.undo(address, user)
         return True
 
     async def basic(self, request: Request) -> bool:

@@ -5,6 +5,8 @@ from collections.abc import Callable
 from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Final, final
 
+from gateway.auth import NAME_CHARS_MAX
+
 FAILURES_MAX: Final = 5  # of an address, before it is refused unheard
 FAILURES_S: Final = 300.0  # for so long
 ADDRESSES_MAX: Final = 1000
@@ -24,27 +26,38 @@ class Guesses:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._failures: OrderedDict[str, tuple[int, float]] = OrderedDict()  # address -> how many, until when
+        self._failures: OrderedDict[str, list[tuple[str, float]]] = OrderedDict()  # address -> (user, expiry)
 
     def check(self, address: str) -> None:
         """Raises BusyError where this address has to wait."""
-        count, until = self._failures.get(network(address), (0, 0.0))
-        now = self._clock()
-        if count >= FAILURES_MAX and now < until:
-            raise BusyError(int(until - now) + 1)
+        failures = self._current(address)
+        if len(failures) >= FAILURES_MAX:
+            raise BusyError(int(failures[-1][1] - self._clock()) + 1)
 
-    def wrong(self, address: str) -> None:
-        """One more; may be said before it is known, and taken back with ``right``."""
-        key, now = network(address), self._clock()
-        count, until = self._failures.get(key, (0, 0.0))
-        self._failures[key] = (count if now < until else 0) + 1, now + FAILURES_S
+    def wrong(self, address: str, user: str = "") -> None:
+        """Count a failure. An attempt may be counted before its result is known, and taken back with ``undo``."""
+        key = network(address)
+        failure = user[:NAME_CHARS_MAX], self._clock() + FAILURES_S
+        self._failures[key] = [*self._current(address), failure][-FAILURES_MAX:]
         self._failures.move_to_end(key)
         while len(self._failures) > ADDRESSES_MAX:
             self._failures.popitem(last=False)
 
-    def right(self, address: str) -> None:
-        """It knows what it says: what was wrong before was a slip."""
-        self._failures.pop(network(address), None)
+    def undo(self, address: str, user: str) -> None:
+        """Take back this user's last attempt only, so that a scraper does not reset the count for a guesser."""
+        failures = self._current(address)
+        own = [failure for failure in failures if failure[0] == user]
+        if own:
+            failures.remove(own[-1])
+
+    def right(self, address: str, user: str = "") -> None:
+        """Forget this user's failures after an interactive login. Those for other names still count."""
+        failures = self._current(address)
+        failures[:] = [failure for failure in failures if failure[0] != user]
+
+    def _current(self, address: str) -> list[tuple[str, float]]:
+        failures = self._failures.get(network(address), [])
+        return failures if failures and self._clock() < failures[-1][1] else []
 
 
 def network(address: str) -> str:

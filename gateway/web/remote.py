@@ -27,7 +27,7 @@ QUESTIONS: Final = frozenset(
     {"status", "sessions", "session", "uplinks", "doctor", "settings", "sparkplug_nodes", "bans"}
 )
 CHANGES: Final = frozenset(
-    {"remove", "discard", "uplink_pause", "uplink_resume", "sparkplug_rebirth", "reload", "config"}
+    {"remove", "reassign", "discard", "uplink_pause", "uplink_resume", "sparkplug_rebirth", "reload", "config"}
 )
 BYTES_MAX: Final = 65_536  # of a request
 REQUEST_S: Final = 10.0  # for all of it
@@ -59,7 +59,6 @@ class Remote:
             self._guesses.wrong(address)
             self._site.log.noise("remote control", f"{address} came for the control without a valid token", "warning")
             return _no(401, "the token is not known here, or was revoked", BEARER)
-        self._guesses.right(address)
         try:
             async with asyncio.timeout(REQUEST_S):
                 command = await _read(request)
@@ -94,7 +93,7 @@ class Remote:
         except NoBrokerError as error:
             return _no(503, str(error))
         if name in CHANGES:
-            said = " ".join(str(command[key]) for key in ("client_id", "name", "node") if key in command)
+            said = " ".join(str(command[key]) for key in ("client_id", "user", "name", "node") if key in command)
             said = said or ", ".join(command.get("set", ()))
             self._site.log.info(f"{name} {said}".strip() + f" by the token {holder.name} from {address}")
         return JSONResponse({"result": result})
