@@ -3,8 +3,11 @@
 from mypy_extensions import i64
 
 from gateway.core.backlog import settle
+from gateway.core.delivery import drop
 from gateway.core.feed import feed
 from gateway.core.hold import answered
+from gateway.core.identity import quoted
+from gateway.core.ledger import REFUSED
 from gateway.core.model import RELEASED, RELEASING, SENT, STAGED, Client, Delivery, Session
 from gateway.core.pump import pump, waits
 from gateway.core.refusal import refused
@@ -13,12 +16,16 @@ from gateway.core.state import RELEASE, Core
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import ProtocolError
 from gateway.mqtt.packets import PUBREL, V5, Ack
-from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND
+from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, reason_name
 
 
 def complete(core: Core, s: Session, d: Delivery, now: i64) -> None:
     """The delivery is over and its slot free."""
     s.settled += 1
+    free_slot(core, s, d, now)
+
+
+def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
     packet_id: int = d.packet_id
     del s.inflight[packet_id]
     if d.counted:
@@ -43,6 +50,19 @@ def settled(core: Core, d: Delivery, now: i64) -> None:
         settle(core, b, d, now)
 
 
+def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
+    """Handle a failing PUBACK or PUBREC. A subscriber does not get the message again [MQTT-4.4.0-2]."""
+    if s.uplink is not None:
+        refused(core, s, d, reason, now)
+        return
+    topic = quoted(d.message.topic.decode())
+    core.log.append(f"subscriber {quoted(s.client_id)} refused a message on {topic} ({reason_name(reason)}): dropped")
+    drop(core, s, d, REFUSED, now)
+    if d.qos == 2:
+        d.state = RELEASED
+    free_slot(core, s, d, now)
+
+
 def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
     """Any reason code ends the message [MQTT-4.3.2]; an unknown id settles nothing."""
     core.ledger.puback_received += 1
@@ -53,8 +73,8 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
         raise ProtocolError("PUBACK for a QoS 2 message")
     if d.state != SENT:
         return
-    if p.reason >= 0x80 and s.uplink is not None:
-        refused(core, s, d, p.reason, now)
+    if p.reason >= 0x80:
+        on_refusal(core, s, d, p.reason, now)
         return
     if d.backlog is not None:
         answered(core, s, d, now)
@@ -65,6 +85,8 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
 def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
     core.ledger.pubrec_received += 1
     d = s.inflight.get(p.packet_id)
+    if p.reason >= 0x80 and (d is None or d.state != SENT):
+        return  # no PUBREL follows a failing PUBREC (section 4.3.3)
     if d is None or d.state == STAGED:
         reason = PACKET_IDENTIFIER_NOT_FOUND if c.version == V5 else 0
         core.ledger.pubrel_sent += 1
@@ -73,14 +95,10 @@ def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
     if d.qos != 2:
         raise ProtocolError("PUBREC for a QoS 1 message")
     if d.state == SENT:
-        if p.reason >= 0x80 and s.uplink is not None:
-            refused(core, s, d, p.reason, now)
+        if p.reason >= 0x80:
+            on_refusal(core, s, d, p.reason, now)
             return
         settled(core, d, now)
-        if p.reason >= 0x80:
-            d.state = RELEASED
-            complete(core, s, d, now)
-            return
         if s.backlog is not None or d.backlog is not None:
             d.state = RELEASING
             core.dirty_session(s)

@@ -72,7 +72,8 @@ def test_a_refusal_ends_a_qos_2_message() -> None:
     client.ack("PUBREC", client.expect("PUBLISH").pid, 0x80)
     client.expect_nothing()
     s = session_of(b, "s")
-    assert (s.inflight, s.used, int(s.settled), backlog_of(b, "s").count) == ({}, 0, 1, 0)
+    assert (s.inflight, s.used, int(s.settled), backlog_of(b, "s").count) == ({}, 0, 0, 0)
+    assert core_of(b).ledger.drops(s.sid) == {"refused": 1}
 
 
 def test_a_refusal_of_what_is_still_to_be_sent_again_after_a_crash() -> None:
@@ -90,4 +91,4 @@ def test_a_refusal_of_what_is_still_to_be_sent_again_after_a_crash() -> None:
     client.ack("PUBCOMP", pids[0])
     client.expect_nothing()
     assert backlog_of(b, "s").count == 0
-    assert not core_of(b).ledger.dropped(session_of(b, "s").sid)
+    assert core_of(b).ledger.drops(session_of(b, "s").sid) == {"refused": 1}

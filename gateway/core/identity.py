@@ -1,0 +1,52 @@
+"""User names, how they were verified, and which users exist."""
+
+from typing import Final, NamedTuple, final
+
+# How a user name was verified. These numbers are stored.
+UNRECORDED: Final = 0  # stored by a version that did not record it
+UNVERIFIED: Final = 1  # no name, or one that the client only stated
+PASSWORD: Final = 2
+CERTIFICATE: Final = 3
+
+LOGGED_CHARS_MAX: Final = 200
+
+
+class Identity(NamedTuple):
+    """The publisher of a stored will or delayed message."""
+
+    user: str
+    proof: int
+
+
+@final
+class Users:
+    """The users that the gateway knows."""
+
+    def __init__(self) -> None:
+        self.passwords: set[str] | None = None  # names in the password file, None = there is no such file
+        self.certificates: bool = False  # client certificates identify users
+        self.removed: set[str] = set()
+        self.reserved: dict[str, str] = {}  # client id -> the only user who may create its session
+
+    def is_removed(self, user: str, proof: int) -> bool:
+        """Tell whether a user who once logged in with this proof no longer exists."""
+        if not user or proof == UNVERIFIED:
+            return False
+        passwords = self.passwords
+        return user in self.removed or (proof == PASSWORD and passwords is not None and user not in passwords)
+
+    def proof_for(self, user: str) -> int:
+        """Return how this user can log in, UNVERIFIED if there is no way."""
+        if self.passwords is not None and user in self.passwords:
+            return PASSWORD
+        return CERTIFICATE if user and self.certificates and user not in self.removed else UNVERIFIED
+
+
+def quoted(text: str) -> str:
+    """Quote and shorten client-supplied text for the log."""
+    return repr(text) if len(text) <= LOGGED_CHARS_MAX else repr(text[:LOGGED_CHARS_MAX]) + "..."
+
+
+def describe(peer: str, client_id: str, user: str) -> str:
+    """Name a connection in the log."""
+    return f"client {quoted(client_id)} from {peer}, " + (f"user {quoted(user)}" if user else "no user")
