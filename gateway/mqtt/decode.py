@@ -239,7 +239,7 @@ class Decoder:
         body = reader.varint() + reader.pos
         if body > end:
             raise MalformedPacket("PUBLISH ends inside its properties")
-        props, expiry, alias, identifiers = scan_message(data, reader.pos, body, packets.PUBLISH)
+        props, expiry, alias, identifiers = scan_message(data, reader.pos, body, packets.PUBLISH, self._server)
         if alias == 0 and not topic:
             raise ProtocolError("PUBLISH with neither a topic nor an alias")
         if self._server and identifiers is not None:

@@ -178,13 +178,15 @@ def _set_number(props: Properties, identifier: i64, value: int) -> None:
         props.maximum_packet_size = value
 
 
-def scan_message(data: bytes, pos: i64, end: i64, packet_type: int) -> tuple[bytes, int, int, list[int] | None]:
+def scan_message(
+    data: bytes, pos: i64, end: i64, packet_type: int, strict: bool = True
+) -> tuple[bytes, int, int, list[int] | None]:
     """What a server needs of the properties of a PUBLISH or WILL in ``data[pos:end]``, without a Properties.
 
     (the properties that are forwarded unaltered as received, message expiry
     in seconds or -1, topic alias of a PUBLISH or delay of a will in seconds
     (0 = absent), subscription identifiers or None). Checks and raises as
-    decode_properties does.
+    decode_properties does; ``strict`` also refuses an empty Response Topic.
     """
     reader = Reader(data, pos, end)
     carries: i64 = CARRIES[packet_type]
@@ -204,7 +206,8 @@ def scan_message(data: bytes, pos: i64, end: i64, packet_type: int) -> tuple[byt
             reader.text()
             reader.text()
         elif data_type == TYPE_TEXT:
-            _text(reader, identifier)
+            if not _text(reader, identifier) and identifier == RESPONSE_TOPIC and strict:
+                raise ProtocolError("response topic is empty")  # [MQTT-4.7.3-1]
         elif data_type == TYPE_BINARY:
             reader.binary()
         else:
