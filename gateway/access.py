@@ -23,6 +23,8 @@ CLIENT_ID: Final = "client_id"
 USERNAME: Final = "username"
 _KINDS: Final = (ADDRESS, CLIENT_ID, USERNAME)
 _RULES: Final = AclRules()
+# A removed user is stored as a deny rule for this role, which nobody has: older versions keep and ignore such a row.
+_REMOVED: Final = "removed-user"
 _HEAD: Final = "# Written by forebay user and forebay acl; a running broker reads changes made by hand at SIGHUP.\n"
 
 
@@ -48,6 +50,7 @@ class Access:
         self.roles: dict[str, str] = {}
         self.rules: list[Rule] = []
         self.bans: list[Ban] = []
+        self.removed: set[str] = set()  # users whose certificates and sessions no longer carry rights
         self.reload()
 
     def reload(self) -> None:
@@ -65,7 +68,9 @@ class Access:
             given_roles = {}
         damage += [f"{self.path}: {name}: unknown key" for name in table.keys() - {"roles", "rules", "bans"}]
         self.roles = {user: role if isinstance(role, str) else "" for user, role in given_roles.items()}
-        self.rules = list(self._good("rules", rows["rules"], _RULES.one, _RULES.allowed, damage))
+        rules = list(self._good("rules", rows["rules"], _RULES.one, _RULES.allowed, damage))
+        self.rules = [rule for rule in rules if rule != _removal(rule.username)]
+        self.removed = {rule.username for rule in rules if rule == _removal(rule.username)} - self.roles.keys()
         self.bans = list(self._good("bans", rows["bans"], read_ban, f"a table with one of {', '.join(_KINDS)}", damage))
         self.damage = damage
 
@@ -91,7 +96,7 @@ class Access:
 
     @contextmanager
     def change(self) -> Iterator[None]:
-        """What is done to ``roles``, ``rules`` and ``bans`` meanwhile is written. Raises AccessError."""
+        """What is done to ``roles``, ``rules``, ``bans`` and ``removed`` is written. Raises AccessError."""
         try:
             with locked(self.path):
                 self.reload()
@@ -123,10 +128,15 @@ class Access:
 
     def _text(self) -> str:
         lines = [_HEAD]
-        lines += ["rules = [", *(f"  {_RULES.show_one(rule)}," for rule in self.rules), "]"]
+        rules = [*self.rules, *map(_removal, sorted(self.removed))]
+        lines += ["rules = [", *(f"  {_RULES.show_one(rule)}," for rule in rules), "]"]
         lines += ["bans = [", *(f"  {{ {ban.kind} = {quoted(ban.value)} }}," for ban in self.bans), "]"]
         lines += ["", "[roles]", *(f"{quoted(user)} = {quoted(role)}" for user, role in sorted(self.roles.items()))]
         return "\n".join(lines) + "\n"
+
+
+def _removal(user: str) -> Rule:
+    return Rule(False, READ | WRITE, "#", user, role=_REMOVED)
 
 
 def read_ban(row: object) -> Ban:

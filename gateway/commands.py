@@ -77,11 +77,12 @@ class Commands:
             return self._doctor(now)
         if name in ("sparkplug_nodes", "sparkplug_rebirth", "sparkplug_values", "sparkplug_write"):
             return self._on_sparkplug(str(name), command, now)
-        if name in ("session", "remove", "discard", "unban"):
-            return self._on_session(str(name), command.get("client_id"), now)
+        if name in ("session", "remove", "discard", "unban", "reassign"):
+            return self._on_session(str(name), command, now)
         raise CommandError(f"no such command: {name}")
 
-    def _on_session(self, name: str, client_id: object, now: int) -> Any:
+    def _on_session(self, name: str, command: dict[str, Any], now: int) -> Any:
+        client_id = command.get("client_id")
         if not isinstance(client_id, str):
             raise CommandError(f"{name} needs a client_id")
         if name == "session":
@@ -90,12 +91,23 @@ class Commands:
                 return session
         elif name == "unban":
             return self._entrance.lift(client_id, now)
+        elif name == "reassign":
+            return self._reassign(client_id, command.get("user"), now)
         elif name == "discard":
             return self._discard(client_id, now)
         elif self._router.remove_session(client_id, now):
             self._turn.touch()
             return True
         raise CommandError(f"no session of {client_id}")
+
+    def _reassign(self, client_id: str, user: object, now: int) -> bool:
+        if not isinstance(user, str) or not user.isprintable() or len(user.encode()) > 65_535:
+            raise CommandError('reassign needs a user: a user name, or "" for none')
+        refusal = self._router.reassign(client_id, user, now)
+        if refusal:
+            raise CommandError(refusal)
+        self._turn.touch()
+        return True
 
     def _discard(self, client_id: str, now: int) -> int:
         dropped = self._router.discard(client_id, now)

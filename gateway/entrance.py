@@ -2,13 +2,14 @@
 
 from typing import Any, final
 
-from gateway.access import Access
+from gateway.access import HEALTH_ID, Access
 from gateway.auth import Passwords
+from gateway.core.identity import PASSWORD, Users
 from gateway.core.lifecycle import disconnect, turn_away
-from gateway.core.limits import Limits
+from gateway.core.limits import GATEWAY_ID, Limits
 from gateway.hashing import Hashing
 from gateway.log import Log
-from gateway.mqtt.reasons import BANNED
+from gateway.mqtt.reasons import BANNED, NOT_AUTHORIZED
 from gateway.net.admission import Admission
 from gateway.net.connection import Turn
 from gateway.net.flapping import Flapping
@@ -40,7 +41,23 @@ class Entrance:
         """The core's limits, with the rules of the users' file."""
         limits = settings.limits()
         limits.acl = self._access.acl(settings.acl)
+        limits.users = self._users(settings)
+        limits.log_connections = settings.log_level in ("debug", "info")
+        if settings.uplink:
+            from gateway.uplink.login import client_id_of, status_topic_of  # only loaded where there are uplinks
+
+            rows = [row for row in settings.uplink if row.status_topics != "off"]
+            limits.uplink_status_topics = [status_topic_of(row, client_id_of(row, GATEWAY_ID)) for row in rows]
         return limits
+
+    def _users(self, settings: Settings) -> Users:
+        users, names = Users(), set(self._passwords.names())
+        users.passwords = names if settings.passwords.exists() else None
+        users.certificates = settings.tls_client_ca is not None and settings.tls_certificate_user != "off"
+        users.removed = self._access.removed - names
+        users.reserved = {row.client_id: row.name for row in settings.collector if row.client_id and row.name in names}
+        users.reserved |= {HEALTH_ID: "", f"{HEALTH_ID}-publisher": ""}
+        return users
 
     def open(self, turn: Turn, settings: Settings) -> None:
         """On the sockets that are bound already; what is wrong with certificate files keeps only TLS closed."""
@@ -63,8 +80,9 @@ class Entrance:
 
     def reread(self) -> None:
         """Users, roles, rules and bans were changed. Raises AuthError and AccessError."""
-        self._passwords.reload()
+        passwords = self._passwords.read()
         self._access.reload()
+        self._passwords.adopt(passwords)  # both or neither: a new user without its role could do everything
 
     def apply(self, settings: Settings, contexts: Contexts) -> None:
         """What ``prepare`` gave, and all else, counts for the connections that come next."""
@@ -101,6 +119,13 @@ class Entrance:
                         turn_away(core, client, BANNED)
                     else:
                         disconnect(core, client, BANNED, self._turn.now())
+                elif (
+                    session is not None
+                    and client.remote is None
+                    and client.proof == PASSWORD
+                    and self._admission.verify is None
+                ):
+                    disconnect(core, client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")
         self._turn.touch()
 
     def bans(self, now: int) -> dict[str, Any]:

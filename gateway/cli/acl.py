@@ -7,11 +7,12 @@ import typer
 from rich.table import Table
 
 from gateway.access import Access
+from gateway.auth import Passwords
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, say
 from gateway.cli.telling import tell_broker
 from gateway.cli.terminal import stdout
-from gateway.core.acl import READ, ROLES, WRITE, Rights, Rule, expand
+from gateway.core.acl import READ, ROLES, WRITE, Rights, Rule, filters_of
 from gateway.core.topics import check_filter, split_share
 from gateway.settings.rule_kinds import ACCESS, AclRules
 from gateway.settings.table import Settings
@@ -110,10 +111,13 @@ def check(
         plain = ""
     if not check_filter(plain, 0) or (access == "write" and (share or "+" in plain or "#" in plain)):
         raise UsageError(f"{topic}: expected {'a topic' if access == 'write' else 'a topic filter'}")
-    acl = Access(settings.access_file).acl(settings.acl)
+    file = Access(settings.access_file)
+    acl = file.acl(settings.acl)
     rights = None if acl is None else acl.of(user, client_id)
     rules = [] if acl is None else acl.rules_of(user, client_id)
-    if rights is None:
+    if user in file.removed and user not in Passwords(settings.passwords).names():
+        may, why = False, "the user was removed"
+    elif rights is None:
         may, why = True, "no rule holds for this client"
     else:
         may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
@@ -154,7 +158,7 @@ def _rows(settings: Settings, access: Access) -> list[dict[str, object]]:
 def _why(rules: list[Rule], user: str, client_id: str, access: int, topic: str, shared: bool, may: bool) -> str:
     """The rule that decides."""
     for rule in rules:
-        if rule.allow == may and rule.access & access and expand(rule.topic, user, client_id):
+        if rule.allow == may and rule.access & access and filters_of(rule, user, client_id):
             all_else = [] if may else [Rule(True, READ | WRITE, topic)]
             rights = Rights(user, client_id, [*all_else, rule])
             decides = rights.may_write(topic) if access == WRITE else rights.may_subscribe(topic, shared)

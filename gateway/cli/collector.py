@@ -148,6 +148,8 @@ def _allow(settings: Settings, wanted: Wanted) -> None:
 def _forbid(settings: Settings, name: str) -> None:
     access = Access(settings.access_file)
     with access.change():
+        if any(rule.username == name for rule in access.rules):
+            access.removed.add(name)  # without its rules, its session or certificate would be unrestricted
         access.rules = [rule for rule in access.rules if rule.username != name]
 
 

@@ -14,6 +14,7 @@ WRITE: Final = 2  # publish, wills included
 
 DELAYED: Final = "$delayed/"  # then seconds and the topic that counts
 CERTIFICATES: Final = "$sparkplug/certificates/"  # then the topic that it is a copy of
+CACHED_FILTERS_MAX: Final = 256
 
 
 class Rule(NamedTuple):
@@ -42,7 +43,7 @@ ROLES: Final[dict[str, list[Rule]]] = {
         Rule(True, WRITE, "#"),
         *[Rule(False, WRITE, topic) for topic in _COMMANDS + _STATES],
         *[Rule(True, READ, topic) for topic in _COMMANDS + _STATES],
-        *[Rule(True, READ, topic) for topic in ("%u/#", "%c/#", "+/%u/#", "+/%c/#")],
+        *[Rule(True, READ, topic) for topic in ("%u/#", "+/%u/#")],  # never %c: the client chooses its id
     ],
     APPLICATION: [Rule(True, READ, "#")],
     OPERATOR: [
@@ -63,14 +64,15 @@ class Rights:
         self.unwritable: list[str] = []
         self.readable: list[str] = []
         self.unreadable: list[str] = []
+        self.revoked: bool = False  # the user was removed
+        self._whole: dict[str, bool] = {}
         for rule in rules:
-            filter = expand(rule.topic, username, client_id)
-            if not filter:
-                continue
+            filters = filters_of(rule, username, client_id)
             if rule.access & WRITE:
-                (self.writable if rule.allow else self.unwritable).append(filter)
+                (self.writable if rule.allow else self.unwritable).extend(filters)
             if rule.access & READ:
-                (self.readable if rule.allow else self.unreadable).append(filter)
+                (self.readable if rule.allow else self.unreadable).extend(filters)
+        self._reads_all: bool = "#" in self.readable and not self.unreadable
 
     def may_write(self, topic: str) -> bool:
         """Whether it may publish there. What is delayed goes by the topic that it is for."""
@@ -93,16 +95,28 @@ class Rights:
         for denied in self.unreadable:
             if covers(denied, asked) or covers(denied, filter):
                 return False
-            if shared and (overlap(denied, asked) or overlap(denied, filter)):
-                return False
+        if shared and overlaps_denial(self.unreadable, filter):
+            return False
         for allowed in self.readable:
             if covers(allowed, asked) or covers(allowed, filter):
                 return True
         return False
 
+    def may_read_all(self, filter: str) -> bool:
+        """Tell whether every topic of the filter is readable. Cached, since shared groups ask for each message."""
+        allowed = self._whole.get(filter)
+        if allowed is None:
+            if len(self._whole) >= CACHED_FILTERS_MAX:
+                self._whole.clear()
+            allowed = self.may_subscribe(filter, True)
+            self._whole[filter] = allowed
+        return allowed
+
     def withholds(self, topic: str) -> bool:
         """Whether a message is left out that a subscription matches."""
-        return len(self.unreadable) > 0 and not self.may_read(topic)
+        if self._reads_all and not topic.startswith("$"):
+            return False
+        return not self.may_read(topic)
 
 
 @final
@@ -144,25 +158,73 @@ class Acl:
             return None
         return Rights(username, client_id, rules)
 
+    def of_unverified(self, username: str, client_id: str) -> Rights | None:
+        """Return the rights of a client that only stated its name: never more than those of an anonymous one."""
+        if not username or self.of("", client_id) is None:
+            return self.of(username, client_id)
+        rules = [rule for rule in self.rules_of("", client_id) if rule.allow and "%u" not in rule.topic]
+        rules.extend([rule for rule in self.rules_of(username, client_id) if not rule.allow])
+        return Rights(username, client_id, rules)
+
+    def names(self, username: str) -> bool:
+        """Tell whether this user has a role or is named by a rule."""
+        return username in self.roles or any(rule.username != "" for rule in self.rules_of(username, ""))
+
+    def anyone_may_write(self, client_id: str, topic: str) -> bool:
+        """Tell whether some user with this client id could publish on the topic."""
+        if _any_matches(Rights("", client_id, self.rules_of("", client_id)).unwritable, topic):
+            return False
+        if not self.closed:
+            return True
+        rules = list(self._others)
+        for own in self._by_user.values():
+            rules.extend(own)
+        for role in set(self.roles.values()):
+            rules.extend(ROLES.get(role, []))
+        return _any_matches([_any_name(rule.topic) for rule in rules if rule.allow and rule.access & WRITE], topic)
+
+
+def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
+    """Return the filters of a rule for one client.
+
+    With a name that does not fit a topic level, an allow rule grants nothing and a deny rule holds for every name.
+    """
+    topic = rule.topic
+    filter = expand(topic, username, client_id)
+    if filter:
+        return [filter]
+    if rule.allow or ("%u" in topic and not username) or ("%c" in topic and not client_id):
+        return []
+    return [_any_name(topic), _substitute(topic, username.replace("#", "+"), client_id.replace("#", "+"))]
+
 
 def expand(topic: str, username: str, client_id: str) -> str:
     """The filter with the client's names in it, "" when they fit no level: a name must not reach beyond its own."""
     if "%" not in topic:
         return topic
-    levels: list[str] = []
-    for level in topic.split("/"):
-        parts = level.split("%")
-        made = parts[0]
-        for part in parts[1:]:
-            if part.startswith(("u", "c")):
-                name = username if part.startswith("u") else client_id
-                if not name or name.startswith("$") or "/" in name or "+" in name or "#" in name:
-                    return ""
-                made += name + part[1:]
-            else:
-                made += "%" + part
-        levels.append(made)
-    return "/".join(levels)
+    if ("%u" in topic and not _fits_level(username)) or ("%c" in topic and not _fits_level(client_id)):
+        return ""
+    return _substitute(topic, username, client_id)
+
+
+def _fits_level(name: str) -> bool:
+    return not (not name or name.startswith("$") or "/" in name or "+" in name or "#" in name)
+
+
+def _substitute(topic: str, username: str, client_id: str) -> str:
+    return username.join([part.replace("%c", client_id) for part in topic.split("%u")])
+
+
+def _any_name(topic: str) -> str:
+    return "/".join(["+" if "%u" in level or "%c" in level else level for level in topic.split("/")])
+
+
+def overlaps_denial(denials: list[str], filter: str) -> bool:
+    """Tell whether the filter matches a denied topic, or the Sparkplug certificate that is a copy of one."""
+    for denied in denials:
+        if overlap(denied, filter) or (overlap(denied, "spBv1.0/#") and overlap(CERTIFICATES + denied, filter)):
+            return True
+    return False
 
 
 def _any_matches(filters: list[str], topic: str) -> bool:

@@ -9,12 +9,14 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.authorize import is_uplink_status, may_publish_now
 from gateway.core.fanout import deliver_all, retain
+from gateway.core.identity import Identity, quoted
 from gateway.core.ingest import command_deadline
 from gateway.core.ledger import ACL, DISK, EXPIRED
 from gateway.core.message import Message
 from gateway.core.model import Route, Session
-from gateway.core.record import Corrupt, pack_delayed, unpack_delayed
+from gateway.core.record import Corrupt, delayed_publisher, pack_delayed, unpack_delayed
 from gateway.core.routes import is_closed, route_of
 from gateway.core.stall import RETRY_MS, must_wait
 from gateway.core.state import Commit, Core
@@ -32,7 +34,7 @@ def refusal(core: Core, route: Route, p: Publish) -> int:
     if not route.onward:
         return TOPIC_NAME_INVALID
     limits = core.limits
-    if is_closed(limits, route.onward):
+    if is_closed(limits, route.onward) or is_uplink_status(core, route.onward):
         return NOT_AUTHORIZED
     d = core.delayed
     if limits.delayed_messages_max and len(d.rows) >= limits.delayed_messages_max:
@@ -47,7 +49,7 @@ def keep(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
     deadline: i64 = now + p.expiry * 1000 if p.expiry >= 0 else 0
     m = Message(route.onward.encode(), p.payload, p.qos, p.retain, p.props, deadline)
     at: i64 = now + route.delay_s * 1000
-    packed = pack_delayed(at, s.client_id, m)
+    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof))
     d = core.delayed
     id = d.next_id
     d.next_id += 1
@@ -81,7 +83,12 @@ def run(core: Core, due: i64, now: i64) -> i64:
         m.promised = True
         core.commit.delayed[id] = None
         core.commit.urgent = True
-        publish(core, m, core.sessions.get(client_id), now)
+        topic = m.topic.decode()
+        if may_publish_now(core, client_id, delayed_publisher(packed), topic):
+            publish(core, m, core.sessions.get(client_id), now)
+        else:
+            core.log.append(f"delayed message of {quoted(client_id)} dropped: it may no longer publish on {topic}")
+            core.ledger.drop(0, ACL, 1)
     return min(due, d.order[0][0]) if d.order else due
 
 
@@ -130,6 +137,7 @@ def load_delayed(core: Core, rows: list[tuple[int, bytes]], now: i64) -> None:
         try:
             at, _, m = unpack_delayed(packed)
             m.topic.decode()
+            delayed_publisher(packed)
         except (Corrupt, UnicodeDecodeError):
             core.alarms.append(f"delayed message {id} makes no sense: left out")
             core.commit.delayed[id] = None

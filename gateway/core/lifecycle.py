@@ -3,14 +3,14 @@
 from mypy_extensions import i64
 
 from gateway.core import outer, pacing, probing
-from gateway.core.acl import Acl
+from gateway.core.authorize import connect_refusal
 from gateway.core.backlog import end, unload
 from gateway.core.delayed import OFFERS_DELAYED
 from gateway.core.delivery import reserve_ids
 from gateway.core.earliest import expect
-from gateway.core.engine import ENGINE_ID
 from gateway.core.feed import feed
 from gateway.core.hold import harvest
+from gateway.core.identity import UNVERIFIED, describe, quoted
 from gateway.core.ingest import connection_ended as nodes_left
 from gateway.core.ledger import QOS0_OFFLINE, SESSION_END
 from gateway.core.limits import NEVER
@@ -21,25 +21,29 @@ from gateway.core.patterns import matches
 from gateway.core.pump import pump
 from gateway.core.ranks import enable, in_memory, overtake, sids, zero_waits
 from gateway.core.routes import is_closed
+from gateway.core.rules import is_internal
 from gateway.core.seen import Seen, remember
 from gateway.core.shared import hand_over, pump_groups, regroup
 from gateway.core.state import CONNACKED, Core
 from gateway.core.state import SESSION_END as SESSION_TIMER
 from gateway.core.subscribe import leave, withdraw_from
-from gateway.core.uplink import SESSION_PREFIX
+from gateway.core.topics import check_name_levels
+from gateway.core.uplink import DEAD_PREFIX
 from gateway.core.wills import connection_ended, keep_will, session_ended
 from gateway.mqtt.decode import check_topic_name
 from gateway.mqtt.encode import encode, fit
 from gateway.mqtt.errors import PacketError, ProtocolError
-from gateway.mqtt.packets import V5, Connack, Connect, Disconnect, Properties
+from gateway.mqtt.packets import V5, V31, Connack, Connect, Disconnect, Properties
 from gateway.mqtt.reasons import (
     BAD_AUTHENTICATION_METHOD,
     BAD_USER_NAME_OR_PASSWORD,
     CLIENT_IDENTIFIER_NOT_VALID,
     NOT_AUTHORIZED,
+    PACKET_TOO_LARGE,
     SESSION_TAKEN_OVER,
     TOPIC_NAME_INVALID,
     connack_v3,
+    reason_name,
     to_server,
 )
 
@@ -53,28 +57,25 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
     properties = p.properties
     if properties is not None:
         c.problem_information = properties.request_problem_information != 0
+        c.max_packet = max(properties.maximum_packet_size, 0)
         if properties.authentication_method is not None:
-            refuse(core, c, BAD_AUTHENTICATION_METHOD)
+            refuse(core, c, BAD_AUTHENTICATION_METHOD, "enhanced authentication is not supported")
             return
-    ours = p.client_id.startswith(SESSION_PREFIX) or p.client_id == ENGINE_ID
-    if ours or len(p.client_id) > core.limits.max_clientid_chars:
-        refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID)
-        return
-    if core.uplinks.calls and p.version != V5 and core.uplinks.dials_as(p.client_id):
-        core.log.append(f"{p.client_id}: an uplink that leads to this gateway itself is refused")
-        refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID)
-        return
-    if not p.client_id and not p.clean_start and p.version != V5:
-        refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID)  # [MQTT-3.1.3-8]
+    why = client_id_refusal(core, p)
+    if why:
+        refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID, why)
         return
     if p.will is not None:
         try:
             name = check_topic_name(p.will.topic)
         except PacketError as e:
-            refuse(core, c, e.reason)
+            refuse(core, c, e.reason, f"will topic: {e.text}")
             return
         if is_closed(core.limits, name):
-            refuse(core, c, TOPIC_NAME_INVALID)
+            refuse(core, c, TOPIC_NAME_INVALID, f"the will topic {quoted(name)} is reserved for the gateway")
+            return
+        if not check_name_levels(name, core.limits.max_topic_levels):
+            refuse(core, c, TOPIC_NAME_INVALID, "the will topic exceeds mqtt.max_topic_levels")
             return
     if core.watches and probing.refused(core, p, c.heard):
         c.closing = True
@@ -86,19 +87,40 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
     core.door.asking.append(c)
 
 
-def refuse(core: Core, c: Client, reason: int) -> None:
+def client_id_refusal(core: Core, p: Connect) -> str:
+    """Return why the client id is not valid, "" if it is."""
+    if is_internal(p.client_id):
+        return "the client id is reserved for the gateway"
+    if len(p.client_id) > core.limits.max_clientid_chars:
+        return f"the client id is longer than {core.limits.max_clientid_chars} characters"
+    if core.uplinks.calls and p.version != V5 and core.uplinks.dials_as(p.client_id):
+        return "an uplink that leads to this gateway itself is refused"
+    if not p.client_id and p.version == V31:
+        return "MQTT 3.1 requires a client id"
+    if not p.client_id and not p.clean_start and p.version != V5:
+        return "a persistent session requires a client id"  # [MQTT-3.1.3-8]
+    return ""
+
+
+def refuse(core: Core, c: Client, reason: int, why: str) -> None:
     """CONNACK with a reason, and the end of the connection [MQTT-3.2.2-7]."""
     core.ledger.connections_refused += 1
+    p = c.connect
+    if p is not None:
+        core.log.append(f"refused {describe(c.peer, p.client_id, p.username or '')}: {why}")
     code = reason if c.version == V5 else connack_v3(reason)
-    core.send(c, encode(Connack(False, code), c.version))
+    data = fit(Connack(False, code), c.version, c.max_packet)
+    if data is not None:
+        core.send(c, data)
     c.closing = True
+    core.touch(c)
 
 
-def turn_away(core: Core, c: Client, reason: int) -> None:
-    """In place of an answer to who it is: it may not come in, whoever it is."""
+def turn_away(core: Core, c: Client, reason: int, why: str = "") -> None:
+    """Refuse a connection that waits for its CONNACK. ``why`` is for the log."""
     if not c.closed and not c.closing:
         core.unblock(c)
-        refuse(core, c, reason)
+        refuse(core, c, reason, why or reason_name(reason))
 
 
 def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
@@ -106,30 +128,18 @@ def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
         return
     p = c.connect
     assert p is not None
-    if not ok:
-        core.unblock(c)
-        refuse(core, c, NOT_AUTHORIZED if p.username is None else BAD_USER_NAME_OR_PASSWORD)
-        return
-    if core.limits.acl is not None and not within_rights(core, core.limits.acl, p):
-        core.unblock(c)
-        refuse(core, c, NOT_AUTHORIZED)
-        return
-    admit(core, c, p, now)
-
-
-def within_rights(core: Core, acl: Acl, p: Connect) -> bool:
-    """Its will is a PUBLISH as any other, and whoever is held to rules does not take over what another user left."""
-    rights = acl.of(p.username or "", p.client_id)
-    if rights is None:
-        return True
-    if p.will is not None and not rights.may_write(p.will.topic.decode()):
-        core.log.append(f"{p.client_id}: its will may not be published on {p.will.topic.decode()}: refused")
-        return False
-    s = core.sessions.get(p.client_id)
-    if s is not None and s.user and s.user != p.username:
-        core.log.append(f"{p.client_id}: user {p.username} may not take over the session of user {s.user}: refused")
-        return False
-    return True
+    if not p.username:
+        c.proof = UNVERIFIED
+    if ok:
+        why = connect_refusal(core, p, c.proof)
+        if why:
+            turn_away(core, c, NOT_AUTHORIZED, why)
+        else:
+            admit(core, c, p, now)
+    elif p.username is None:
+        turn_away(core, c, NOT_AUTHORIZED, "this listener does not allow anonymous clients")
+    else:
+        turn_away(core, c, BAD_USER_NAME_OR_PASSWORD, "unknown user or wrong password")
 
 
 def expiry_of(core: Core, p: Connect) -> tuple[int, int]:
@@ -157,6 +167,10 @@ def new_client_id(core: Core) -> str:
 def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     assigned = "" if p.client_id else new_client_id(core)
     client_id = p.client_id or assigned
+    expiry_s, least = expiry_of(core, p)
+    if c.max_packet and fit(connack(core, c, p, False, assigned, expiry_s), c.version, c.max_packet) is None:
+        turn_away(core, c, PACKET_TOO_LARGE, "its Maximum Packet Size is too small for a CONNACK")  # [MQTT-3.1.2-24]
+        return
     s = core.sessions.get(client_id)
     rival = ""
     if s is not None and s.client is not None:
@@ -170,10 +184,10 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     changed = False  # something durable that the CONNACK speaks of
     if s is not None and p.clean_start:
         changed = s.durable
+        log_clean_start(core, c, s, p)
         end_session(core, s, now)
         s = None
     present = s is not None
-    expiry_s, least = expiry_of(core, p)
     if s is None:
         s = new_session(core, core.next_sid, client_id, expiry_s > 0)
         core.next_sid += 1
@@ -187,18 +201,14 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     core.session_row(s, 0)
     if s.durable:
         reserve_ids(core, s, now)
-    seen = remember(core.seen, client_id)
-    if rival:
-        taken_over(core, seen, rival, c.peer, now)
-    seen.came(p, c.peer, assigned != "", s.matched, now)
-    c.seen = seen
-    keep_will(core, s, p.will)
+    note_connect(core, c, s, p, rival, now)
     settle_properties(core, c, p)
-    before = s.user
+    other_user = s.user != (p.username or "") or s.proof != c.proof
     settle_path(core, c, s, p)
+    keep_will(core, s, p.will)
     if not present and s.outer is None:
         expect(core, s)
-    elif s.rights is not None and s.user != before:
+    elif s.rights is not None and other_user:
         withdraw_from(core, s, s.rights, now)
     if core.watches:
         probing.admitted(core, c, client_id, p, now)
@@ -208,6 +218,21 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         core.wait(CONNACKED, c, s, 0, data)
     else:
         connacked(core, c, data, now)
+
+
+def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
+    if s.owed():
+        who = describe(c.peer, s.client_id, p.username or "")
+        core.log.append(f"clean start of {who}: {s.owed()} queued messages dropped")
+
+
+def note_connect(core: Core, c: Client, s: Session, p: Connect, rival: str, now: i64) -> None:
+    """Record the connection for the doctor. ``rival`` is the address of the one that it replaces, if any."""
+    seen = remember(core.seen, s.client_id)
+    if rival:
+        taken_over(core, seen, rival, c.peer, now)
+    seen.came(p, c.peer, p.client_id == "", s.matched, now)
+    c.seen = seen
 
 
 def taken_over(core: Core, seen: Seen, rival: str, peer: str, now: i64) -> None:
@@ -243,7 +268,6 @@ def settle_properties(core: Core, c: Client, p: Connect) -> None:
     properties = p.properties if p.properties is not None else Properties()
     receive_maximum = properties.receive_maximum if properties.receive_maximum > 0 else 65535
     c.window = min(receive_maximum, limits.max_inflight)
-    c.max_packet = max(properties.maximum_packet_size, 0)
     c.alias_out_max = max(properties.topic_alias_maximum, 0)
     if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
         c.mark = first_mark(core.uplinks.origin)
@@ -285,6 +309,9 @@ def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
     if c.closed or c.closing or s is None or s.client is not c:
         return
     core.ledger.connections += 1
+    if core.limits.log_connections:
+        note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
+        core.log.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
     core.send(c, data)
     go_on(core, c, s, now)
 
@@ -317,10 +344,10 @@ def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) ->
             s.expiry_s = 0
     c.closing = True
     core.touch(c)
-    detach(core, c, s, p.reason == 0, now)
+    detach(core, c, s, p.reason == 0, now, "closed by the client")
 
 
-def disconnect(core: Core, c: Client, reason: int, now: i64) -> None:
+def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> None:
     """The server ends a connection: v5 is told why."""
     if c.closing or c.closed:
         return
@@ -331,17 +358,21 @@ def disconnect(core: Core, c: Client, reason: int, now: i64) -> None:
     core.touch(c)
     s = c.session
     if s is not None:
-        detach(core, c, s, False, now)
+        detach(core, c, s, False, now, why or reason_name(reason))
 
 
-def detach(core: Core, c: Client, s: Session, clean: bool, now: i64) -> None:
-    """The session has no connection any more."""
+def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
+    """The session has no connection any more; ``why`` is for the log."""
     c.session = None
     if core.flush is not None:
         core.flush.forget(c)
     if s.client is not c:
         return
     s.client = None
+    log_disconnect(core, c, s, why)
+    if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):
+        s.rights = None  # dead letters are collected whatever becomes of their last reader
+        core.trie.generation += 1
     if s.overtakes:
         overtake(core, s, False)
     if c.seen is not None:
@@ -370,6 +401,11 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64) -> None:
         core.timer(s.deadline, SESSION_TIMER, s.sid)
     core.session_row(s, s.deadline)
     core.lazy(now)
+
+
+def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
+    if core.limits.log_connections and c.connected and not is_internal(s.client_id):
+        core.log.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
 
 
 def end_session(core: Core, s: Session, now: i64) -> None:

@@ -3,7 +3,9 @@
 from typing import Final, NamedTuple, final
 
 from gateway.core.acl import Acl
+from gateway.core.identity import Users
 
+GATEWAY_ID: Final = "\0"  # stands for the id of this gateway in ``uplink_status_topics``
 NEVER: Final = 0xFFFFFFFF  # a session expiry interval that never ends, seconds
 
 DROP_OLDEST: Final = 0  # the oldest QoS 0 first, else the oldest
@@ -64,6 +66,9 @@ class Limits(OutboundLimits):
     def __init__(self) -> None:
         super().__init__()
         self.acl: Acl | None = None  # None = everybody may do everything
+        self.users = Users()
+        self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS
+        self.log_connections: bool = False  # report each connect and disconnect
         self.max_packet_bytes: int = 1_048_576
         self.max_topic_levels: int = 128
         self.max_clientid_chars: int = 65_535

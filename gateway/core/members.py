@@ -10,9 +10,9 @@ from gateway.core.model import Backlog, Delivery, Group, Session
 from gateway.core.state import Core
 
 
-def present(s: Session) -> bool:
+def eligible(g: Group, s: Session) -> bool:
     c = s.client
-    return c is not None and c.connected and not c.closing
+    return c is not None and c.connected and not c.closing and g.permits(s)
 
 
 def has_room(s: Session) -> bool:
@@ -45,7 +45,7 @@ def in_turn(g: Group, room: bool) -> Session | None:
     for i in range(n):
         at = (g.turn + i) % n
         s = g.members[at]
-        if present(s) and (not room or has_room(s)):
+        if eligible(g, s) and (not room or has_room(s)):
             g.turn = (at + 1) % n
             return s
     return None
@@ -60,7 +60,7 @@ def least_inflight(g: Group, room: bool) -> Session | None:
     for i in range(n):
         at = (g.turn + i) % n
         s = g.members[at]
-        if not present(s) or (room and not has_room(s)):
+        if not eligible(g, s) or (room and not has_room(s)):
             continue
         load: i64 = s.used + len(s.queue) + s.ranked
         if best is None or load < least:
@@ -74,13 +74,13 @@ def least_inflight(g: Group, room: bool) -> Session | None:
 
 def by_topic(g: Group, topic: bytes) -> Session | None:
     """The same one for a topic as long as nobody comes or goes."""
-    here = [s for s in g.members if present(s)]
+    here = [s for s in g.members if eligible(g, s)]
     return here[crc32(topic) % len(here)] if here else None
 
 
 def sticky(g: Group) -> Session | None:
     s = g.sticky
-    if s is None or s not in g.members or not present(s):
+    if s is None or s not in g.members or not eligible(g, s):
         s = in_turn(g, False)
         g.sticky = s
     return s
@@ -94,7 +94,7 @@ def next_pair(core: Core, g: Group, b: Backlog) -> tuple[Delivery, Session] | No
         return d, s
     if core.limits.shared_strategy != HASH_TOPIC:
         return None
-    open = len([s for s in g.members if present(s) and has_room(s)])
+    open = len([s for s in g.members if eligible(g, s) and has_room(s)])
     if not open:
         return None
     for d in b.ram:

@@ -11,6 +11,7 @@ from gateway.core.acl import Rights
 from gateway.core.fifo import Fifo
 from gateway.core.held import Held
 from gateway.core.history import History
+from gateway.core.identity import PASSWORD, UNRECORDED
 from gateway.core.message import Message, PendingAck, Segment
 from gateway.core.meter import Meter
 from gateway.core.nodes import Node, Source
@@ -265,6 +266,7 @@ class Session:
         self.settled: i64 = 0
         # what its client rule says while it is an APPLICATION's (rules.py); 0 = nothing
         self.user: str = ""  # name of the last CONNECT: rules go by it while nobody is connected, too
+        self.proof: int = UNRECORDED  # how ``user`` was verified
         self.rights: Rights | None = None  # None = it may do everything
         self.max_bytes: i64 = 0
         self.max_age_ms: i64 = 0
@@ -329,6 +331,14 @@ class Group:
         self.sticky: Session | None = None  # who gets everything under that strategy
         self.backlog: Backlog | None = None  # durable as soon as a member is
 
+    def permits(self, s: Session) -> bool:
+        """Tell whether the ACL lets this member take messages."""
+        return s.rights is None or s.rights.may_read_all(self.filter)
+
+    def suspended(self) -> bool:
+        """Tell whether the ACL denies all members: the queue stays, but gets nothing new."""
+        return len(self.members) > 0 and not any(self.permits(s) for s in self.members)
+
 
 @final
 class Client:
@@ -341,6 +351,7 @@ class Client:
         self.version: int = 0
         self.session: Session | None = None
         self.connect: Connect | None = None
+        self.proof: int = PASSWORD  # how the driver verified the user name of its CONNECT
         self.order: i64 = 0  # of its CONNECT among all of them
         self.seen: Seen | None = None  # what is remembered of it, from its CONNACK on
         self.connected: bool = False  # CONNACK is out

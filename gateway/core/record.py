@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.envelope import TAILS
+from gateway.core.identity import CERTIFICATE, UNRECORDED, Identity
 from gateway.core.message import Message
 from gateway.mqtt.encode import varint
 from gateway.mqtt.packets import Will
@@ -170,8 +171,10 @@ def read_message(r: Reader) -> Message:
     if flags & INGESTED:
         received = r.u64()
         tail = r.u8()
-        if tail >= TAILS:
+        if tail >= TAILS + 2:
             raise Corrupt("unknown envelope")
+        if tail >= TAILS:
+            tail -= 4  # version 0.1.0 stored a repeated QoS 2 will with a late flag of 2
     topic = r.field()
     props = r.field()
     payload = r.field()
@@ -182,10 +185,38 @@ def read_message(r: Reader) -> Message:
     return m
 
 
-def pack_will(w: Will, at: i64) -> bytes:
+def pack_publisher(publisher: Identity | None) -> bytes:
+    """Pack the optional end of a will or delayed message, which older versions ignore."""
+    return b"" if publisher is None else field(publisher.user.encode()) + number(publisher.proof)
+
+
+def read_publisher(r: Reader) -> Identity | None:
+    """Skip a message and read the publisher that follows it. Raises Corrupt."""
+    read_message(r)
+    if not r.more():
+        return None
+    user = text(r)
+    proof: int = r.number()
+    return Identity(user, proof)
+
+
+def will_publisher(data: bytes) -> Identity | None:
+    r = Reader(data)
+    r.take(24)  # due time, delay and expiry
+    return read_publisher(r)
+
+
+def delayed_publisher(data: bytes) -> Identity | None:
+    r = Reader(data)
+    r.u64()  # due time
+    r.field()  # client id
+    return read_publisher(r)
+
+
+def pack_will(w: Will, at: i64, publisher: Identity | None = None) -> bytes:
     """``at``: gateway ms when a pending will is due, 0 while its client is connected. Delay and expiry in seconds."""
     m = Message(w.topic, w.payload, w.qos, w.retain, w.props)
-    return u64(at) + u64(w.delay) + u64(w.expiry + 1) + pack_message(m)
+    return u64(at) + u64(w.delay) + u64(w.expiry + 1) + pack_message(m) + pack_publisher(publisher)
 
 
 def unpack_will(data: bytes) -> tuple[Will, int]:
@@ -197,9 +228,9 @@ def unpack_will(data: bytes) -> tuple[Will, int]:
     return Will(m.topic, m.payload, m.qos, m.retain, m.props, expiry, delay), at
 
 
-def pack_delayed(at: i64, client_id: str, m: Message) -> bytes:
+def pack_delayed(at: i64, client_id: str, m: Message, publisher: Identity | None = None) -> bytes:
     """``at``: gateway ms when it is due; ``client_id``: of its publisher."""
-    return u64(at) + field(client_id.encode()) + pack_message(m)
+    return u64(at) + field(client_id.encode()) + pack_message(m) + pack_publisher(publisher)
 
 
 def unpack_delayed(data: bytes) -> tuple[int, str, Message]:
@@ -279,7 +310,7 @@ class SessionState:
     ``sent``: QoS 2 (packet id, sid of the queue it came from, seq) before PUBREC;
     ``released``: packet ids after PUBREC; ``awaiting``: incoming QoS 2 ids.
     ``id_end``: packet ids are taken from a counter that after a crash goes on here.
-    ``user``: the user name of the last CONNECT, "" = none.
+    ``user``: the user name of the last CONNECT, "" = none; ``proof``: how it was verified.
     """
 
     def __init__(self) -> None:
@@ -290,8 +321,22 @@ class SessionState:
         self.released: list[int] = []
         self.awaiting: list[int] = []
         self.user: str = ""
+        self.proof: int = UNRECORDED
         self.history: int = -1  # position at which it subscribed and reaches back from, 0 = not yet, -1 = it does not
         self.filters: list[tuple[str, int, int]] = []  # of that SUBSCRIBE: filter, options, identifier
+
+
+def pack_user(user: str, proof: int) -> bytes:
+    """Pack a field whose length is padded with ``proof`` zero digits.
+
+    Version 0.1.0 would take an appended field for ``history``. It reads a padded length correctly, and drops the
+    padding when it rewrites the row, so a proof never outlives the name that it was recorded for.
+    """
+    name = user.encode()
+    length = number(len(name))
+    for _ in range(proof):
+        length = length[:-1] + bytes((length[-1] | 128, 0))
+    return length + name
 
 
 def pack_state(s: SessionState) -> bytes:
@@ -308,7 +353,7 @@ def pack_state(s: SessionState) -> bytes:
     out.append(number(len(s.awaiting)))
     out.extend([number(packet_id) for packet_id in s.awaiting])
     if s.user or s.history >= 0:
-        out.append(field(s.user.encode()))
+        out.append(pack_user(s.user, s.proof))
     if s.history >= 0:
         out.append(number(s.history) + number(len(s.filters)))
         for filter, options, identifier in s.filters:
@@ -342,7 +387,11 @@ def unpack_state(data: bytes) -> SessionState:
         s.awaiting.append(r.number())
         n -= 1
     if r.more():
+        start = r.at
         s.user = text(r)
+        s.proof = r.at - start - len(field(s.user.encode()))
+        if s.proof > CERTIFICATE:
+            raise Corrupt("unknown kind of login")
     if r.more():
         s.history = r.number()
         n = r.number()

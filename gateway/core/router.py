@@ -15,6 +15,7 @@ from gateway.core import (
     dead,
     lifecycle,
     load,
+    owners,
     pacing,
     paths,
     probing,
@@ -297,6 +298,7 @@ class Router:
         pacing.reload(self.core, now)
         rules.apply_all(self.core)
         ranks.reload(self.core, now)
+        owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
         self.core.routes = {}
         self.core.trie.generation += 1
@@ -427,6 +429,10 @@ class Router:
         self.uplinks.removed(client_id, now)
         self.engine.removed(client_id, now)
         return True
+
+    def reassign(self, client_id: str, user: str, now: int) -> str:
+        """Give a session to another user; return why that is impossible, "" when done."""
+        return owners.reassign(self.core, client_id, user, now)
 
     def discard(self, client_id: str, now: int) -> int:
         """The operator drops what waits for a session that is away: how many messages, NO_QUEUE or PRESENT."""

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.core.authorize import is_uplink_status
 from gateway.core.commits import pack_targets
 from gateway.core.limits import Limits
 from gateway.core.model import Client, Group, Route, Session, Target
@@ -27,7 +28,9 @@ def resolve(core: Core, c: Client, topic: bytes) -> Route:
     remote = c.remote
     route = known(core, topic) if remote is None else brought(core, remote, topic)
     s = c.session
-    if s is not None and s.rights is not None and not s.rights.may_write(route.name):
+    if s is not None and (
+        (s.rights is not None and not s.rights.may_write(route.name)) or is_uplink_status(core, route.name)
+    ):
         route = denied(core, s, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
         if len(c.routes) >= CLIENT_CACHE_MAX:
@@ -157,6 +160,8 @@ def find_targets(core: Core, route: Route) -> None:
             route.no_local = route.no_local or t.no_local
         else:
             group = core.group_by_sid[sid]
+            if group.suspended():
+                continue
             t = target(None, group, subs)
             route.groups.append(t)
             t.kept = group.backlog is not None

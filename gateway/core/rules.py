@@ -2,6 +2,7 @@
 
 from gateway.core.acl import Rights
 from gateway.core.engine import ENGINE_ID
+from gateway.core.identity import UNVERIFIED
 from gateway.core.limits import UNSET, ClientRule, Limits
 from gateway.core.model import Session
 from gateway.core.patterns import matches
@@ -28,14 +29,28 @@ def of_session(core: Core, s: Session) -> ClientRule | None:
     return rule if rule is not None and rule.application else None
 
 
+def is_internal(client_id: str) -> bool:
+    """Tell whether this is the session of an uplink or the engine, which no client can use."""
+    return client_id.startswith(SESSION_PREFIX) or client_id == ENGINE_ID
+
+
+def rights_for(core: Core, client_id: str, user: str, proof: int) -> Rights | None:
+    """Return what a client may do under the current users and rules; None = everything."""
+    if core.limits.users.is_removed(user, proof):
+        nothing = Rights(user, client_id, [])
+        nothing.revoked = True
+        return nothing
+    acl = core.limits.acl
+    if acl is None:
+        return None
+    return acl.of_unverified(user, client_id) if proof == UNVERIFIED else acl.of(user, client_id)
+
+
 def rights_of(core: Core, s: Session) -> Rights | None:
     """None = it may do everything: without rules, and what the gateway itself reads with."""
-    acl = core.limits.acl
-    if acl is None or s.client_id.startswith(SESSION_PREFIX) or s.client_id == ENGINE_ID:
+    if is_internal(s.client_id) or (s.client is None and s.client_id.startswith(DEAD_PREFIX)):
         return None
-    if s.client is None and s.client_id.startswith(DEAD_PREFIX):
-        return None
-    return acl.of(s.user, s.client_id)
+    return rights_for(core, s.client_id, s.user, s.proof)
 
 
 def apply(core: Core, s: Session) -> None:
@@ -74,9 +89,17 @@ def apply_all(core: Core) -> None:
 
 def named(core: Core, s: Session, username: str | None) -> None:
     """A client came with this user name: the rules go by it from now on."""
-    name = username or ""
-    if s.user != name:
-        s.user = name
+    c = s.client
+    set_user(core, s, username or "", UNVERIFIED if c is None else c.proof)
+
+
+def set_user(core: Core, s: Session, user: str, proof: int) -> None:
+    """Make the session this user's, and apply that user's rules."""
+    if s.user != user or (user != "" and s.proof != proof):
         if s.backlog is not None:
             core.dirty_session(s)
+        if s.subscriptions:
+            core.trie.generation += 1  # cached routes reflect the previous rights
+    s.user = user
+    s.proof = proof
     apply(core, s)

@@ -20,15 +20,32 @@ from gateway.core.shared import pump_group, regroup
 from gateway.core.state import RETAINED, Copies, Core
 from gateway.core.topics import Subscription, check_filter, split_share
 from gateway.mqtt.encode import encode
-from gateway.mqtt.errors import ProtocolError
+from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import V5, Filter, Suback, Subscribe, Unsuback, Unsubscribe
-from gateway.mqtt.reasons import NO_SUBSCRIPTION_EXISTED, NOT_AUTHORIZED, QUOTA_EXCEEDED, TOPIC_FILTER_INVALID
+from gateway.mqtt.reasons import (
+    NO_SUBSCRIPTION_EXISTED,
+    NOT_AUTHORIZED,
+    PACKET_TOO_LARGE,
+    QUOTA_EXCEEDED,
+    TOPIC_FILTER_INVALID,
+)
 
 TOLD_MAX: Final = 10  # filters of one client in a line of the log
 
 
+def check_request(c: Client, filters: list[str]) -> None:
+    """Raise PacketError for a SUBSCRIBE or UNSUBSCRIBE that cannot be answered, before any of it takes effect."""
+    if c.version != V5:
+        for filter in filters:
+            if not check_filter(filter, 0):
+                raise ProtocolError("misplaced wildcard in a topic filter")  # 3.1.1 [MQTT-4.7.1-3] [MQTT-4.8.0-1]
+    elif c.max_packet and len(encode(Suback(1, [0] * len(filters)), V5)) > c.max_packet:
+        raise PacketError(PACKET_TOO_LARGE, "the response would exceed its Maximum Packet Size")  # [MQTT-3.1.2-24]
+
+
 def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> None:
     """SUBACK leaves when the subscriptions are on disk; retained messages follow it."""
+    check_request(c, [f.filter for f in p.filters])
     identifier = 0
     properties = p.properties
     if properties is not None and properties.subscription_identifiers:
@@ -97,6 +114,8 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
     if g is None:
         g = new_group(core, core.next_sid, share, plain)
         core.next_sid += 1
+    if g.suspended():
+        core.trie.generation += 1  # cached routes leave the group out
     if s not in g.members:
         g.members.append(s)
         s.groups.append(g)
@@ -128,6 +147,8 @@ def leave(core: Core, s: Session, g: Group, now: i64) -> None:
         g.members.remove(s)
         s.groups.remove(g)
     g.options.pop(s.sid, None)
+    if g.suspended():
+        core.trie.generation += 1
     if g.members:
         regroup(core, g, now)
     else:
@@ -148,6 +169,7 @@ def end_group(core: Core, g: Group, now: i64) -> None:
 
 
 def on_unsubscribe(core: Core, c: Client, s: Session, p: Unsubscribe, now: i64) -> None:
+    check_request(c, p.filters)
     reasons = [0 if unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED for filter in p.filters]
     unsuback = encode(Unsuback(p.packet_id, reasons), c.version)
     if s.durable:
@@ -185,14 +207,28 @@ def withdraw(core: Core, now: i64) -> None:
 
 
 def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
-    """Subscriptions that the rules do not allow end; what is queued already stays."""
+    """End the subscriptions that the rules do not allow; queued messages stay.
+
+    A shared subscription with a queue is only suspended, because that queue would end with its last member.
+    """
+    if rights.revoked:
+        core.alarms.append(
+            f"{s.client_id}: its user {s.user} was removed: the session keeps its queue but gets no new messages "
+            "(see forebay sessions reassign and forebay sessions remove)"
+        )
+        return
     ended: list[str] = []
     for filter in list(s.subscriptions):
         try:
             share, plain = split_share(filter)
         except ValueError:
             continue
-        if not rights.may_subscribe(plain, share != "") and unsubscribe(core, s, filter, now):
+        if rights.may_subscribe(plain, share != ""):
+            continue
+        g = core.groups.get(filter)
+        if g is not None and g.backlog is not None and g.backlog.count:
+            core.alarms.append(f"{s.client_id}: no longer allowed and suspended: {filter}; the group keeps its queue")
+        elif unsubscribe(core, s, filter, now):
             ended.append(filter)
     if ended:
         more = f" and {len(ended) - TOLD_MAX} more" if len(ended) > TOLD_MAX else ""

@@ -2,8 +2,10 @@
 
 from mypy_extensions import i64
 
+from gateway.core.authorize import may_publish_now
 from gateway.core.fanout import deliver_all, deliver_kept, deliver_rest, retain
-from gateway.core.ingest import arrive, enclosed
+from gateway.core.identity import Identity
+from gateway.core.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
 from gateway.core.ledger import ACL
 from gateway.core.message import Message
 from gateway.core.model import Route, Session
@@ -19,7 +21,7 @@ def keep_will(core: Core, s: Session, w: Will | None) -> None:
     """The will of a new connection takes the place of a pending one [MQTT-3.1.3-9]."""
     s.will = w
     s.will_at = 0
-    core.will_row(s.client_id, pack_will(w, 0) if w is not None else None)
+    core.will_row(s.client_id, pack_will(w, 0, Identity(s.user, s.proof)) if w is not None else None)
 
 
 def connection_ended(core: Core, s: Session, clean: bool, now: i64) -> None:
@@ -36,7 +38,7 @@ def connection_ended(core: Core, s: Session, clean: bool, now: i64) -> None:
     else:
         s.will_at = now + w.delay * 1000
         core.timer(s.will_at, WILL, s.sid)
-        core.will_row(s.client_id, pack_will(w, s.will_at))
+        core.will_row(s.client_id, pack_will(w, s.will_at, Identity(s.user, s.proof)))
 
 
 def session_ended(core: Core, s: Session, now: i64) -> None:
@@ -54,17 +56,21 @@ def due(core: Core, sid: int, now: i64) -> None:
     session_ended(core, s, now)
 
 
-def publish_will(core: Core, client_id: str, w: Will, s: Session | None, now: i64) -> None:
-    """Publication and removal of the pending will are one transaction."""
-    if s is not None and s.rights is not None and not s.rights.may_write(w.topic.decode()):
-        core.log.append(f"{client_id}: its will may no longer be published on {w.topic.decode()}")
+def publish_will(
+    core: Core, client_id: str, w: Will, s: Session | None, now: i64, publisher: Identity | None = None
+) -> None:
+    """Publication and removal of the pending will are one transaction. ``publisher`` defaults to the session's user."""
+    route = route_of(core, w.topic.decode())
+    if route.closed or not may_publish_now(core, client_id, publisher, route.name):
+        core.log.append(f"{client_id}: its will may no longer be published on {route.name}")
         core.ledger.drop(0, ACL, 1)
         core.will_row(client_id, None)
         return
     deadline: i64 = now + w.expiry * 1000 if w.expiry >= 0 else 0
-    m = Message(w.topic, w.payload, w.qos, w.retain, w.props, deadline)
+    if w.expiry < 0 and core.limits.message_expiry_s:
+        deadline = now + core.limits.message_expiry_s * 1000
+    m = Message(w.topic, w.payload, w.qos, w.retain, w.props, command_deadline(core, route, deadline, now))
     m.promised = True
-    route = route_of(core, w.topic.decode())
     if w.retain:
         retain(core, route, m)
     source = route.source
@@ -81,6 +87,8 @@ def ingest_will(core: Core, route: Route, source: Source, m: Message, s: Session
     if core.limits.bridge_death_time and source.kind == NDEATH:
         m.payload = stamp_death(source.topic, m.payload, now + core.nodes.utc_offset_ms)
     late = arrive(core, None, source, m.payload, m.qos, now)
+    if late == REPEATED:
+        late = LIVE  # the same bytes as last time, but another connection has ended
     if route.durable:
         kept = enclosed(core, m, late, now)
         kept.promised = True

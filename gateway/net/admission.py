@@ -8,6 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
+from gateway.core.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.lifecycle import disconnect, turn_away
 from gateway.core.model import Client
 from gateway.mqtt.packets import Connect
@@ -48,6 +49,7 @@ class Admission:
         self._closed = False
         self._secret = os.urandom(32)  # what is remembered of passwords is of no use elsewhere
         self._known: dict[bytes, None] = {}
+        self._generation = 0  # counts changes of the users
 
     def run(self) -> None:
         """Take the router's questions; call after every turn that touched the router."""
@@ -63,6 +65,7 @@ class Admission:
     def forget(self) -> None:
         """Users have changed: every password is hashed again."""
         self._known.clear()
+        self._generation += 1
 
     def close(self) -> None:
         """Answer nobody any more."""
@@ -73,6 +76,7 @@ class Admission:
     def _decide(self, client: Client, link: Connection) -> None:
         connect = client.connect
         assert connect is not None
+        client.proof = UNVERIFIED
         certificate = link.certificate() if self.certificate_user != "off" else None
         if certificate:
             name = user_of(certificate, self.certificate_user)
@@ -81,10 +85,11 @@ class Admission:
                 return
             connect.username = name
         if self.banned(host_of(client.peer), connect.client_id, connect.username or ""):
-            self._refuse(client, BANNED, f"{connect.client_id} is banned")
+            self._refuse(client, BANNED, "it is banned")
         elif self.flapping is not None and self.flapping.is_banned(connect.client_id, self._turn.now()):
-            self._refuse(client, BANNED, f"{connect.client_id} comes and goes too often")
+            self._refuse(client, BANNED, "it reconnects too often")
         elif certificate:
+            client.proof = CERTIFICATE
             self._answer(client, True)
         elif connect.username is None or self.verify is None:
             self._answer(client, link.anonymous)
@@ -98,6 +103,7 @@ class Admission:
     def _settled(self, client: Client, connect: Connect) -> bool:
         """Answer what needs no hash: who was in before, and who is from where too many wrong passwords came."""
         if self._digest(connect) in self._known:
+            client.proof = PASSWORD
             self._answer(client, True)
             return True
         if self.failures.is_spent(host_of(client.peer), connect.username or "", self._turn.now()):
@@ -122,27 +128,39 @@ class Admission:
         if client.closing or client.closed:
             return
         assert connect is not None
-        assert verify is not None
+        if verify is None:  # the password file was deleted meanwhile
+            self._answer(client, False)
+            return
         if self._settled(client, connect):
             return  # by what was found out while it waited
         self._working += 1
-        self._pool.submit(self._verify, verify, client, connect.username or "", connect.password or b"")
+        self._pool.submit(
+            self._verify, verify, self._generation, client, connect.username or "", connect.password or b""
+        )
 
-    def _verify(self, verify: Callable[[str, bytes], bool], client: Client, username: str, password: bytes) -> None:
+    def _verify(
+        self, verify: Callable[[str, bytes], bool], generation: int, client: Client, username: str, password: bytes
+    ) -> None:
         """On a thread."""
         ok = False
         try:
             ok = verify(username, password)
         finally:
-            self._loop.call_soon_threadsafe(self._verified, client, ok, verify)
+            self._loop.call_soon_threadsafe(self._verified, client, ok, generation)
 
-    def _verified(self, client: Client, ok: bool, verify: Callable[[str, bytes], bool]) -> None:
+    def _verified(self, client: Client, ok: bool, generation: int) -> None:
         self._working -= 1
         connect = client.connect
         assert connect is not None
         if not ok:
             self.failures.spend(host_of(client.peer), connect.username or "", self._turn.now())
-        elif verify is self.verify:
+        elif generation != self._generation:  # the user may be gone, or have another password
+            if not self._closed:
+                self._waiting.appendleft(client)
+            self._go_on()
+            return
+        else:
+            client.proof = PASSWORD
             if len(self._known) >= KNOWN_MAX:
                 del self._known[next(iter(self._known))]
             self._known[self._digest(connect)] = None
@@ -157,9 +175,7 @@ class Admission:
         return made.digest()
 
     def _refuse(self, client: Client, reason: int, why: str) -> None:
-        core = self._turn.router.core
-        core.log.append(f"{client.peer} refused: {why}")
-        turn_away(core, client, reason)
+        turn_away(self._turn.router.core, client, reason, why)
         self._turn.touch()
 
     def _answer(self, client: Client, ok: bool) -> None:
@@ -185,7 +201,7 @@ class Admission:
         session = core.sessions.get(name)
         if session is not None and session.client is not None:
             disconnect(core, session.client, BANNED, now)
-        turn_away(core, client, BANNED)
+        turn_away(core, client, BANNED, "it reconnects too often")
         self._turn.touch()
         return True
 

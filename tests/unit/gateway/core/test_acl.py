@@ -169,7 +169,8 @@ def test_the_roles() -> None:
         assert device.may_read(topic)
         assert operator.may_write(topic)
     assert device.may_subscribe("cmd/anna/#", False)
-    assert device.may_subscribe("c1/+", False)
+    assert not device.may_subscribe("c1/+", False)
+    assert device.may_subscribe("anna/+", False)
     assert not device.may_subscribe("cmd/berta/#", False)
     assert not device.may_subscribe("#", False)
     assert application.may_subscribe("#", True)
@@ -314,13 +315,15 @@ def test_the_session_of_another_user_is_not_taken_over() -> None:
     assert connect(b, "c", username="anna").connack.session_present
 
 
-def test_a_session_of_nobody_is_and_keeps_what_its_new_user_may_have() -> None:
+def test_a_reassigned_session_keeps_what_its_new_user_may_have() -> None:
     b = broker()
     before = connect(b, "c")
     before.subscribe("open/#", "closed/#", qos=1)
     before.drop()
     b.limits.acl = Acl([], [Rule(True, READ, "open/#", username="anna")], {})
+    b.limits.users.passwords = {"anna"}
     b.router.reload(b.limits, b.now)
+    assert b.router.reassign("c", "anna", b.now) == ""
     assert connect(b, "c", username="anna").connack.session_present
     assert list(session_of(b, "c").subscriptions) == ["open/#"]
 

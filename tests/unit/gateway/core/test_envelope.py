@@ -42,7 +42,7 @@ def test_a_record_keeps_what_the_envelope_is_made_of() -> None:
 
 def test_a_record_with_an_envelope_that_is_none_is_corrupt() -> None:
     m = Message(b"t", b"p", 1, False)
-    m.received, m.tail = 5, TAILS
+    m.received, m.tail = 5, TAILS + 2
     packed = pack_message(m)
     assert packed[0] & INGESTED
     with pytest.raises(Corrupt):

@@ -59,7 +59,7 @@ def test_a_raised_retained_message_goes_through_the_log() -> None:
 
 @pytest.mark.parametrize(
     ("version", "filter", "reason"),
-    [(5, "a/#/b", 0x8F), (4, "a/#/b", 0x80), (5, "$share//t", 0x8F), (5, "$share/g", 0x8F), (5, "a/b/c/d", 0x8F)],
+    [(5, "a/#/b", 0x8F), (4, "a/b/c/d", 0x80), (5, "$share//t", 0x8F), (5, "$share/g", 0x8F), (5, "a/b/c/d", 0x8F)],
 )
 def test_bad_filters_are_refused_one_by_one(version: int, filter: str, reason: int) -> None:
     b = broker(max_topic_levels=3)

@@ -134,7 +134,7 @@ async def test_what_was_right_under_users_of_before_is_not_remembered(rig: Rig) 
     rig.admission.forget()
     rig.admission.verify = rig.verify
     go_on.set()
-    assert await login == 0
+    assert await login == 4, "checked again, against the new users"
     assert await rig.connack(False, "ann", "old") == 4
 
 
