@@ -1,6 +1,5 @@
 """``forebay doctor``: is every flow buffered from end to end?"""
 
-import json
 from typing import Annotated, Any, Final
 
 import typer
@@ -9,7 +8,7 @@ from rich.table import Table
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, span
-from gateway.cli.terminal import shown, stdout
+from gateway.cli.terminal import json_text, shown, stdout
 from gateway.doctor.snapshot import Ask
 from gateway.settings.kinds import Duration
 
@@ -55,7 +54,7 @@ def doctor(
     )
     report = report_of(broker_at(config, data_dir).ask({"cmd": "doctor"}), wanted)
     if as_json:
-        typer.echo(json.dumps(report, indent=2, ensure_ascii=False))
+        typer.echo(json_text(report, indent=2))
     else:
         _print(report)
     code = next((code for severity, code in CODES.items() if report["counts"][severity]), 0)

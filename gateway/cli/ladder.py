@@ -16,7 +16,7 @@ from gateway.bridge.standing import standing
 from gateway.cli.control import ask
 from gateway.cli.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.status import JsonOption, say
-from gateway.cli.terminal import confirm, shown, stdout
+from gateway.cli.terminal import confirm, json_text, shown, stdout
 from gateway.profiles import Profile
 from gateway.settings.table import Settings
 
@@ -33,7 +33,7 @@ def ladder(
     settings, known = _sources(config, data_dir)
     rows = [_row(facts, known, settings.bridge_host_id) for facts in _facts(settings.control_socket, node)]
     if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows, indent=2))
         return
     table = Table(box=None, pad_edge=False, show_header=not node)
     if node:
@@ -72,7 +72,7 @@ def upgrade(
         say(as_json, f"{node}: {why}", node=node, done=False, why=why)
         raise typer.Exit(1)
     ncmd = advice.ncmd
-    told = f"{node}: write {json.dumps(ncmd.value)} to its metric {shown(ncmd.metric)}"
+    told = f"{shown(node)}: write {json.dumps(ncmd.value)} to its metric {shown(ncmd.metric)}"
     if not yes:
         confirm(f"{told}?")
     ask(path, {"cmd": "sparkplug_write", "node": node, **dataclasses.asdict(ncmd)})
@@ -106,7 +106,7 @@ def _facts(path: Path, node: str) -> list[NodeFacts]:
     rows = ask(path, {"cmd": "sparkplug_nodes"})
     found = [NodeFacts.from_dict(row) for row in rows if not node or row["node"] == node]
     if node and not found:
-        typer.echo(f"forebay: {node} was never heard of", err=True)
+        typer.echo(f"forebay: {shown(node)} was never heard of", err=True)
         raise typer.Exit(1)
     return found
 

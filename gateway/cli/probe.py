@@ -1,7 +1,6 @@
 """``forebay sparkplug probe``: how a live node behaves when its link fails."""
 
 import dataclasses
-import json
 import sys
 import time
 from pathlib import Path
@@ -14,7 +13,7 @@ from gateway.bridge.sightings import Eyes
 from gateway.bridge.verdict import Judged, draft, judge, name_of
 from gateway.cli.control import Conversation, RefusedError
 from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.profiles import as_toml, schema
 from gateway.schema import check
 
@@ -72,16 +71,16 @@ def probe(
     path = settings_from(config, data_dir).control_socket
     with Conversation(path) as talk:
         opened = talk.ask({"cmd": "probe", "node": node, "client_id": client_id})
-        typer.echo(f"{node}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
+        typer.echo(f"{shown(node)}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
         eyes = Eyes()
         machine = Probe(node, plan, opened["now"])
         _run(talk, machine, eyes, yes)
     findings = machine.findings
     judged = judge(findings)
     if as_json:
-        typer.echo(json.dumps(_as_json(node, judged, findings), indent=2, ensure_ascii=False))
+        typer.echo(json_text(_as_json(node, judged, findings), indent=2))
     else:
-        typer.echo(f"{node}: {judged.verdict}, confidence {judged.confidence}")
+        typer.echo(f"{shown(node)}: {judged.verdict}, confidence {judged.confidence}")
         for line in judged.evidence:
             typer.echo(f"  {shown(line)}")
     if judged.verdict == "unknown":
@@ -143,7 +142,7 @@ def _do(talk: Conversation, do: Do) -> None:
 def _ask(question: Ask, yes: bool) -> bool:
     if yes:
         return not question.by_hand
-    typer.echo(f"{question.text} [y/N] ", err=True, nl=False)  # stdout is for the result
+    typer.echo(f"{shown(question.text)} [y/N] ", err=True, nl=False)  # stdout is for the result
     line = sys.stdin.readline()
     if not line:
         raise typer.Abort

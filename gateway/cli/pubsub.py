@@ -1,7 +1,6 @@
 """``forebay pub`` and ``forebay sub``."""
 
 import asyncio
-import json
 import os
 import sys
 from typing import Annotated, final
@@ -21,7 +20,7 @@ from gateway.cli.connecting import (
 )
 from gateway.cli.options import UsageError
 from gateway.cli.queue import row_of
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, Delivery, RefusedError, Subscription
 from gateway.core.limits import NEVER
@@ -123,7 +122,7 @@ class _Printer:
     def _line(self, one: Delivery) -> bytes:
         if self.as_json:
             row = row_of(one.topic, one.qos, one.retain, one.payload, one.properties)
-            return json.dumps(row, ensure_ascii=False).encode()
+            return json_text(row).encode()
         line = one.topic.encode() + b" " + one.payload if self.verbose else one.payload
         if not self.is_terminal:
             return line

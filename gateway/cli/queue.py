@@ -31,7 +31,7 @@ from gateway.cli.connecting import (
 from gateway.cli.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say, size
-from gateway.cli.terminal import bar, confirm, shown, stdout
+from gateway.cli.terminal import bar, confirm, json_text, shown, stdout
 from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, RefusedError
 from gateway.core.envelope import PREFIX
@@ -77,7 +77,7 @@ def peek(
     """Show the oldest messages that wait; nothing is taken away."""
     rows = [_row(found) for found in islice(_found(config, data_dir, client_id), count)]
     if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows, indent=2))
         return
     table = Table(box=None, pad_edge=False)
     for heading, justify in (("position", "right"), ("topic", "left"), ("qos", "right"), ("bytes", "right")):
@@ -139,7 +139,7 @@ def drop(
     if not yes:
         confirm(f"Drop {row['queue_messages']} messages of {client_id} for good?")
     dropped = broker.ask({"cmd": "discard", "client_id": client_id})
-    say(as_json, f"{client_id}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
+    say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
 
 
 @app.command()

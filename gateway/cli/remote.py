@@ -14,7 +14,7 @@ from gateway.hosts import is_host
 from gateway.net.tls import TlsError, client_context
 
 COMMANDS: Final = (
-    *("status", "doctor", "sessions list", "sessions show", "sessions remove", "queue drop"),
+    *("status", "doctor", "sessions list", "sessions show", "sessions remove", "sessions reassign", "queue drop"),
     *("uplink list", "uplink pause", "uplink resume", "uplink drain", "sparkplug nodes", "sparkplug rebirth"),
     *("config show", "config get", "config set", "config unset", "user bans"),
 )

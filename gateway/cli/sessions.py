@@ -1,16 +1,15 @@
 """``forebay sessions``: who has what waiting."""
 
-import json
 from typing import Annotated, Any
 
 import typer
 from rich.table import Table
 
 from gateway.cli import completing, watching
-from gateway.cli.options import ConfigOption, DataDirOption
+from gateway.cli.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.terminal import shown, stdout
+from gateway.cli.terminal import json_text, shown, stdout
 from gateway.cli.watching import WatchOption
 
 app = typer.Typer(help="Sessions and shared groups, and what waits for them.", no_args_is_help=True)
@@ -67,13 +66,15 @@ def show(
     """Show one session with its subscriptions."""
     row = broker_at(config, data_dir).ask({"cmd": "session", "client_id": client_id})
     if as_json:
-        typer.echo(json.dumps(row, indent=2, ensure_ascii=False))
+        typer.echo(json_text(row, indent=2))
         return
     table = Table(show_header=False, box=None, pad_edge=False)
     table.add_column(style="bold")
     table.add_column(overflow="fold")
     table.add_row("client id", shown(row["client_id"]))
     table.add_row("state", _state(row))
+    if row.get("user"):
+        table.add_row("user", shown(row["user"]))
     if row.get("path"):
         table.add_row("path", row["path"])
     table.add_row("ends", _end(row))
@@ -103,7 +104,26 @@ def remove(
 ) -> None:
     """End a session: disconnect its client, drop its subscriptions and what waits for it."""
     broker_at(config, data_dir).ask({"cmd": "remove", "client_id": client_id})
-    say(as_json, f"{client_id}: removed", client_id=client_id, removed=True)
+    say(as_json, f"{shown(client_id)}: removed", client_id=client_id, removed=True)
+
+
+@app.command()
+def reassign(
+    client_id: SessionArgument,
+    user: Annotated[
+        str, typer.Argument(help="The new owner.", show_default=False, autocompletion=completing.users)
+    ] = "",
+    anonymous: Annotated[bool, typer.Option("--anonymous", help="Leave the session without an owner.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Give a session and its queue to another user. A connected client is disconnected."""
+    if bool(user) == anonymous:
+        raise UsageError("expected either a user or --anonymous")
+    broker_at(config, data_dir).ask({"cmd": "reassign", "client_id": client_id, "user": user})
+    line = shown(f"{client_id}: reassigned to {user or 'no user'}")
+    say(as_json, line, client_id=client_id, user=user or None, reassigned=True)
 
 
 def _state(row: dict[str, Any]) -> str:

@@ -1,6 +1,5 @@
 """``forebay sparkplug``: Sparkplug B payloads and the nodes that send them."""
 
-import json
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -14,7 +13,7 @@ from gateway.cli.sparkplug_nodes import nodes, rebirth
 from gateway.cli.sparkplug_republish import republish
 from gateway.cli.sparkplug_simulate import simulate
 from gateway.cli.sparkplug_watch import watch
-from gateway.cli.terminal import metric_value, shown, stdout, time_of
+from gateway.cli.terminal import json_text, metric_value, shown, stdout, time_of
 from sparkplug.model import Payload, PayloadError
 from sparkplug.payload import decode
 from sparkplug.plain import plain
@@ -61,7 +60,7 @@ def decode_file(
         if metric.name is None and metric.alias is not None:
             metric.name = names.get(metric.alias)
     if as_json:
-        typer.echo(json.dumps(plain(payload), ensure_ascii=False, indent=2))
+        typer.echo(json_text(plain(payload), indent=2))
     else:
         _print(payload)
 

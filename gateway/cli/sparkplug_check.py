@@ -1,7 +1,6 @@
 """``forebay sparkplug check``: what a live edge node does, by requirement, as far as a subscriber sees it."""
 
 import asyncio
-import json
 import time
 from dataclasses import asdict
 from typing import Annotated, Final, final
@@ -18,7 +17,7 @@ from gateway.cli.connecting import (
     tls_with,
 )
 from gateway.cli.options import UsageError
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, Delivery, LostError, Subscription
 from sparkplug.actions import Publish
@@ -120,7 +119,7 @@ def _print(node: str, messages: int, findings: list[Finding], everything: bool, 
     counts = {outcome: sum(one.outcome is outcome for one in findings) for outcome in Outcome}
     if as_json:
         found = {"node": node, "messages": messages, "counts": counts, "findings": [asdict(one) for one in findings]}
-        typer.echo(json.dumps(found, ensure_ascii=False))
+        typer.echo(json_text(found))
         return
     for one in findings:
         if one.outcome is Outcome.FAIL or everything:
@@ -128,4 +127,4 @@ def _print(node: str, messages: int, findings: list[Finding], everything: bool, 
             for evidence in one.evidence:
                 typer.echo(f"{'':20} {shown(evidence)}")
     said = ", ".join(f"{count} {outcome}" for outcome, count in counts.items())
-    typer.echo(f"{node}: {messages} messages checked against tck-ids: {said}")
+    typer.echo(f"{shown(node)}: {messages} messages checked against tck-ids: {said}")

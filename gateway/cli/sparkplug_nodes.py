@@ -1,6 +1,5 @@
 """``forebay sparkplug nodes`` and ``rebirth``: what the bridge knows of the nodes, and asking one for its births."""
 
-import json
 from typing import Any
 
 import typer
@@ -9,7 +8,7 @@ from rich.table import Table
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import broker_at
 from gateway.cli.status import JsonOption, say
-from gateway.cli.terminal import shown, stdout, time_of
+from gateway.cli.terminal import json_text, shown, stdout, time_of
 
 
 def nodes(
@@ -23,10 +22,10 @@ def nodes(
     if node:
         rows = [row for row in rows if row["node"] == node]
         if not rows:
-            typer.echo(f"forebay: {node} was never heard of", err=True)
+            typer.echo(f"forebay: {shown(node)} was never heard of", err=True)
             raise typer.Exit(1)
     if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows, indent=2))
     elif node:
         _show(rows[0])
     else:

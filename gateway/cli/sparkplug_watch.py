@@ -1,7 +1,6 @@
 """``forebay sparkplug watch``: the values of nodes as they come, with the names that their births gave them."""
 
 import asyncio
-import json
 from typing import Annotated, Any, final
 
 import typer
@@ -17,7 +16,7 @@ from gateway.cli.connecting import (
     tls_with,
 )
 from gateway.cli.options import UsageError
-from gateway.cli.terminal import metric_value, shown, time_of
+from gateway.cli.terminal import json_text, metric_value, shown, time_of
 from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, Delivery, LostError, Subscription
 from sparkplug.model import PayloadError
@@ -99,7 +98,7 @@ class _Screen:
         kind, node, device, content = found
         said = plain(content)
         if self._as_json:
-            typer.echo(json.dumps({"node": node, "device": device, "type": kind.value, **said}, ensure_ascii=False))
+            typer.echo(json_text({"node": node, "device": device, "type": kind.value, **said}))
         else:
             self._print(kind, node if device is None else f"{node}/{device}", said)
         if kind is MessageType.NDEATH:

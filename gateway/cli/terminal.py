@@ -1,6 +1,7 @@
 """What a terminal gets to see: values that others made, questions, complaints, and how far something is."""
 
 import json
+import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,12 +15,13 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 from gateway.cli.options import UsageError
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_NOT_ASCII = re.compile(r"[^\x00-\x7e]")
 _PIPE_COLUMNS = 1000
 
 
 def stdout() -> Console:
     """For tables. In a pipe or a file a row is one line: grep finds no name that is folded."""
-    return Console(highlight=False, markup=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
+    return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
 
 
 def metric_value(metric: dict[str, Any]) -> str:
@@ -45,6 +47,12 @@ def shown(text: str) -> str:
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
 
 
+def json_text(value: object, indent: int | None = None) -> str:
+    """Return readable JSON in which every character that a terminal would act on is escaped."""
+    text = json.dumps(value, indent=indent, ensure_ascii=False, default=str)
+    return _NOT_ASCII.sub(lambda found: found[0] if found[0].isprintable() else json.dumps(found[0])[1:-1], text)
+
+
 def complain(line: str) -> None:
     """On stderr, where it stays one line whatever is in it."""
     typer.echo(f"forebay: {shown(line)}", err=True)
@@ -57,7 +65,7 @@ def answer(question: str, instead: str) -> str:
     """
     is_seen = sys.stdin is not None and sys.stdin.isatty()
     if is_seen:
-        typer.echo(f"{question} ", err=True, nl=False)
+        typer.echo(f"{shown(question)} ", err=True, nl=False)
     try:
         line = "" if sys.stdin is None else sys.stdin.readline()
     except UnicodeDecodeError:

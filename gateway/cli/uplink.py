@@ -1,6 +1,5 @@
 """``forebay uplink``: the brokers that messages go to, and how it goes."""
 
-import json
 import time
 from typing import Annotated, Any
 
@@ -13,7 +12,7 @@ from gateway.cli.control import RefusedError
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import Broker, broker_at
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.terminal import shown, stdout
+from gateway.cli.terminal import json_text, shown, stdout
 
 app = typer.Typer(help="Brokers that messages go to, or come from.", no_args_is_help=True)
 app.command("add")(uplink_add.add)
@@ -32,7 +31,7 @@ def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as
     """List the uplinks of the running broker: state, address, what waits, and how fast it goes."""
     rows = broker_at(config, data_dir).ask({"cmd": "uplinks"})
     if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows, indent=2))
         return
     table = Table(box=None, pad_edge=False)
     for heading in ("name", "state", "address", "queued", "bytes", "in flight", "rate", "empty in", "dropped", "error"):
@@ -86,7 +85,7 @@ def drain(
 ) -> None:
     """Wait until nothing waits for the uplink any more; exit code 1 when that takes longer than the timeout."""
     broker = broker_at(config, data_dir)
-    console = Console(stderr=True, highlight=False, markup=False)
+    console = Console(stderr=True, highlight=False, markup=False, emoji=False)
     end = time.monotonic() + timeout
     with console.status("") as line:
         while left := _left(row := _row(broker, name)):

@@ -1,7 +1,6 @@
 """``forebay uplink test``: dial, and say step by step what works."""
 
 import asyncio
-import json
 import secrets
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -13,7 +12,7 @@ from gateway.cli.control import NoBrokerError, ask
 from gateway.cli.control import RefusedError as RefusedByBrokerError
 from gateway.cli.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.status import JsonOption
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.settings.table import Settings
 from gateway.settings.uplink import UplinkRow
 
@@ -39,7 +38,7 @@ def try_out(
     client_id = _client_id(settings, row)
     results = [_trial(row, number, client_id, as_json) for number in range(len(row.addresses))]
     if as_json:
-        typer.echo(json.dumps(results, indent=2, ensure_ascii=False))
+        typer.echo(json_text(results, indent=2))
     if not all(result["works"] for result in results):
         raise typer.Exit(1)
 

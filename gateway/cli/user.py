@@ -1,6 +1,5 @@
 """``forebay user``: who may connect, and in which role."""
 
-import json
 import os
 import sys
 from pathlib import Path
@@ -16,7 +15,7 @@ from gateway.cli.options import ConfigOption, DataDirOption, UsageError, setting
 from gateway.cli.remote import broker_at, is_remote
 from gateway.cli.status import JsonOption, say, span
 from gateway.cli.telling import tell_broker
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.core.acl import ROLES
 from gateway.settings.table import Settings
 
@@ -68,6 +67,7 @@ def set_role(settings: Settings, name: str, role: str | None) -> None:
         raise UsageError(f"--role {role}: expected one of {', '.join(sorted(known))}")
     with access.change():
         access.roles.pop(name, None)
+        access.removed.discard(name)
         if role != "none":
             access.roles[name] = role
 
@@ -98,15 +98,18 @@ def add(
 def remove(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """Remove a user, with its role."""
+    """Remove a user with its role, and close its connections. Its sessions keep their queues."""
     settings = settings_from(config, data_dir)
-    passwords, has_role = _passwords(settings), name in Access(settings.access_file).roles
-    if name in passwords.names() or not has_role:  # who comes with a certificate has no password
+    passwords, access = _passwords(settings), Access(settings.access_file)
+    if name in passwords.names() or name not in access.roles:  # who comes with a certificate has no password
         passwords.remove(name)
-    if has_role:
-        set_role(settings, name, "none")
+    try:
+        with access.change():
+            access.roles.pop(name, None)
+            access.removed.add(name)
+    finally:
+        tell_broker(settings)  # the password is gone in any case
     say(as_json, f"{name}: removed", user=name, removed=True)
-    tell_broker(settings)
 
 
 @app.command("list")
@@ -117,7 +120,7 @@ def list_users(config: ConfigOption = None, data_dir: DataDirOption = None, as_j
     rows = [{"user": name, "role": roles.get(name), "password": True} for name in names]
     rows += [{"user": name, "role": role, "password": False} for name, role in roles.items() if name not in names]
     if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows, indent=2))
         return
     for row in rows:
         typer.echo(f"{row['user']} ({row['role']})" if row["role"] else row["user"])
@@ -195,7 +198,7 @@ def bans(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
     if not is_remote():  # what the file says, whether a broker runs or not
         rows = [{banned.kind: banned.value} for banned in Access(settings_from(config, data_dir).access_file).bans]
     if as_json:
-        typer.echo(json.dumps(rows + running["flapping"], indent=2, ensure_ascii=False))
+        typer.echo(json_text(rows + running["flapping"], indent=2))
         return
     for row in rows:
         for kind, value in row.items():

@@ -1,6 +1,5 @@
 """``--watch``: the same answer again and again, until Ctrl-C."""
 
-import json
 import time
 from collections.abc import Callable
 from typing import Annotated, Any
@@ -9,7 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.live import Live
 
-from gateway.cli.terminal import stdout
+from gateway.cli.terminal import json_text, stdout
 
 WatchOption = Annotated[
     float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Again every so many seconds; 0 = once.")
@@ -22,14 +21,14 @@ def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json:
     if not every_s:
         answer = ask()
         if as_json:
-            typer.echo(json.dumps(answer, indent=2, ensure_ascii=False))
+            typer.echo(json_text(answer, indent=2))
         else:
             console.print(draw(answer))
         return
     try:
         if as_json:
             while True:
-                typer.echo(json.dumps(ask(), ensure_ascii=False))
+                typer.echo(json_text(ask()))
                 time.sleep(every_s)
         with Live(draw(ask()), console=console, auto_refresh=False, screen=console.is_terminal) as live:
             while True:
