@@ -51,7 +51,7 @@ STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # what is due but waits for the disk must not spin the loop
 PACE_MS_MIN: Final = 1  # while a queue is drained at a rate
 CHORES_MS: Final = 100  # what is due about once a second is not looked at in each of those ticks
-WATERMARK_BYTES_MAX: Final = 262_144
+WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest mark of congestion, whose end the transport must report
 NEXT_START: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),

@@ -49,3 +49,9 @@ def fill(b: MemoryBroker, topic: str, count: int, qos: int = 1, start: int = 0) 
     for number in range(start, start + count):
         publisher.put(topic, str(number).encode(), qos)
     publisher.disconnect()
+
+
+def pretend_usage(b: MemoryBroker, size: int) -> None:
+    """Report that the log takes so many bytes, until the next commit."""
+    b.router.core.quota.log_bytes = size
+    b.router.on_store_usage(size, b.now)

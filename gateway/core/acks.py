@@ -31,6 +31,10 @@ def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
     if d.counted:
         d.counted = False
         s.used -= 1
+    c = s.client
+    if c is not None and c.full_window and s.used < c.window:
+        c.window = c.full_window  # the next large message narrows it again
+        c.full_window = 0
     if d.qos == 2 and s.backlog is not None:
         core.dirty_session(s)
         core.lazy(now)

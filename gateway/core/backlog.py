@@ -2,11 +2,13 @@
 
 from mypy_extensions import i64
 
+from gateway.core import gaps
 from gateway.core.commits import backlog_of, done, thin
 from gateway.core.ledger import DAMAGED
 from gateway.core.message import Message, Segment
-from gateway.core.model import AHEAD_MAX, LANE, SENT, Backlog, Delivery, Target
+from gateway.core.model import AHEAD_MAX, LANE, RELEASED, SENT, STAGED, Backlog, Delivery, Session, Target
 from gateway.core.segments import settle as settle_segment
+from gateway.core.segments import unpin
 from gateway.core.state import Core
 
 
@@ -40,7 +42,8 @@ def add(core: Core, b: Backlog, m: Message, t: Target) -> None:
     if not b.live:
         return
     limits = core.limits
-    if online(b) and len(b.ram) < limits.window_messages and b.ram_bytes < limits.window_bytes:
+    most: i64 = limits.window_bytes // 16 if core.memory.tight else limits.window_bytes
+    if online(b) and len(b.ram) < limits.window_messages and b.ram_bytes < most:
         push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
     else:
         b.live = False
@@ -97,7 +100,8 @@ def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
         in_order = b.held.settle(d) and b.ordered and b.loaded >= m.seq
         if not b.held and b.group is None:
             b.ordered = True
-    elif b.restored:
+    elif d.packet_id:  # acknowledged before its retransmission
+        d.state = RELEASED
         seq: int = m.seq
         b.restored.pop(seq, None)
     settle_place(core, b, m, in_order and not (b.ram and b.ram.head().message.seq < m.seq), now)
@@ -139,6 +143,9 @@ def release(core: Core, b: Backlog, segment: Segment, n: int, size: i64, now: i6
         b.owed[segment.id] = owed
     else:
         b.owed.pop(segment.id, 0)
+        core.quota.sparse[segment.id] = segment
+        if b.count == 0 or b.bytes < 0:
+            b.bytes = 0  # write_off() estimates
     segment.pending -= n
     if segment.pending == 0:
         settle_segment(core, segment, now)
@@ -178,16 +185,53 @@ def unload(core: Core, b: Backlog) -> None:
     b.live = False
 
 
-def lost(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
-    """A segment that cannot be read: say so, count it, go on behind it."""
-    here = [d for d in [*b.held, *b.restored.values(), *b.ram] if d.message.segment is segment]
-    n = b.owed.get(segment.id, 0) - len(here)
-    if n <= 0:
-        return
-    size: i64 = b.bytes * n // b.count if b.count else 0
-    core.ledger.drop(b.sid, DAMAGED, n)
-    core.alarms.append(f"{n} messages of {owner_name(b)} are lost: segment {segment.id} of the log is damaged")
-    release(core, b, segment, n, size, now)
+def in_ram(b: Backlog, segment: Segment) -> int:
+    """Count the unsettled deliveries from this segment that are inflight or in the window."""
+    waiting = [d for d in b.ram if d.state <= SENT]
+    return len([d for d in [*b.held, *waiting] if d.message.segment is segment])
+
+
+def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
+    """Stop retransmitting a delivery that holds no window slot. QoS 2 still gets its PUBREL, which frees the id."""
+    packet_id: int = d.packet_id
+    if d.state == STAGED:
+        s.staged -= 1
+    if d.qos == 2 and d.state == SENT:
+        rest = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
+        rest.state = RELEASED
+        rest.packet_id = packet_id
+        s.inflight[packet_id] = rest
+        s.matched += 1  # its PUBCOMP will count as an acknowledgement
+        if s.client is not None and s.client.connected:
+            s.resend.append(packet_id)
+    else:
+        del s.inflight[packet_id]
+    core.dirty_session(s)
+
+
+def unreachable(core: Core, b: Backlog, segment: Segment, readable: set[int]) -> int:
+    """Count what this queue needs of the segment and can get neither from RAM nor at the ``readable`` offsets."""
+    s = b.session
+    for seq, d in list(b.restored.items()):
+        if s is not None and d.message.segment is segment and seq not in readable:
+            del b.restored[seq]
+            forget_inflight(core, s, d)
+    return b.owed.get(segment.id, 0) - in_ram(b, segment) - len(readable)
+
+
+def write_off(core: Core, b: Backlog, segment: Segment, n: int, now: i64) -> None:
+    """Take ``n`` messages of unknown size out of the queue; the caller accounts for them."""
+    release(core, b, segment, n, min(b.bytes * n // b.count, segment.bytes), now)
+
+
+def lost(core: Core, b: Backlog, segment: Segment, readable: set[int], now: i64) -> None:
+    """Count what this queue has lost in a corrupt segment."""
+    segment.damaged = True
+    n = unreachable(core, b, segment, readable)
+    if n > 0:
+        core.ledger.drop(b.sid, DAMAGED, n)
+        core.alarms.append(f"{n} messages of {owner_name(b)} are lost: segment {segment.id} of the log is damaged")
+        write_off(core, b, segment, n, now)
 
 
 def owner_name(b: Backlog) -> str:
@@ -217,6 +261,17 @@ def by_sid(core: Core, sid: int) -> Backlog | None:
     return g.backlog if g is not None else None
 
 
+def in_window(b: Backlog, seq: i64) -> Delivery | None:
+    if not b.ram or b.ram.head().message.seq > seq:
+        return None
+    if b.ram.head().message.seq == seq:  # drops go oldest first
+        return b.ram.head()
+    for d in b.ram:
+        if d.message.seq == seq:
+            return d
+    return None
+
+
 def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> None:
     seq: int = m.seq
     if b.ended or seq <= b.cursor or seq in b.ahead or seq in b.restored or b.held.has(seq):
@@ -224,13 +279,10 @@ def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> Non
     if reason == "expired" and (m.deadline == 0 or m.deadline > now):
         return
     if seq <= b.loaded:
-        for d in b.ram:
-            if d.message.seq == seq and not d.packet_id:
-                b.ram.remove(d)
-                b.ram_bytes -= m.size
-                break
-        else:
+        d = in_window(b, m.seq)
+        if d is None or d.packet_id:
             return
+        take(b, d)
     core.ledger.drop(b.sid, reason, 1)
     settle_place(core, b, m, False, now)
 
@@ -240,9 +292,12 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     n: int = b.count
     if n:
         core.ledger.drop(b.sid, reason, n)
+    n += gaps.drop_all(core, b, reason, now)
+    core.read_errors.retries.pop(b, None)
     for id, owed in list(b.owed.items()):
         segment = core.segments.get(id)
         if segment is not None:
+            core.quota.sparse[id] = segment
             segment.pending -= owed
             if segment.pending == 0:
                 settle_segment(core, segment, now)
@@ -250,9 +305,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     if h is not None:
         core.apps.histories.pop(b, False)
         for segment in h.left:
-            segment.pending -= 1
-            if segment.pending == 0:
-                settle_segment(core, segment, now)
+            unpin(core, segment, now)
         h.left = []
     b.ended = True
     for messages in (list(core.hold), core.commit.messages):

@@ -9,13 +9,15 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core import quota, shares
 from gateway.core.backlog import all_backlogs
-from gateway.core.fanout import deliver_all
+from gateway.core.fanout import deliver_own
+from gateway.core.ledger import RETAINED_FULL
 from gateway.core.message import Message
 from gateway.core.nodes import NBIRTH, Birth, Source
 from gateway.core.record import Corrupt, Reader, u64
 from gateway.core.routes import route_of
-from gateway.core.stall import must_wait
+from gateway.core.stall import disk_behind
 from gateway.core.state import Core
 from sparkplug.aware import certificate
 
@@ -33,8 +35,14 @@ def keep_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) ->
     ``id`` is the ingest id that it has, or the next one where no queue takes it.
     """
     birth = Birth(id, now + core.nodes.utc_offset_ms, payload)
+    birth.cost = quota.row_cost(len(row_key(source, birth)) + 8 + len(payload))
     births = source.births
+    if not make_room(core, source, birth.cost, now):
+        core.ledger.drop(0, RETAINED_FULL, 1)
+        return
+    core.quota.births.used += birth.cost
     if births and births[-1].id == birth.id:
+        core.quota.births.used -= births[-1].cost
         births[-1] = birth
     else:
         if births:
@@ -42,13 +50,44 @@ def keep_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) ->
         births.append(birth)
         if len(births) == 2:
             core.nodes.superseded.append(source)
-    if not must_wait(core):
+    if not disk_behind(core):
         core.commit.bridge[row_key(source, birth)] = u64(birth.received) + payload
         core.commit.bytes += len(payload)
         core.lazy(now)
     m = certify(core, source, payload)
     if m is not None:
-        deliver_all(core, route_of(core, m.topic.decode()), m, None, False, now)
+        deliver_own(core, route_of(core, m.topic.decode()), m, None, now)
+
+
+def make_room(core: Core, source: Source, cost: i64, now: i64) -> bool:
+    """Superseded births give way to one in force; the queues that need them have their own copies in the log."""
+    usage = core.quota.births
+    most = shares.limit(core, quota.BIRTHS)
+    superseded = core.nodes.superseded
+    while not usage.allows(most, cost, False) and superseded:
+        if len(superseded[-1].births) > 1:
+            delete_oldest(core, superseded[-1], now)
+        if len(superseded[-1].births) <= 1:
+            superseded.pop()
+    replaces = len(source.births) > 0
+    if replaces and not usage.allows(most, cost, False):
+        forget_source(core, source, now)
+    return usage.allows(most, cost, replaces) or shares.refuse(core, "stored Sparkplug births", quota.BIRTHS)
+
+
+def delete_oldest(core: Core, source: Source, now: i64) -> None:
+    birth = source.births.pop(0)
+    core.quota.births.used -= birth.cost
+    core.commit.bridge[row_key(source, birth)] = None
+    core.lazy(now)
+
+
+def forget_source(core: Core, source: Source, now: i64) -> None:
+    topic = certificate(source.topic, source.births[-1].payload) if source.births else None
+    if topic is not None:
+        core.retained.remove(topic)
+    while source.births:
+        delete_oldest(core, source, now)
 
 
 def certify(core: Core, source: Source, payload: bytes) -> Message | None:
@@ -57,7 +96,7 @@ def certify(core: Core, source: Source, payload: bytes) -> Message | None:
     if topic is None:
         return None
     m = Message(topic.encode(), payload, 1, True)
-    core.retained.set(topic, m)
+    core.retained.set(topic, m, False)
     return m
 
 
@@ -72,8 +111,7 @@ def prune(core: Core, now: i64) -> None:
     for source in core.nodes.superseded:
         births = source.births
         while len(births) > 1 and births[1].id <= low:
-            core.commit.bridge[row_key(source, births.pop(0))] = None
-            core.lazy(now)
+            delete_oldest(core, source, now)
         if len(births) > 1:
             left.append(source)
     core.nodes.superseded = left
@@ -104,6 +142,8 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             core.lazy(now)
             continue
         birth = Birth(int(id), received, b"")
+        birth.cost = quota.row_cost(len(key) + len(data))
+        core.quota.births.used += birth.cost
         core.next_seq = max(core.next_seq, birth.id)
         births = source.births
         if not births or birth.id > births[-1].id:
@@ -134,14 +174,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
 def forget_births(core: Core, now: i64) -> None:
     """The bridge is switched off."""
     for source in core.nodes.sources.values():
-        for birth in source.births:
-            core.commit.bridge[row_key(source, birth)] = None
-            core.lazy(now)
-        if source.births:
-            topic = certificate(source.topic, source.births[-1].payload)
-            if topic is not None:
-                core.retained.remove(topic)
-        source.births = []
+        forget_source(core, source, now)
     for node in core.nodes.by_key.values():
         node.born = False
         node.expected = -1

@@ -6,7 +6,7 @@ from gateway.core.batch import Batch
 from gateway.core.fifo import Fifo
 from gateway.core.history import History
 from gateway.core.message import Message, Segment
-from gateway.core.model import LANE, Backlog, Session, Target
+from gateway.core.model import LANE, RELEASING, SENT, Backlog, Session, Target
 from gateway.core.nodes import ALIVE_KEY
 from gateway.core.record import (
     SessionState,
@@ -144,7 +144,7 @@ def state_of(core: Core, s: Session) -> bytes:
         fill_history(core, b, b.history, row)
     for d in s.inflight.values():
         if d.qos == 2:
-            if d.state >= 3:
+            if d.state >= RELEASING or (d.state == SENT and d.backlog is not None and d.backlog.sid == 0):  # or evicted
                 row.released.append(d.packet_id)
             elif d.backlog is not None and d.message.segment is not None:
                 row.sent.append((d.packet_id, d.backlog.sid, d.message.seq))
@@ -244,6 +244,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
         elif expires >= 0:
             expires = max(expires, m.deadline)
     segment.last = last
+    segment.messages = len(messages)
     if expires > 0:
         segment.expires = expires
     for packed in open.sets.values():
@@ -355,6 +356,10 @@ def pack(open: Commit) -> Batch:
         batch.records = pack_segment_records(sets, segment.first, open.records)
         segment.bytes = len(batch.records) + len(batch.targets)
     batch.dead_segments = open.dead
+    if open.compacted:
+        dead = set(open.dead)
+        batch.compacted = [row for row in open.compacted if row[0] not in dead]
+    batch.measure = open.measure
     batch.sessions = list(open.sessions.values())
     batch.gone = open.gone
     batch.cursors = open.cursors

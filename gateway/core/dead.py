@@ -13,13 +13,13 @@ from gateway.core.origin import pair
 from gateway.core.pump import pump
 from gateway.core.resident import grave
 from gateway.core.routes import route_of
-from gateway.core.stall import must_wait
+from gateway.core.stall import disk_behind
 from gateway.core.state import Core
 
 
 def publish(core: Core, now: i64) -> None:
     """Make the copies, with the open commit; where nobody is to have one the message is dropped at once."""
-    if must_wait(core):
+    if disk_behind(core):  # a full store takes the copy, since the original goes
         return
     fresh = core.uplinks.dead
     core.uplinks.dead = []
@@ -45,6 +45,7 @@ def copy(core: Core, one: Dead, name: str, uplink: str, now: i64) -> None:
     props = m.forwarded() + pair(b"uplink", uplink.encode()) + pair(b"uplink-refused", why.encode())
     route = route_of(core, name)
     made = Message(route.topic, m.payload, max(m.qos, 1), False, props, 0)
+    made.promised = True
     deliver_all(core, route, made, None, False, now)
     if made.seq:
         one.copy = made

@@ -18,7 +18,8 @@ from gateway.core.message import Message
 from gateway.core.model import Route, Session
 from gateway.core.record import Corrupt, delayed_publisher, pack_delayed, unpack_delayed
 from gateway.core.routes import is_closed, route_of
-from gateway.core.stall import RETRY_MS, must_wait
+from gateway.core.shares import admits_delayed
+from gateway.core.stall import RETRY_MS, disk_behind
 from gateway.core.state import Commit, Core
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import NOT_AUTHORIZED, QUOTA_EXCEEDED, TOPIC_NAME_INVALID
@@ -41,7 +42,7 @@ def refusal(core: Core, route: Route, p: Publish) -> int:
         return QUOTA_EXCEEDED
     if limits.delayed_bytes_max and d.bytes + len(p.frame) > limits.delayed_bytes_max:
         return QUOTA_EXCEEDED
-    return 0
+    return 0 if admits_delayed(core, len(p.frame)) else QUOTA_EXCEEDED
 
 
 def keep(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
@@ -68,7 +69,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
     d = core.delayed
     left = BURST
     while d.order and d.order[0][0] <= now:
-        if must_wait(core):  # what is published must have room on disk, as from a client
+        if disk_behind(core):  # a full store is no obstacle: the message only moves
             return min(due, now + RETRY_MS)
         if left == 0:
             return now

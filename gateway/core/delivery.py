@@ -15,11 +15,15 @@ from gateway.core.paths import gather
 from gateway.core.ranks import drop_sid, idle
 from gateway.core.state import IDS, STAGED_SEND, Core
 from gateway.mqtt.encode import encode_publish
+from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
 
 ID_BLOCK_MAX: Final = 16_384  # a crash skips so many of 65,535: three in a row give none again
 ID_RUSH_MS: Final = 3000  # when half a block lasts no longer the next is twice as long: each costs a commit
 ID_REST_MS: Final = 60_000
+ALIASES_MAX: Final = 1024  # of one connection, whatever its client offers
+ALIAS_BYTES_MAX: Final = 256  # of a topic that gets one
+INFLIGHT_BYTES_MIN: Final = 131_072  # that a client may have inflight when memory is tight
 ROOM: Final = 512  # more than a PUBLISH without subscription identifiers adds to its message
 
 
@@ -33,10 +37,14 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     elif remote is not None and d.qos == 1 and not dup and bare(d):  # start() has looked whether it is fit
         out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
     else:
-        frame = encoded(c, d, dup, now, True) if remote is None else encoded_there(c, remote, d, dup, now)
-        if not frame or (c.max_packet and len(frame) > c.max_packet):
+        rest: int = len(m.payload) if remote is None and len(m.payload) >= SHARED_MIN else 0
+        frame = encoded(c, d, dup, now, True, rest) if remote is None else encoded_there(c, remote, d, dup, now)
+        if not frame or (c.max_packet and len(frame) + rest > c.max_packet):
             return False
         out.write(frame)
+        if rest:
+            out.write(m.payload)
+    core.memory.unflushed += m.size
     if out.size > core.limits.out_high_bytes:
         congest(c)
     if c.gathers:
@@ -62,14 +70,18 @@ def count_sent(core: Core, d: Delivery) -> None:
         ledger.sent_bytes_qos2 += size
 
 
-def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool) -> bytes:
-    """The PUBLISH as it goes to this client; a new topic alias stands only when it is ``sending``."""
+def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: int = 0) -> bytes:
+    """The PUBLISH as it goes to this client; a new topic alias stands only when it is ``sending``.
+
+    With the payload's length in ``rest``, the payload is left for the caller to write.
+    """
     m = d.message
+    payload = b"" if rest else m.payload
     qos: int = d.qos
     packet_id: int = d.packet_id
     version: int = c.version
     if version != V5:
-        return encode_publish(version, m.topic, m.payload, qos, d.retain, dup, packet_id, b"")
+        return encode_publish(version, m.topic, payload, qos, d.retain, dup, packet_id, b"", -1, 0, None, rest)
     expiry: int = -1
     if m.deadline:
         expiry = max(0, (m.deadline - now + 999) // 1000)  # reduced by the time waited [MQTT-3.3.2-6]
@@ -81,14 +93,14 @@ def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool) -> bytes
         alias = c.aliases_out.get(topic, 0)
         if alias:
             topic = b""
-        elif len(c.aliases_out) < c.alias_out_max:
+        elif len(c.aliases_out) < min(c.alias_out_max, ALIASES_MAX) and len(topic) <= ALIAS_BYTES_MAX:
             alias = len(c.aliases_out) + 1
             fresh = True
     props = handed_on(m.forwarded(), c.mark) if c.mark else m.forwarded()
-    frame = encode_publish(version, topic, m.payload, qos, d.retain, dup, packet_id, props, expiry, alias, ids)
+    frame = encode_publish(version, topic, payload, qos, d.retain, dup, packet_id, props, expiry, alias, ids, rest)
     if fresh:
-        if c.max_packet and len(frame) > c.max_packet:
-            return encode_publish(version, topic, m.payload, qos, d.retain, dup, packet_id, props, expiry, 0, ids)
+        if c.max_packet and len(frame) + rest > c.max_packet:
+            return encode_publish(version, topic, payload, qos, d.retain, dup, packet_id, props, expiry, 0, ids, rest)
         if sending:
             c.aliases_out[m.topic] = alias
     return frame
@@ -183,6 +195,8 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
     d.sent_at = now
     s.used += 1
     s.inflight[packet_id] = d
+    if d.message.size * s.used > INFLIGHT_BYTES_MIN:
+        limit_inflight(core, s, c, d.message.size)
     if d.backlog is not None:
         hold(d.backlog, d)
         if d.qos == 2 and capped(c, d):
@@ -194,6 +208,17 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
     d.state = SENT
     write(core, c, d, False, now)
     return True
+
+
+def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
+    """Narrow the window to what the client's part of the memory limit allows for messages of this size."""
+    most: i64 = core.limits.waiting_bytes_max
+    if most == 0 or c.remote is not None:  # an uplink's window is the owner's setting
+        return
+    most = max(most // (256 if core.memory.tight else 4), INFLIGHT_BYTES_MIN)
+    if size * s.used > most:
+        c.full_window = max(c.full_window, c.window)
+        c.window = min(c.window, most // size + 1)
 
 
 def fits(c: Client, d: Delivery, now: i64) -> bool:
@@ -249,5 +274,6 @@ def start_again(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> Non
         s.inflight[packet_id] = d  # at the end: in the order of sending
         d.counted = True
         s.used += 1
+        limit_inflight(core, s, c, d.message.size)
     else:
         drop(core, s, d, TOO_LARGE, now)

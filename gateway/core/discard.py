@@ -4,7 +4,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.backlog import end
+from gateway.core.backlog import end, forget_inflight
 from gateway.core.fifo import Fifo
 from gateway.core.ledger import DISCARDED
 from gateway.core.model import SENT, Backlog, Session
@@ -17,19 +17,17 @@ PRESENT: Final = -2  # what is on its way to it cannot be taken back
 def discard(core: Core, s: Session, now: i64) -> int:
     """Drop all that waits on disk for a session that is away, what it had not acknowledged included; how many.
 
-    A QoS 2 message whose PUBREC came is no longer the broker's to drop: its PUBREL is sent as ever.
+    A QoS 2 message whose PUBREC came is no longer the broker's to drop: its PUBREL is sent as ever. Messages of a
+    shared subscription belong to the group, and stay.
     """
     dropped = 0
     for b in s.backlogs():
         dropped += end(core, b, DISCARDED, now)
         begin_anew(core, b)
         core.moved_on(b, now)
-    for packet_id, d in list(s.inflight.items()):
-        if d.state <= SENT:
-            del s.inflight[packet_id]
-            if d.counted:
-                s.used -= 1
-    s.staged = 0
+    for d in list(s.inflight.values()):
+        if d.state <= SENT and d.group is None:
+            forget_inflight(core, s, d)
     s.resend = Fifo([packet_id for packet_id in s.resend if packet_id in s.inflight])
     core.dirty_session(s)
     core.commit.lazy_at = now  # a crash would bring them back

@@ -8,14 +8,16 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.batch import ReadRow
 from gateway.core.commits import commit, in_order
 from gateway.core.history import History
 from gateway.core.limits import UNSET
 from gateway.core.message import Segment
 from gateway.core.model import Backlog, Session
-from gateway.core.readahead import READ_BYTES, placed, request, target_of
+from gateway.core.part import Part
+from gateway.core.readahead import READ_BYTES, has_unreadable, placed, request, retry_later, target_of
 from gateway.core.rules import of_session
-from gateway.core.segments import settle, unpack
+from gateway.core.segments import unpin
 from gateway.core.state import HISTORY, Core, Reading
 from gateway.core.topics import Subscription
 
@@ -110,30 +112,37 @@ def go_on(core: Core, b: Backlog) -> None:
         b.owed = dict(sorted(b.owed.items()))
 
 
-def counted(core: Core, b: Backlog, reading: Reading, rows: list[tuple[int, bytes]], now: i64) -> bool:
+def counted(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> bool:
     """The answer of the read; True when all is counted and the session may read on."""
     h = b.history
     if b.ended or h is None:
         return False
-    for segment, id, data in placed(core, reading, rows):
-        found = unpack(core, segment, id, data, None)
-        if found is None:
-            segment.damaged = True
-            core.alarms.append(f"segment {id} of the log is damaged: nobody can begin with it")
-            continue
-        for e in found:
-            m = e.message
-            if m.seq <= b.cursor or m.seq in b.ahead or m.seq in b.restored or target_of(e.targets, b.sid) is not None:
-                continue
-            if h.target(m, b.sid) is not None:
-                owe(b, segment, m.size)
-    for segment in reading.segments:
-        segment.pending -= 1
-        if segment.pending == 0:
-            settle(core, segment, now)
-    h.left = h.left[len(reading.segments) :]
+    for segment, parts in placed(core, reading, rows, None):
+        if has_unreadable(parts):
+            retry = core.read_errors.retries.get(b)
+            if retry is None or not retry.local or segment.id in b.owed:
+                retry_later(core, b, now)
+                return False
+            core.alarms.append(f"segment {segment.id} of the log cannot be read: it is left out of a replay")
+        else:
+            for id, part in parts.items():
+                count_part(core, b, h, id, part)
+        h.left.remove(segment)
+        unpin(core, segment, now)
     go_on(core, b)
     return not h.counting
+
+
+def count_part(core: Core, b: Backlog, h: History, id: int, part: Part) -> None:
+    for e in part.intact():
+        m = e.message
+        if m.seq <= b.cursor or m.seq in b.ahead or m.seq in b.restored or target_of(e.targets, b.sid) is not None:
+            continue
+        if id not in b.gaps and h.target(m, b.sid) is not None:
+            owe(b, part.segment, m.size)
+    if part.damaged:
+        part.segment.damaged = True
+        core.alarms.append(f"segment {id} of the log is damaged: nobody can begin with it")
 
 
 def owe(b: Backlog, segment: Segment, size: i64) -> None:

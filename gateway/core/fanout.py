@@ -3,10 +3,10 @@
 from mypy_extensions import i64
 
 from gateway.core.backlog import add, delivery, settle_place
-from gateway.core.commits import commit, enter, pack_targets
+from gateway.core.commits import commit, enter, pack_targets, sid_of
 from gateway.core.delivery import drop, straight
 from gateway.core.hold import keep
-from gateway.core.ledger import DISK, QUEUE_FULL
+from gateway.core.ledger import DISK, QUEUE_FULL, RETAINED_FULL
 from gateway.core.message import Message
 from gateway.core.model import Backlog, Route, Session, Target
 from gateway.core.pump import pump
@@ -14,7 +14,8 @@ from gateway.core.queue import deliver0, offer
 from gateway.core.ranks import lane
 from gateway.core.record import pack_message
 from gateway.core.shared import dispatch
-from gateway.core.stall import must_wait
+from gateway.core.shares import admits_retained
+from gateway.core.stall import must_wait, overdrawn
 from gateway.core.state import Core
 
 
@@ -114,6 +115,26 @@ def deliver_rest(core: Core, route: Route, m: Message, s: Session | None, now: i
             dispatch(core, g, m, t, now)
 
 
+def lose(core: Core, route: Route, s: Session | None) -> None:
+    """Count a message that the store cannot take for each session that should have it from there."""
+    for t in route.durable:
+        o = t.owner
+        if o is not None:
+            if t.no_local and o is s:
+                continue
+            o.matched += 1
+        core.ledger.drop(sid_of(t), DISK, 1)
+
+
+def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
+    """Deliver a message that has no publisher to pause. Once the store is overdrawn, durable queues lose it."""
+    if m.qos and overdrawn(core):
+        lose(core, route, s)
+        deliver_rest(core, route, m, s, now)
+    else:
+        deliver_all(core, route, m, s, False, now)
+
+
 def deliver_low(core: Core, o: Session, t: Target, m: Message, now: i64) -> None:
     """A delivery that needs no place in the log: memory sessions, and QoS 0."""
     o.matched += 1
@@ -147,22 +168,31 @@ def held_up(s: Session) -> bool:
     return c is None or not c.connected or c.congested or c.behind0
 
 
-def one_kept(core: Core, t: Target, m: Message) -> i64:
-    """A copy in the log for this target alone; its position."""
+def one_kept(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
+    """Append a copy to the log for this target alone. With a time in ``defer_from`` its write is deferred."""
     copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
     copy.single = True
+    copy.received = m.received
+    copy.tail = m.tail
     targets = [t]
     enter(core, copy, targets, pack_targets(targets))
     b = t.backlog
     assert b is not None
-    commit(core, copy)
+    if defer_from:
+        keep(core, copy, defer_from)
+    else:
+        commit(core, copy)
     add(core, b, copy, t)
-    return copy.seq
+    return copy
 
 
 def retain(core: Core, route: Route, m: Message) -> None:
     """The last message of the topic; an empty payload clears and is itself not kept [MQTT-3.3.1-6, -7]."""
-    if m.payload:
+    if m.payload and not admits_retained(core, route.name, m.size):
+        core.ledger.drop(0, RETAINED_FULL, 1)
+        if core.retained.get(route.name) is not None:
+            forget_retained(core, route)  # it is out of date
+    elif m.payload:
         core.retained.set(route.name, m)
         core.commit.retained[route.name] = pack_message(m)
         core.commit.bytes += m.size

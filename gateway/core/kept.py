@@ -20,7 +20,7 @@ def trim(core: Core, now: i64) -> None:
     age_ms: i64 = 1000 * limits.log_keep_age_s
     over: i64 = 0
     if limits.store_bytes_max:
-        over = core.used_bytes - limits.store_bytes_max * SHARE // 100
+        over = core.quota.used_bytes - core.commit.freed - limits.store_bytes_max * SHARE // 100
     for id in sorted(kept.segments):
         segment = kept.segments[id]
         if kept.bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):

@@ -19,6 +19,8 @@ NO_RULE: Final = "no_rule"  # of its uplink any more that covers the topic
 LOOP: Final = "loop"  # it was here before, or has come through too many gateways
 DELAYED: Final = "delayed"  # a $delayed/ topic that is malformed, or more than may wait there
 RETENTION: Final = "retention"  # unread by an APPLICATION for longer, or more of it, than its log is to hold
+BACKPRESSURE: Final = "backpressure"  # a paused PUBLISH that was discarded unacknowledged
+RETAINED_FULL: Final = "retained_full"  # refused or not retained: retained messages or births are at their limit
 
 DROPPED: Final = "dropped."  # what the stored name of a drop counter begins with
 
@@ -42,7 +44,7 @@ class Ledger:
         self.bytes_received: int = 0
         self.bytes_sent: int = 0
         self.packets_received: int = 0
-        self.packets_sent: int = 0
+        self.control_sent: int = 0  # packets other than PUBLISH and its acknowledgements
         self.received_qos0: int = 0
         self.received_qos1: int = 0
         self.received_qos2: int = 0
@@ -150,12 +152,18 @@ class Ledger:
             out[DROPPED + reason] = count
         return out
 
+    def _packets_sent(self) -> int:
+        publishes = self.sent_qos0 + self.sent_qos1 + self.sent_qos2
+        return (
+            self.control_sent + publishes + self.puback_sent + self.pubrec_sent + self.pubrel_sent + self.pubcomp_sent
+        )
+
     def _counters(self) -> dict[str, int]:
         out = {
             "bytes_received": self.bytes_received,
             "bytes_sent": self.bytes_sent,
             "packets_received": self.packets_received,
-            "packets_sent": self.packets_sent,
+            "packets_sent": self._packets_sent(),
             "received_qos0": self.received_qos0,
             "received_qos1": self.received_qos1,
             "received_qos2": self.received_qos2,

@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core import outer, pacing, probing
+from gateway.core import backpressure, outer, pacing, probing, shares
 from gateway.core.authorize import connect_refusal
 from gateway.core.backlog import end, unload
 from gateway.core.delayed import OFFERS_DELAYED
@@ -40,6 +40,7 @@ from gateway.mqtt.reasons import (
     CLIENT_IDENTIFIER_NOT_VALID,
     NOT_AUTHORIZED,
     PACKET_TOO_LARGE,
+    QUOTA_EXCEEDED,
     SESSION_TAKEN_OVER,
     TOPIC_NAME_INVALID,
     connack_v3,
@@ -134,6 +135,8 @@ def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
         why = connect_refusal(core, p, c.proof)
         if why:
             turn_away(core, c, NOT_AUTHORIZED, why)
+        elif not shares.admits_connect(core, p, expiry_of(core, p)[0] > 0):
+            turn_away(core, c, QUOTA_EXCEEDED, "its session or will exceeds their share of store.max_bytes")
         else:
             admit(core, c, p, now)
     elif p.username is None:
@@ -363,12 +366,15 @@ def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> N
 
 def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
     """The session has no connection any more; ``why`` is for the log."""
+    if c.paused is not None:
+        backpressure.connection_ended(core, c, s, c.paused, now)
     c.session = None
     if core.flush is not None:
         core.flush.forget(c)
     if s.client is not c:
         return
     s.client = None
+    core.memory.progress.pop(s, 0)
     log_disconnect(core, c, s, why)
     if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):
         s.rights = None  # dead letters are collected whatever becomes of their last reader

@@ -114,6 +114,9 @@ class Limits(OutboundLimits):
         self.bridge_death_time: bool = False
         self.command_expiry_ms: int = 30_000  # of NCMD and DCMD that wait for their node; 0 = none
         self.store_bytes_max: int = 1_073_741_824
+        self.when_full: str = "drop_oldest"  # or "block"
+        self.collectors: list[str] = []  # client id patterns of the declared collectors
+        self.retained_bytes_max: int = 536_870_912  # of RAM
         self.push_back_ms: int = 30_000
         self.error_hold_ms: int = 30_000
         self.commit_window_ms: int = 20  # how long an insert is held back for the acknowledgements; 0 = not at all

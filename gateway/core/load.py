@@ -2,23 +2,24 @@
 
 from mypy_extensions import i64
 
-from gateway.core import ranks
+from gateway.core import feed, full_store, gaps, ranks
 from gateway.core.backlog import all_backlogs, by_sid, delivery
-from gateway.core.batch import Snapshot
+from gateway.core.batch import ReadRow, Snapshot
 from gateway.core.births import load_births
 from gateway.core.delayed import load_delayed
 from gateway.core.earliest import resume
 from gateway.core.history import History
 from gateway.core.ingest import IDS_KEY
+from gateway.core.ledger import DAMAGED
 from gateway.core.lifecycle import end_session
 from gateway.core.limits import NEVER
 from gateway.core.message import Message, Segment
-from gateway.core.model import LANE, RELEASED, SENT, ZERO, Backlog, Delivery, Session
+from gateway.core.model import LANE, RELEASED, SENT, ZERO, Backlog, Delivery, Gap, Session
+from gateway.core.part import Part
 from gateway.core.ranks import enable, find, restored
 from gateway.core.readahead import target_of
 from gateway.core.record import (
     Corrupt,
-    Entry,
     Reader,
     SessionState,
     read_message,
@@ -27,7 +28,7 @@ from gateway.core.record import (
     unpack_will,
 )
 from gateway.core.rules import apply_all, rights_of
-from gateway.core.segments import absorb, fits, settle, unpack
+from gateway.core.segments import RECORD_BYTES, absorb, fits, part_of, settle
 from gateway.core.state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
 from gateway.core.subscribe import end_group, new_group, withdraw
 from gateway.core.topics import Subscription, split_share
@@ -50,6 +51,8 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
     for session in core.by_sid.values():
         load_deadline(core, session, now)
     load_births(core, snapshot.bridge, now)
+    feed.resume(core, snapshot.subscriptions)
+    full_store.load(core, snapshot.meta, now)
     load_wills(core, snapshot, now)
     load_delayed(core, snapshot.delayed, now)
 
@@ -154,6 +157,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
 
 def load_segments(core: Core, snapshot: Snapshot) -> None:
     sent = [seq for _, _, _, seq in core.sent_loads]
+    stored_gaps = gaps.stored(core, snapshot.meta)
     for id, last, data in snapshot.segments:
         part = Segment(id)
         part.last = last
@@ -166,29 +170,56 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
             part.damaged = True
             add_segment(core, part)
             core.needed[id] = part
-            core.half.extend([(b, id) for b in all_backlogs(core)])
+            load_gaps(core, stored_gaps, id, part, 0)
+            core.half.update({(b, id): 0 for b in all_backlogs(core) if b.cursor < last and id not in b.gaps})
             continue
         part.since = part.time
-        part.bytes = len(data) + sum([stored.bytes for stored in sets])
+        part.messages = sum([stored.messages for stored in sets])
+        part.bytes = len(data) + sum([stored.bytes for stored in sets]) + part.messages * RECORD_BYTES
+        core.quota.log_bytes += part.bytes
         segment = add_segment(core, part)
+        core.quota.sparse[segment.id] = segment
+        if stored_gaps:
+            load_gaps(core, stored_gaps, id, segment, last)
         for stored in sets:
             for t in stored.targets:
                 core.next_sid = max(core.next_sid, t.sid % LANE + 1)
                 owed = by_sid(core, t.sid) or restored(core, t.sid)
-                if owed is None or owed.cursor >= last:
+                if owed is None or owed.cursor >= last or id in owed.gaps:
                     continue
                 first = part.first
                 if owed.cursor < first and not [a for a in owed.ahead if first <= a <= last]:
                     owe(owed, segment, stored.messages, stored.bytes)
-                elif (owed, id) not in core.half:
-                    core.half.append((owed, id))
+                else:
+                    core.half[owed, id] = core.half.get((owed, id), 0) + stored.messages
                     core.needed[id] = segment
         for seq in sent:
             if part.first <= seq <= last:
                 core.needed[id] = segment
+    count_lost_gaps(core, stored_gaps)
     for segment in core.segments.values():
         if segment.expires:
             core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
+
+
+def load_gaps(core: Core, stored: dict[int, dict[int, Gap]], id: int, segment: Segment, last: int) -> None:
+    """Give this row to the gaps that name it, unless another version has deleted it and used its id again."""
+    for sid, gap in stored.get(id, {}).items():
+        b = by_sid(core, sid)
+        if b is not None and last <= gap.last:
+            gaps.add_row(core, b, gap, id, segment)
+
+
+def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
+    for id, by_queue in stored.items():
+        for sid, gap in by_queue.items():
+            gap.corrupt = gap.corrupt or id not in gap.rows
+            if not gap.rows and gap.count:
+                core.ledger.drop(sid if by_sid(core, sid) is not None else 0, DAMAGED, gap.count)
+                core.alarms.append(f"{gap.count} messages are lost: an unreadable range of the log is damaged or gone")
+                gap.count = 0
+    if stored:
+        gaps.save(core, core.started)
 
 
 def add_segment(core: Core, part: Segment) -> Segment:
@@ -238,7 +269,7 @@ def load_deadline(core: Core, s: Session, now: i64) -> None:
 def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
     """A client that was connected when the broker stopped has lost its connection: its will is due after its delay."""
     for client_id, data in snapshot.wills:
-        core.stored_wills[client_id] = True
+        core.count_will(client_id, data)
         try:
             w, at = unpack_will(data)
         except Corrupt:
@@ -254,17 +285,18 @@ def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
         core.timer(s.will_at, WILL, s.sid)
 
 
-def finish(core: Core, rows: list[tuple[int, bytes]], now: int) -> None:
+def finish(core: Core, rows: list[ReadRow], now: int) -> None:
     """With the records of the needed segments: exact counts, and QoS 2 deliveries that were in flight."""
-    read: dict[int, list[Entry] | None] = {}
-    for id, data in rows:
-        segment = core.needed[id]
-        read[id] = unpack(core, segment, id, data, None)
-        if read[id] is None:
-            segment.damaged = True
+    data = dict(rows)
+    read = {id: part_of(core, segment, id, data.get(id, b""), None) for id, segment in core.needed.items()}
+    for id, part in read.items():
+        if part.all() is None and part.damaged:
+            part.segment.damaged = True
             core.alarms.append(f"segment {id} of the log is damaged")
-    for b, id in core.half:
-        count_half(b, core.needed[id], read.get(id))
+    for (b, id), total in core.half.items():
+        count_half(core, b, id, read[id], total)
+    if core.read_errors.gapped:
+        gaps.save(core, now)
     for owner_session, packet_id, owner, seq in core.sent_loads:
         restore_sent(core, owner_session, packet_id, owner, seq, read)
     for b in all_backlogs(core):
@@ -275,11 +307,11 @@ def finish(core: Core, rows: list[tuple[int, bytes]], now: int) -> None:
     for s in core.by_sid.values():
         own = s.backlogs()
         elsewhere = [d for d in s.inflight.values() if d.backlog not in own]  # released, or of a group
-        s.matched = sum([b.count for b in own]) + len(elsewhere) + sum(ranks.drops(core, s).values())
+        s.matched = sum([b.count + b.unreadable() for b in own]) + len(elsewhere) + sum(ranks.drops(core, s).values())
     resume(core, now)
     for segment in [one for one in core.segments.values() if one.pending == 0]:
         settle(core, segment, now)
-    core.half = []
+    core.half = {}
     core.sent_loads = []
     core.needed = {}
     apply_all(core)
@@ -290,22 +322,27 @@ def finish(core: Core, rows: list[tuple[int, bytes]], now: int) -> None:
         end_group(core, g, now)
 
 
-def count_half(b: Backlog, segment: Segment, found: list[Entry] | None) -> None:
-    if found is None:
-        return
-    for e in found:
-        m = e.message
-        if m.seq > b.cursor and m.seq not in b.ahead and target_of(e.targets, b.sid) is not None:
+def count_half(core: Core, b: Backlog, id: int, part: Part, total: int) -> None:
+    """Count what a queue still needs of a row that has ``total`` messages for it (0 = unknown)."""
+    segment = part.segment
+    own = [e.message for e in part.intact() if target_of(e.targets, b.sid) is not None]
+    for m in own:
+        if m.seq > b.cursor and m.seq not in b.ahead:
             owe(b, segment, 1, m.size)
+    missing: int = min(total - len(own), segment.last - int(b.cursor))  # at most: some may have been settled
+    if part.unreadable:
+        b.loaded = b.cursor
+        gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
+    elif part.damaged and missing > 0:
+        core.ledger.drop(b.sid, DAMAGED, missing)
 
 
-def restore_sent(
-    core: Core, s: Session, packet_id: int, owner: int, seq: int, read: dict[int, list[Entry] | None]
-) -> None:
+def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, read: dict[int, Part]) -> None:
     b = by_sid(core, owner)
     if b is None:
         return
-    for id, found in read.items():
+    for id, part in read.items():
+        found = [] if id in b.gaps else part.intact()
         if not found or not found[0].message.seq <= seq <= found[-1].message.seq:
             continue
         same = [e for e in found if e.message.seq == seq]

@@ -31,6 +31,8 @@ class Segment:
         self.committed: bool = False
         self.pending: int = 0  # deliveries not settled yet
         self.bytes: int = 0
+        self.messages: int = 0
+        self.holes: int = 0  # bit n: compaction has deleted the row ``id + n``
         self.damaged: bool = False
         self.expires: int = 0  # gateway ms by which all of it has expired; 0 = never
 

@@ -17,12 +17,13 @@ from gateway.core.meter import Meter
 from gateway.core.nodes import Node, Source
 from gateway.core.part import Part
 from gateway.core.remote import Remote
+from gateway.core.retained import Scan
 from gateway.core.seen import Seen
 from gateway.core.topics import Subscription
 from gateway.core.uplink import Uplink
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
-from gateway.mqtt.packets import V5, Connect, Packet, Will
+from gateway.mqtt.packets import V5, Connect, Packet, Publish, Will
 
 # states of an outgoing QoS 1/2 delivery
 WAITING: Final = 0
@@ -36,6 +37,11 @@ RELEASED: Final = 4  # QoS 2: PUBREL sent
 ID_BLOCK: Final = 2048
 
 AHEAD_MAX: Final = 4096  # positions settled out of order before those that say nothing any more are looked for
+
+# why a PUBLISH is paused
+COMMIT: Final = 1  # the next commit will make room
+FULL: Final = 2  # the store or a queue is, or the disk fails
+RATE: Final = 3
 
 # outbound paths
 DIRECT: Final = 0  # the session ends with the connection
@@ -100,6 +106,13 @@ class Route:
         self.special: bool = False  # at QoS 0 too the frame cannot simply be passed on
         self.renamed: bool = False  # the frame has another topic
 
+    def share_targets(self, other: "Route") -> None:
+        self.targets = other.targets
+        self.groups = other.groups
+        self.durable = other.durable
+        self.key = other.key
+        self.no_local = other.no_local
+
 
 @mypyc_attr(acyclic=True, free_list_len=1)
 @final
@@ -120,6 +133,21 @@ class Delivery:
         self.sent_at: i64 = 0  # gateway ms of the sending on this connection, or of the PUBREL
         self.held: bool = False  # in flight, of a durable queue
         self.counted: bool = False  # holds a slot of the window of this connection
+
+
+@final
+class Gap:
+    """Rows of the log that a queue has passed over because the disk could not read them (see read_errors.py)."""
+
+    def __init__(self, after: int, last: int, settled: set[int], count: int) -> None:
+        self.rows: dict[int, Segment] = {}  # by stored id; each pins its segment
+        self.after = after  # the queue needs their messages above this offset
+        self.last = last  # up to this one
+        self.settled = settled  # except these
+        self.count = count  # how many that is
+        self.corrupt: bool = False  # a row turned out to be
+        self.recovered: list[int] = []  # rows that stay until their ``copies`` are on disk
+        self.copies: list[Message] = []
 
 
 @final
@@ -149,7 +177,8 @@ class Backlog:
         self.parts: dict[int, Part] = {}  # that were read and are not in the window yet
         self.at_hand: i64 = 0  # their bytes, packed
         self.fetched: int = 0  # id of the last of them
-        self.part: int = 0  # id of the one that is being taken in
+        self.gaps: dict[int, Gap] = {}  # by stored id; their messages are not in ``count``
+        self.part: Part | None = None  # the one that is being taken in
         self.part_at: i64 = 0  # and how much of it was
         self.history: History | None = None  # it began with the earliest and is not through with it
         self.ended: bool = False
@@ -169,7 +198,11 @@ class Backlog:
         self.parts.clear()
         self.at_hand = 0
         self.fetched = 0
-        self.part = 0
+        self.part = None
+
+    def unreadable(self) -> int:
+        """Count the messages that wait in its gaps."""
+        return sum([gap.count for gap in set(self.gaps.values())]) if self.gaps else 0
 
     def unsent(self, end: i64) -> i64:
         """The first position that has not left yet; ``end`` when all have."""
@@ -215,10 +248,10 @@ class Rank:
 class Feed:
     """What a new subscription still has to get of the retained messages; they cost no queue while they wait."""
 
-    def __init__(self, subscription: Subscription, found: list[tuple[str, Message]]) -> None:
+    def __init__(self, subscription: Subscription, scan: Scan) -> None:
         self.subscription = subscription
-        self.found = found
-        self.at: int = 0
+        self.scan = scan
+        self.stored: bool = False  # the subscription's row says that retained messages are to come
 
 
 @final
@@ -255,6 +288,7 @@ class Session:
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk
         self.feeds: Fifo[Feed] = Fifo()  # retained messages that wait for room
+        self.fed_to: i64 = 0  # log offset of the last of them that joined its durable queue
         self.will: Will | None = None
         self.will_at: i64 = 0  # gateway ms, 0 = not pending
         self.slow: bool = False  # did not answer within the commit window
@@ -305,6 +339,11 @@ class Session:
             return 0
         return b.count if self.ranks is None else sum([one.count for one in self.backlogs()])
 
+    def lags(self) -> bool:
+        """Whether its client can take no further message now."""
+        c = self.client
+        return c is not None and (c.congested or self.used >= c.window)
+
     def let_go(self) -> None:
         """It has ended: remembered routes may still know it for long, its messages must not stay with them."""
         self.queue.clear()
@@ -341,6 +380,23 @@ class Group:
 
 
 @final
+class Paused:
+    """The PUBLISHes of a connection that cannot be taken yet, in their order (backpressure.py)."""
+
+    def __init__(self) -> None:
+        self.packets: Fifo[Publish] = Fifo()
+        self.bytes: i64 = 0
+        self.cause: i64 = 0  # why the first one waits; 0 while it is being tried
+        self.moved_at: i64 = 0  # gateway ms at which one was last taken
+        self.due: i64 = 0  # gateway ms at which the rate limit has room
+        self.reads_on: bool = False  # the connection is read meanwhile
+        self.shedding: bool = False  # the buffer is full, and further ones are discarded
+        self.broken: bool = False  # one of QoS 1 or 2 was: only a new connection makes the client send it again
+        self.duplicates: bool = False  # a QoS 2 retransmission is among them
+        self.goodbye: Packet | None = None  # a DISCONNECT that waits behind them
+
+
+@final
 class Client:
     """One network connection. ``link`` is the driver's; the core never looks into it."""
 
@@ -356,14 +412,15 @@ class Client:
         self.seen: Seen | None = None  # what is remembered of it, from its CONNACK on
         self.connected: bool = False  # CONNACK is out
         self.blocked: bool = False  # the driver must not decode further
-        self.parked: Packet | None = None  # what it was blocked by
+        self.paused: Paused | None = None  # while it is under backpressure
+        self.cut_off: bool = False  # it ended under backpressure: what else arrives is counted as dropped
         self.meter: Meter | None = None  # of its PUBLISHes, where they have a rate limit
-        self.paced: bool = False  # blocked by that
-        self.paid: bool = False  # what is parked has gone through the meter
         self.slowed: bool = False  # it was blocked by it once
         self.closing: bool = False
         self.closed: bool = False
+        self.aborted: bool = False  # it is closed without waiting for its unsent bytes
         self.out = Outgoing()
+        self.unwritten: Fifo[bytes] | None = None  # large pieces that the driver has not given to the socket yet
         self.unsent: i64 = 0  # bytes that the driver could not write yet
         self.in_sends: bool = False  # already in the list of those with something to send
         self.congested: bool = False
@@ -381,6 +438,7 @@ class Client:
         self.more: bool = False  # that is all it may
         self.quick: i64 = 0  # 4 or 5: frames of this version may be appended as they are
         self.window: i64 = 0
+        self.full_window: i64 = 0  # while large inflight messages narrow ``window``, else 0
         self.max_packet: i64 = 0  # the client's Maximum Packet Size, 0 = none
         self.simple: bool = True  # no PUBLISH needs a look at size, alias or topic
         self.mark: bytes = b""  # it is the uplink of another gateway: what it gets bears our name
@@ -405,12 +463,6 @@ class Client:
         """All bytes to write, once."""
         self.waiting = 0
         return self.out.take()
-
-    def unpark(self) -> Packet | None:
-        """What it was blocked by, to be tried again; a call, since trying may park it again."""
-        p = self.parked
-        self.parked = None
-        return p
 
     def jammed(self) -> bool:
         """Congested, gone, or its batch full; a call, since every sending may change it."""

@@ -152,6 +152,7 @@ class Birth:
     def __init__(self, id: int, received: int, payload: bytes) -> None:
         self.id = id
         self.received = received  # UTC ms
+        self.cost: int = 0  # disk space of its row
         self.payload = payload
 
 

@@ -6,9 +6,8 @@ So nothing is refused and nothing is lost, at QoS 0 neither: what is too much wa
 from mypy_extensions import i64
 
 from gateway.core.meter import Meter
-from gateway.core.model import Client, Session
+from gateway.core.model import RATE, Client, Session
 from gateway.core.state import PACED, Core
-from gateway.mqtt.packets import Publish
 
 
 def shared_meter(core: Core, now: int) -> Meter | None:
@@ -29,15 +28,12 @@ def reload(core: Core, now: int) -> None:
     """New limits; who waits under the old ones goes on at the time that these gave."""
     core.door.meter = shared_meter(core, now)
     for c in core.clients:
-        if c.session is not None:
+        if c.session is not None and c.remote is None:
             c.meter = meter(core, now)
 
 
-def may_go_on(core: Core, c: Client, s: Session, m: Meter, p: Publish, now: i64) -> bool:
+def may_go_on(core: Core, c: Client, s: Session, m: Meter, now: i64) -> bool:
     """Whether there is room for one more PUBLISH; else it is parked until there is."""
-    if c.paid:
-        c.paid = False  # it had to wait for something else
-        return True
     wait = m.wait(now)
     if wait == 0:
         m.spend()
@@ -45,19 +41,6 @@ def may_go_on(core: Core, c: Client, s: Session, m: Meter, p: Publish, now: i64)
     if not c.slowed:
         c.slowed = True
         core.log.append(f"{s.client_id}: publishes faster than its rate limit: read more slowly")
-    c.parked = p
-    c.paced = True
-    core.block(c)
+    core.pause(c, RATE).due = now + wait
     core.timer(now + wait, PACED, s.sid)
     return False
-
-
-def due(core: Core, sid: int) -> None:
-    s = core.by_sid.get(sid)
-    if s is None or s.client is None:
-        return
-    c = s.client
-    if c.paced:
-        c.paced = False
-        core.parked.append(c)
-        core.retry = True

@@ -4,6 +4,7 @@ from typing import final
 
 from mypy_extensions import i64
 
+from gateway.core.batch import PARTIAL
 from gateway.core.message import Segment
 from gateway.core.record import Corrupt, Entry, Reader, StoredTarget, read_message, unpack_targets
 
@@ -12,16 +13,22 @@ from gateway.core.record import Corrupt, Entry, Reader, StoredTarget, read_messa
 class Part:
     """One commit's messages, tied to the segment that they are in; ``damaged`` when not all of it can be read."""
 
-    def __init__(self, segment: Segment, data: bytes) -> None:
-        """``data``: the packed records, b"" = the store could not read them."""
+    def __init__(self, segment: Segment, data: bytes | None) -> None:
+        """``data``: what the store answered, see ``ReadRow``."""
+        self.unreadable: bool = data is None  # for now
         self.segment = segment
-        self.size: int = len(data)
+        self.size: int = 0 if data is None else len(data)
         self.damaged: bool = False
         self._entries: list[Entry] = []
         self._sets: list[list[StoredTarget]] = []
         self._seq: i64 = 0
         self._reader: Reader | None = None
+        if data is None:
+            return
         reader = Reader(data)
+        if data.startswith(PARTIAL):
+            self.damaged = True
+            reader.take(len(PARTIAL))
         try:
             self._seq = reader.u64()
             n = reader.number()
@@ -40,11 +47,16 @@ class Part:
                 return None
         return self._entries[at]
 
-    def all(self) -> list[Entry] | None:
-        """None when some of it cannot be read."""
+    def intact(self) -> list[Entry]:
+        """Return every record that can be read."""
         while self._next():
             pass
-        return None if self.damaged else self._entries
+        return self._entries
+
+    def all(self) -> list[Entry] | None:
+        """None when some of it cannot be read."""
+        found = self.intact()
+        return None if self.damaged or self.unreadable else found
 
     def _next(self) -> bool:
         reader = self._reader

@@ -68,4 +68,4 @@ class BridgePort:
 
     def healthy(self) -> bool:
         """Whether the disk takes what is to be kept."""
-        return not self._core.error_since and not self._core.full_since
+        return not self._core.error_since and (not self._core.quota.full or self._core.quota.evicting)

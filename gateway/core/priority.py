@@ -8,6 +8,7 @@ from gateway.core.topics import matches
 
 SHIFT: Final = 10  # EMQX's multiplier: (priority + 1) * 10 messages are a turn
 HIGHEST: Final = 1_000_000  # what the default priority "highest" counts as
+CACHED_TOPIC_BYTES_MAX: Final = 256
 CACHE_MAX: Final = 10_000  # topics
 
 
@@ -48,7 +49,8 @@ class Priorities:
         priority = self._search(topic.decode())
         if len(self._found) >= CACHE_MAX:
             self._found = {}
-        self._found[topic] = priority
+        if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+            self._found[topic] = priority
         return priority
 
     def _search(self, name: str) -> int:

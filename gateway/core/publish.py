@@ -5,15 +5,14 @@ from mypy_extensions import i64
 from gateway.core import delayed
 from gateway.core.answers import release_acks
 from gateway.core.births import keep_birth
-from gateway.core.commits import sid_of
 from gateway.core.delivery import congest
-from gateway.core.fanout import deliver_all, deliver_kept, deliver_low, deliver_rest, forget_retained, retain
+from gateway.core.fanout import deliver_all, deliver_kept, deliver_low, deliver_rest, forget_retained, lose, retain
 from gateway.core.hold import commit_all, may_hold
 from gateway.core.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
-from gateway.core.ledger import ACL, DELAYED, DISK, LOOP
+from gateway.core.ledger import ACL, DELAYED, DISK, LOOP, RETAINED_FULL
 from gateway.core.limits import PUSH_BACK
 from gateway.core.message import Message, PendingAck
-from gateway.core.model import Client, Route, Session
+from gateway.core.model import COMMIT, FULL, Client, Route, Session
 from gateway.core.nodes import COMMAND, DBIRTH, Source
 from gateway.core.origin import is_from
 from gateway.core.paths import hold_back
@@ -21,7 +20,8 @@ from gateway.core.queue import queue_full
 from gateway.core.refusal import too_large
 from gateway.core.routes import resolve
 from gateway.core.seen import names_each
-from gateway.core.stall import must_wait, waiting_bytes
+from gateway.core.shares import admits_retained
+from gateway.core.stall import disk_behind, must_wait, no_room, waiting_bytes
 from gateway.core.state import Core
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
@@ -139,6 +139,7 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
     if m is not None:
         c.kept0 = core.commit.number
     if sent:
+        core.memory.unflushed += len(frame) * sent
         ledger.sent_qos0 += sent
         ledger.sent_bytes_qos0 += (len(frame) - p.body) * sent
     elif not route.targets:
@@ -148,8 +149,8 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
 def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
     source = route.source
     ingested = source is not None and source.kind < COMMAND
-    if must_wait(core) and pushes_back(core, route, p, ingested, now):
-        park(core, c, p)
+    if must_wait(core) and not c.cut_off and pushes_back(core, route, p, ingested, now):
+        wait_for_store(core, c)
         return
     core.ledger.received_qos0 += 1
     core.ledger.received_bytes_qos0 += len(p.frame) - p.body
@@ -162,7 +163,7 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
         return
     m = message_of(core, route, p, now)
     if p.retain:
-        if p.payload and must_wait(core):
+        if p.payload and no_room(core) and not needs_no_room(core, route, p):
             core.ledger.drop(0, DISK, 1)  # as QoS 0 it may be given up: then none is retained [MQTT-3.3.1-5]
             forget_retained(core, route)
         else:
@@ -189,7 +190,7 @@ def ingest0(core: Core, c: Client, s: Session, route: Route, source: Source, p: 
     late = arrive(core, c, source, m.payload, 0, now)
     id = core.next_seq
     if route.durable:
-        if must_wait(core):
+        if no_room(core):
             lose(core, route, s)
         else:
             raised = enclosed(core, m, late, now)
@@ -209,17 +210,6 @@ def after_birth(core: Core, source: Source, payload: bytes, late: i64, id: i64, 
         keep_birth(core, source, payload, id, now)
 
 
-def lose(core: Core, route: Route, s: Session) -> None:
-    """QoS 0 that the disk does not take is lost for the sessions that should have it from there, and counted."""
-    for t in route.durable:
-        o = t.owner
-        if o is not None:
-            if t.no_local and o is s:
-                continue
-            o.matched += 1
-        core.ledger.drop(sid_of(t), DISK, 1)
-
-
 def goes_on(core: Core, route: Route, p: Publish) -> bool:
     """The store fails, but this one needs no disk as long as its receivers are prompt."""
     return core.error_since != 0 and p.qos == 1 and not p.retain and may_hold(core, route.durable)
@@ -229,9 +219,7 @@ def give_up(core: Core, c: Client, s: Session, p: Publish) -> None:
     """The disk has failed for too long: v5 is told, 3.1.1 is closed so that it sends again."""
     if c.version == V5:
         core.ledger.drop(0, DISK, 1)
-        acknowledge(core, c, s, p, False, QUOTA_EXCEEDED)
-    else:
-        raise PacketError(QUOTA_EXCEEDED, "the disk cannot take it")
+    refuse(core, c, s, p, "the disk cannot take it")
 
 
 def queues_push_back(core: Core, route: Route, p: Publish) -> bool:
@@ -244,12 +232,40 @@ def queues_push_back(core: Core, route: Route, p: Publish) -> bool:
     return False
 
 
-def park(core: Core, c: Client, p: Publish) -> None:
-    """Not taken yet: the driver reads this client no further until it is."""
-    c.parked = p
-    c.paid = c.meter is not None
-    core.block(c)
-    core.parked.append(c)
+def wait_for_store(core: Core, c: Client) -> None:
+    quota: i64 = core.limits.store_bytes_max
+    lasting = core.error_since != 0 or (quota != 0 and core.quota.fill(quota) >= quota)
+    core.pause(c, FULL if lasting else COMMIT)
+
+
+def size_of(route: Route, p: Publish) -> i64:
+    return len(route.topic) + len(p.props) + len(p.frame) - p.body
+
+
+def needs_no_room(core: Core, route: Route, p: Publish) -> bool:
+    """Whether a retained PUBLISH may enter a full store: a delete, or a replacement that joins no durable queue."""
+    if not p.retain or disk_behind(core):
+        return False
+    old = core.retained.get(route.name)
+    if len(p.frame) == p.body:
+        return old is not None or not route.durable
+    return old is not None and not route.durable and size_of(route, p) <= old.size
+
+
+def refuses_retained(core: Core, c: Client, s: Session, route: Route, p: Publish) -> bool:
+    """Refuse it when retained messages are at their limit. Not from an uplink's remote, which would repeat it."""
+    if len(p.frame) == p.body or c.remote is not None or admits_retained(core, route.name, size_of(route, p)):
+        return False
+    core.ledger.drop(0, RETAINED_FULL, 1)
+    refuse(core, c, s, p, "retained messages are at their limit")
+    return True
+
+
+def refuse(core: Core, c: Client, s: Session, p: Publish, why: str) -> None:
+    """Answer Quota Exceeded. MQTT 3.1.1 cannot: it is closed without an acknowledgement."""
+    if c.version != V5:
+        raise PacketError(QUOTA_EXCEEDED, why)
+    acknowledge(core, c, s, p, False, QUOTA_EXCEEDED)
 
 
 def enters(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
@@ -262,20 +278,22 @@ def enters(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64
         if c.unacked + len(s.awaiting) >= limit:
             raise PacketError(RECEIVE_MAXIMUM_EXCEEDED, "more in flight than the Receive Maximum")
     elif c.unacked + len(c.recs) >= limit:
-        park(core, c, p)  # only what is the broker's to answer: its PUBRELs must still be read
+        core.pause(c, COMMIT)  # only what is the broker's to answer: its PUBRELs must still be read
         return False
     if route.closed:
         closed12(core, c, s, route, p, now)
+        return False
+    if p.retain and refuses_retained(core, c, s, route, p):
         return False
     if (route.durable or p.retain) and not goes_on(core, route, p):
         if core.in_trouble(now):
             give_up(core, c, s, p)
             return False
-        if must_wait(core):
-            park(core, c, p)
+        if must_wait(core) and not needs_no_room(core, route, p):
+            wait_for_store(core, c)
             return False
     if queues_push_back(core, route, p):
-        park(core, c, p)
+        core.pause(c, FULL)
         return False
     return True
 
@@ -301,7 +319,7 @@ def closed12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i
             give_up(core, c, s, p)
             return
         if must_wait(core):
-            park(core, c, p)
+            wait_for_store(core, c)
             return
         received12(core, p)
         delayed.keep(core, s, route, p, now)

@@ -108,7 +108,7 @@ def full(core: Core, s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery], 
     if most and s.queue_bytes + size > most:
         return True
     of_all = limits.waiting_bytes_max
-    return of_all != 0 and core.waiting + size > of_all and s.queue_bytes + size > SHARE_BYTES
+    return of_all != 0 and core.waiting + core.memory.held + size > of_all and s.queue_bytes + size > SHARE_BYTES
 
 
 def waiting(core: Core, s: Session, topic: bytes) -> int:

@@ -3,21 +3,38 @@
 One turn of the loop serves everybody, so what was read is unpacked only as the window takes it.
 """
 
+from bisect import bisect_left, bisect_right
 from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.backlog import all_backlogs, by_sid, delivery, drop_entry, lost, push
+from gateway.core import gaps
+from gateway.core.backlog import (
+    all_backlogs,
+    delivery,
+    drop_entry,
+    in_ram,
+    lost,
+    owner_name,
+    push,
+    unreachable,
+    write_off,
+)
+from gateway.core.batch import ReadRow
 from gateway.core.commits import backlog_of, left, position
 from gateway.core.message import Message, Segment
 from gateway.core.model import Backlog
 from gateway.core.pace import SHARE
+from gateway.core.part import Part
 from gateway.core.record import Entry, StoredTarget
-from gateway.core.segments import part_of, unpack, unread
-from gateway.core.state import Core, Reading
+from gateway.core.segments import part_of, unread
+from gateway.core.state import SEGMENT_EXPIRED, Core, Reading, ReadRetry
 
 READ_BYTES: Final = 262_144  # of segments read at once
 SLICE: Final = 200  # messages that one call takes into the window at most
+RETRY_MS_MIN: Final = 50
+RETRY_MS_MAX: Final = 1000
+GAP_ROWS_MAX: Final = 4096  # of one queue; beyond it the queue waits for the disk
 NONE: Final[set[int]] = set()
 
 
@@ -27,6 +44,8 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
     if h is not None and h.counting:
         return False
     if b.live or not (has_room(core, b) if always else wants(core, b)):
+        return False
+    if core.memory.tight and not b.ram and b.session is not None and b.session.lags():
         return False
     while current(core, b) is not None:
         first = b.read_to + 1
@@ -55,7 +74,8 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
 def fetch(core: Core, b: Backlog, after: int) -> None:
     """Ask for what follows this stored id: the disk reads while the client is served from what is at hand."""
     ahead = next_segments(core, b, after)
-    if not ahead:
+    retry = core.read_errors.retries.get(b)
+    if not ahead or (retry is not None and retry.due):
         return
     first = unread(after, ahead[0]).start
     if first in core.unpacked.found:
@@ -112,7 +132,7 @@ def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
     """What it reads behind this stored id; none at the end of what is on disk."""
     ahead: list[Segment] = []
     size: i64 = 0
-    most: i64 = READ_BYTES // 4 if paced(b) else READ_BYTES
+    most: i64 = READ_BYTES // 4 if paced(b) or core.memory.tight else READ_BYTES
     for id in b.owed:
         segment = core.segments.get(id)
         if segment is None or segment.upto <= after:
@@ -161,34 +181,113 @@ def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
     return t if t is not None or h is None else h.target(e.message, b.sid)
 
 
-def loaded(core: Core, reading: Reading, rows: list[tuple[int, bytes]], now: i64) -> list[Backlog]:
+def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[Backlog]:
     """The answer of a read ahead; the queues that wait for it and have it now."""
     core.coming.pop(reading.ids[0], None)
     first = reading.backlog
     assert first is not None
-    ready = [b for b in [first, *reading.others] if b.reading == reading.token]
-    for segment, id, data in placed(core, reading, rows):
-        part = part_of(core, segment, id, data, first)
-        for b in ready:
-            b.at_hand += part.size if id not in b.parts else 0
-            b.parts[id] = part
-            b.fetched = id
+    ready = [b for b in dict.fromkeys([first, *reading.others]) if b.reading == reading.token]
+    found = placed(core, reading, rows, first)
     for b in ready:
         b.reading = 0
+        accept(core, b, found, now)
         take_in(core, b, now)
     return ready
 
 
-def placed(core: Core, reading: Reading, rows: list[tuple[int, bytes]]) -> list[tuple[Segment, int, bytes]]:
-    """The rows with their segments, but for those that are settled meanwhile."""
-    out: list[tuple[Segment, int, bytes]] = []
-    at = 0
-    for id, data in rows:
-        while reading.segments[at].upto < id:
-            at += 1
-        segment = reading.segments[at]
+def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]], now: i64) -> None:
+    """Give the queue what was read, up to the first faulty row. It deals with that row when it gets there."""
+    for segment, parts in found:
+        passed = False
+        for id, part in parts.items():
+            if id <= b.read_to or segment.id not in b.owed:
+                continue
+            if (part.damaged or part.unreadable) and not passed and id not in b.gaps:
+                if current(core, b) is not segment or b.read_to + 1 != id or segment.upto not in parts:
+                    return
+                passed = pass_over(core, b, segment, parts, now)
+                if not passed:
+                    retry_later(core, b, now)
+                    return
+            if id not in b.parts and segment.id in b.owed:
+                b.at_hand += part.size
+                b.parts[id] = part
+            b.fetched = id
+
+
+def pass_over(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> bool:
+    """Account for the faulty rows in the rest of a segment, before the cursor can pass them. False: not yet."""
+    rest = {id: part for id, part in parts.items() if id > b.read_to and id not in b.gaps}
+    if not has_unreadable(rest):
+        lost(core, b, segment, unread_offsets(b, rest), now)
+        return True
+    retry = core.read_errors.retries.get(b)
+    if retry is None or not retry.local or in_ram(b, segment) or len(b.gaps) >= GAP_ROWS_MAX:
+        return False
+    good = {id: part for id, part in rest.items() if not part.unreadable and not part.damaged}
+    n = unreachable(core, b, segment, unread_offsets(b, good))
+    if n > 0:
+        gap = gaps.begin(b, segment, n)
+        for id in rest:
+            if id not in good:
+                gaps.add_row(core, b, gap, id, segment)
+        gaps.save(core, now)
+        write_off(core, b, segment, n, now)
+        core.alarms.append(
+            f"{n} messages of {owner_name(b)} in segment {segment.id} cannot be read: "
+            "later messages are delivered first, and these are kept and retried"
+        )
+    retry.local = False
+    return True
+
+
+def unread_offsets(b: Backlog, parts: dict[int, Part]) -> set[int]:
+    """Return the offsets in these rows that the queue has yet to take into its window."""
+    inflight = b.held.seqs()
+    found: set[int] = set()
+    for id, part in parts.items():
+        for e in entries_for(b, id, part):
+            seq: int = e.message.seq
+            if seq > b.loaded and seq not in inflight and seq not in b.ahead:
+                found.add(seq)
+    return found
+
+
+def entries_for(b: Backlog, id: int, part: Part) -> list[Entry]:
+    """Return the records of a row that are addressed to this queue, settled ones included."""
+    if id in b.gaps or part.segment.id not in b.owed:
+        return []
+    return [e for e in part.intact() if owed_target(b, e) is not None]
+
+
+def has_unreadable(parts: dict[int, Part]) -> bool:
+    return any(part.unreadable for part in parts.values())
+
+
+def count_damage(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> None:
+    """After all rows of a segment were read, count what the queue has lost in the corrupt ones."""
+    if segment.upto in parts and any(part.damaged for part in parts.values()):
+        lost(core, b, segment, unread_offsets(b, parts), now)
+
+
+def retry_later(core: Core, b: Backlog, now: i64) -> ReadRetry:
+    retry = core.read_errors.retries.setdefault(b, ReadRetry(now))
+    retry.failed_at = now
+    retry.due = now + min(max(now - retry.since, RETRY_MS_MIN), RETRY_MS_MAX)
+    core.wake(retry.due)
+    return retry
+
+
+def placed(
+    core: Core, reading: Reading, rows: list[ReadRow], b: Backlog | None
+) -> list[tuple[Segment, dict[int, Part]]]:
+    """Group the rows by segment, leaving out segments that were settled meanwhile. ``b`` is the queue that reads."""
+    data = dict(rows)
+    out: list[tuple[Segment, dict[int, Part]]] = []
+    for segment in reading.segments:
         if core.segments.get(segment.id) is segment:
-            out.append((segment, id, data))
+            ids = reading.ids[bisect_left(reading.ids, segment.id) : bisect_right(reading.ids, segment.upto)]
+            out.append((segment, {id: part_of(core, segment, id, data.get(id, b""), b) for id in ids}))
     return out
 
 
@@ -202,10 +301,10 @@ def take_in(core: Core, b: Backlog, now: i64) -> bool:
         part = b.parts.get(id) or core.unpacked.found.get(id)
         if part is None:
             break
-        if b.part != id:
-            b.part = id
+        if b.part is not part:
+            b.part = part
             b.part_at = 0
-        while (e := part.entry(b.part_at)) is not None:
+        while id not in b.gaps and (e := part.entry(b.part_at)) is not None:
             if len(b.ram) >= most or not has_room(core, b):
                 return True
             b.part_at += 1
@@ -213,10 +312,11 @@ def take_in(core: Core, b: Backlog, now: i64) -> bool:
         if b.parts.pop(id, None) is not None:
             b.at_hand -= part.size
         b.read_to = id
+        b.part = None
         if part.damaged:
             segment.damaged = True  # nothing joins it any more
         if segment.damaged and id == segment.upto:
-            lost(core, b, segment, now)
+            lost(core, b, segment, NONE, now)
     return len(b.ram) > before
 
 
@@ -229,6 +329,7 @@ def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
         return
     again = b.restored.pop(m.seq, None) if b.restored else None
     if again is not None:
+        again.message = m  # memory.py may have released its payload
         push(b, again)
         return
     t = owed_target(b, e)
@@ -236,24 +337,16 @@ def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
         push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
 
 
-def give_up(core: Core, reading: Reading, rows: list[tuple[int, bytes]], now: i64) -> None:
-    """Drop what waits in these segments, counted under ``reading.reason``; what is in flight stays."""
-    for segment, id, data in placed(core, reading, rows):
-        found = unpack(core, segment, id, data, None)
-        if found is None:
-            segment.damaged = True
-        else:
-            for e in found:
-                for t in e.targets:
-                    other = by_sid(core, t.sid)
-                    if other is not None:
-                        drop_entry(core, other, e.message, reading.reason, now)
-                for b in core.apps.histories:
-                    h = b.history
-                    if h is not None and not h.counting and target_of(e.targets, b.sid) is None:
-                        if h.target(e.message, b.sid) is not None:
-                            drop_entry(core, b, e.message, reading.reason, now)
-        if segment.damaged and id == segment.upto:
-            for b in all_backlogs(core):
-                if segment.id in b.owed:
-                    lost(core, b, segment, now)
+def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+    """Drop the expired messages in these segments; what is in flight stays."""
+    for segment, parts in placed(core, reading, rows, None):
+        if has_unreadable(parts):
+            segment.expires = now + 10 * RETRY_MS_MAX
+            core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
+            continue
+        for b in all_backlogs(core):
+            if segment.id in b.owed and (b.history is None or not b.history.counting):
+                for id, part in parts.items():
+                    for e in entries_for(b, id, part):
+                        drop_entry(core, b, e.message, reading.reason, now)
+                count_damage(core, b, segment, parts, now)

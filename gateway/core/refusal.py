@@ -14,7 +14,7 @@ from gateway.core.ledger import REFUSED, TOO_LARGE
 from gateway.core.model import SENT, Client, Delivery, Session
 from gateway.core.pump import pump
 from gateway.core.remote import Remote
-from gateway.core.stall import must_wait
+from gateway.core.stall import disk_behind
 from gateway.core.state import Core
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import (
@@ -50,7 +50,7 @@ def refused(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
             pause(core, s, c, remote, reason, now)
         return
     bury(core, s, d, REFUSED, reason)
-    if c is not None and remote is not None and must_wait(core):
+    if c is not None and remote is not None and disk_behind(core):
         pause(core, s, c, remote, reason, now)
     pump(core, s, now)
 

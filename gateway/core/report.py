@@ -1,9 +1,11 @@
 """What the broker says of itself: status, sessions, and the $SYS topics."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core import full_store
 from gateway.core.drain import eta_s, rate_of
 from gateway.core.fanout import deliver_all
 from gateway.core.limits import NEVER
@@ -15,6 +17,8 @@ from gateway.core.routes import route_of
 from gateway.core.state import Core
 
 Row = dict[str, object]
+SYS: Final = "$SYS/broker/"
+CLIENT_ID_CHARS_MAX: Final = 16_000  # a longer one may not fit into a topic
 
 
 def status(core: Core, now: i64) -> Row:
@@ -32,7 +36,7 @@ def status(core: Core, now: i64) -> Row:
         size += queued_bytes(s)
     for g in core.groups.values():
         if g.backlog is not None:
-            messages += g.backlog.count - len(g.backlog.held)
+            messages += g.backlog.count + g.backlog.unreadable() - len(g.backlog.held)
             size += group_bytes(g.backlog)
     counters = ledger.snapshot()
     return {
@@ -47,12 +51,12 @@ def status(core: Core, now: i64) -> Row:
         "subscriptions": len(core.trie),
         "parked": len(core.parked),
         "store": {
-            "used_bytes": core.used_bytes,
-            "max_bytes": core.limits.store_bytes_max,
+            **full_store.status(core),
             "segments": len(core.segments),
             "kept_bytes": core.kept.bytes,
             "error": core.store_error or None,
-            "full": core.full_since != 0,
+            "read_errors": core.read_errors.failed_at != 0,
+            "unreadable_messages": sum([b.unreadable() for b in core.read_errors.gapped]),
         },
         "counters": {k: v for k, v in counters.items() if not k.startswith("dropped.")},
         "drops": ledger.drops(0),
@@ -85,7 +89,7 @@ def queued(s: Session) -> int:
     own = s.backlogs()
     waiting: int = len(s.queue) + len(s.queue0) + s.ranked
     if own:
-        waiting += sum([b.count for b in own]) - len(in_flight(s, own))
+        waiting += sum([b.count + b.unreadable() for b in own]) - len(in_flight(s, own))
     return waiting
 
 
@@ -226,7 +230,7 @@ def group_row(core: Core, g: Group, now: i64) -> Row:
         "expiry_s": 0,
         "expires_in_ms": None,
         "subscriptions": [{"filter": g.filter, "qos": 2, "members": [s.client_id for s in g.members]}],
-        "queue_messages": b.count - len(b.held) if b is not None else 0,
+        "queue_messages": b.count + b.unreadable() - len(b.held) if b is not None else 0,
         "queue_bytes": group_bytes(b) if b is not None else 0,
         "oldest_ms": age,
         "inflight": len(b.held) if b is not None else 0,
@@ -239,14 +243,18 @@ def group_row(core: Core, g: Group, now: i64) -> Row:
 def publish_sys(core: Core, version: str, now: i64) -> None:
     """The topics of mosquitto by its names, and the ledger beside them; retained in memory, sent when they change."""
     values = sys_values(core, version, now)
+    for topic, _ in core.retained.match(SYS + "sessions/#"):
+        if topic[len(SYS) :] not in values:  # its session has ended
+            core.retained.remove(topic)
+            deliver_all(core, route_of(core, topic), Message(topic.encode(), b"", 0, True), None, False, now)
     for name, value in values.items():
-        topic = "$SYS/broker/" + name
+        topic = SYS + name
         payload = value.encode()
         old = core.retained.get(topic)
         if old is not None and old.payload == payload:
             continue
         m = Message(topic.encode(), payload, 0, True)
-        core.retained.set(topic, m)
+        core.retained.set(topic, m, False)
         deliver_all(core, route_of(core, topic), m, None, False, now)
 
 
@@ -283,14 +291,15 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
         "retained messages/count": str(len(core.retained)),
         "subscriptions/count": str(len(core.trie)),
         "shared_subscriptions/count": str(len(core.groups)),
-        "store/used_bytes": str(core.used_bytes),
+        "store/used_bytes": str(core.quota.used_bytes),
         "store/error": core.store_error,
     }
     for reason, count in ledger.drops(0).items():
         out["dropped/" + reason] = str(count)
     for s in core.by_sid.values():
         for reason, count in drops(core, s).items():
-            out["sessions/" + level(s.client_id) + "/dropped/" + reason] = str(count)
+            if len(s.client_id) <= CLIENT_ID_CHARS_MAX:
+                out["sessions/" + level(s.client_id) + "/dropped/" + reason] = str(count)
     return out
 
 

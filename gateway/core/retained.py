@@ -1,9 +1,18 @@
 """Retained messages: the last one of each topic, found by filter, gone when it expires."""
 
 import heapq
-from typing import final
+from bisect import bisect_right
+from typing import Final, final
+
+from mypy_extensions import i64
 
 from gateway.core.message import Message
+from gateway.core.quota import Usage, row_cost
+from gateway.core.topics import matches
+
+ENTRY_BYTES: Final = 550  # of RAM, beyond topic and message
+LEVEL_BYTES: Final = 300
+LISTED_MAX: Final = 512  # matches that a scan remembers; with more it walks all topics
 
 
 @final
@@ -21,6 +30,28 @@ class _Entry:
         self.topic = topic
         self.order = order
         self.message = message
+        self.version = order  # of the last change
+        self.disk: i64 = 0  # bytes; 0 = it is in RAM only
+
+
+_GONE: Final = Message(b"", b"", 0, False)  # the message of a removed entry
+
+
+def _order_of(entry: _Entry) -> int:
+    return entry.order
+
+
+@final
+class Scan:
+    """A position among the topics that matched a filter at one moment. It costs little however many they are."""
+
+    def __init__(self, filter: str, version: int) -> None:
+        self.filter = filter
+        self.version = version
+        self.after: int = 0  # the order of the last topic that was passed
+        self.index: int = 0  # where the next one probably is
+        self.started: bool = False
+        self.listed: list[_Entry] | None = None
 
 
 @final
@@ -33,7 +64,10 @@ class Retained:
 
     def __init__(self) -> None:
         self.bytes: int = 0
+        self.disk = Usage()
+        self.ram = Usage()
         self._order: int = 0
+        self._ordered: list[_Entry] = []  # with some that were removed
         self._entries: dict[str, _Entry] = {}
         self._root: _Level = _Level()
         # (deadline, topic); one that no longer agrees with the message held is passed over
@@ -54,27 +88,45 @@ class Retained:
         entry = self._entries.get(topic)
         return None if entry is None else entry.message
 
-    def set(self, topic: str, message: Message) -> Message | None:
+    def growth(self, topic: str, size: i64) -> tuple[i64, i64]:
+        """Return the bytes of disk and RAM that a message of this size would add."""
+        disk = row_cost(len(topic) + size)
+        entry = self._entries.get(topic)
+        if entry is None:
+            return disk, size + 2 * len(topic) + ENTRY_BYTES + LEVEL_BYTES
+        return disk - entry.disk, size - entry.message.size
+
+    def set(self, topic: str, message: Message, stored: bool = True) -> Message | None:
         """Keeps a message as the topic's last; the one that it replaces comes back."""
         entry = self._entries.get(topic)
         old: Message | None = None
+        self._order += 1
         if entry is not None:
             old = entry.message
+            entry.version = self._order
+            self.ram.used -= old.size
             self.bytes -= old.size
             entry.message = message
         else:
-            self._order += 1
             entry = _Entry(topic, self._order, message)
+            self._ordered.append(entry)
+            self.ram.used += 2 * len(topic) + ENTRY_BYTES
             self._entries[topic] = entry
             level = self._root
             for name in topic.split("/"):
                 below = level.children.get(name)
                 if below is None:
                     below = _Level()
+                    self.ram.used += LEVEL_BYTES
                     level.children[name] = below
                 level = below
             level.entry = entry
         self.bytes += message.size
+        self.ram.used += message.size
+        if stored:
+            disk = row_cost(len(topic) + message.size)
+            self.disk.used += disk - entry.disk
+            entry.disk = disk
         if message.deadline > 0 and (old is None or old.deadline != message.deadline):
             self._push_deadline(message.deadline, topic)
         return old
@@ -94,7 +146,13 @@ class Retained:
         entry = self._entries.pop(topic, None)
         if entry is None:
             return None
-        self.bytes -= entry.message.size
+        message = entry.message
+        entry.message = _GONE
+        self.bytes -= message.size
+        self.disk.used -= entry.disk
+        self.ram.used -= message.size + 2 * len(topic) + ENTRY_BYTES
+        if len(self._ordered) > 2 * len(self._entries) + 64:
+            self._ordered = list(self._entries.values())
         names = topic.split("/")
         path = [self._root]
         for name in names:
@@ -105,31 +163,50 @@ class Retained:
             depth -= 1
             del path[depth].children[names[depth]]
             path.pop()
-        return entry.message
+            self.ram.used -= LEVEL_BYTES
+        return message
 
     def match(self, filter: str) -> list[tuple[str, Message]]:
-        """(topic, message) of all topics that a plain, well-formed filter matches, in the order they came up.
+        """Return a whole scan as (topic, message)."""
+        scan = self.scan(filter)
+        found: list[tuple[str, Message]] = []
+        while (entry := self.peek(scan)) is not None:
+            scan.after = entry.order
+            found.append((entry.topic, entry.message))
+        return found
+
+    def scan(self, filter: str) -> Scan:
+        """Start on the topics that a plain, well-formed filter matches now, in the order they came up."""
+        return Scan(filter, self._order)
+
+    def peek(self, scan: Scan) -> _Entry | None:
+        """Return the next topic of the scan with its current message; setting ``scan.after`` passes it.
 
         One whose deadline passed since the last ``expired`` is still among them.
         """
-        if "+" not in filter and "#" not in filter:
-            single = self._entries.get(filter)
-            return [] if single is None else [(filter, single.message)]
-        out: list[tuple[str, Message]] = []
+        if not scan.started:
+            scan.started = True
+            scan.listed = self._few(scan.filter)
+        listed = scan.listed
+        entries = self._ordered if listed is None else listed
+        at = scan.index
+        if not 0 < at <= len(entries) or entries[at - 1].order != scan.after:
+            at = bisect_right(entries, scan.after, key=_order_of)
+        while at < len(entries) and entries[at].order <= scan.version:
+            entry = entries[at]
+            at += 1
+            if entry.message is not _GONE and (listed is not None or matches(scan.filter, entry.topic)):
+                scan.index = at
+                return entry
+            scan.after = entry.order
+        return None
+
+    def _few(self, filter: str) -> list[_Entry] | None:
+        """Return the matches of a filter, or None when they are many."""
         if filter == "#":
-            # the most common and the largest: no walk, and the dict has the order already
-            for topic, entry in self._entries.items():
-                if not topic.startswith("$"):
-                    out.append((topic, entry.message))
-            return out
-        found: dict[int, _Entry] = {}
-        for level in self._ends(filter):
-            if level.entry is not None:
-                found[level.entry.order] = level.entry
-        for order in sorted(found):
-            entry = found[order]
-            out.append((entry.topic, entry.message))
-        return out
+            return None
+        found = [level.entry for level in self._ends(filter) if level.entry is not None]
+        return sorted(found, key=_order_of) if len(found) <= LISTED_MAX else None
 
     def _ends(self, filter: str) -> list[_Level]:
         """The levels that the filter leads to; with ``#`` all that lie below, too."""

@@ -3,16 +3,21 @@
 Looked at once a second, the oldest first; what is in flight stays. Others that need the same messages keep them.
 """
 
+from typing import Final
+
 from mypy_extensions import i64
 
-from gateway.core.backlog import drop_entry, lost
+from gateway.core.backlog import drop_entry
+from gateway.core.batch import ReadRow
 from gateway.core.ledger import RETENTION
 from gateway.core.message import Segment
 from gateway.core.model import Backlog, Session
-from gateway.core.readahead import READ_BYTES, owed_target, placed, request
-from gateway.core.record import Entry
-from gateway.core.segments import unpack, unread
+from gateway.core.part import Part
+from gateway.core.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, placed, request
+from gateway.core.segments import unread
 from gateway.core.state import Core, Reading
+
+EVERYTHING: Final = 1 << 60  # bytes
 
 
 def trim(core: Core, now: i64) -> None:
@@ -36,7 +41,7 @@ def begin(core: Core, s: Session, now: i64) -> None:
     for b in s.backlogs():
         h = b.history
         if b.count and (h is None or not h.counting):
-            oldest = waiting(core, s, b, over, now)
+            oldest = oldest_segments(core, b, over, now - s.max_age_ms if s.max_age_ms else 0, READ_BYTES)
             if oldest and (not chosen or oldest[0].id < chosen[0].id):
                 chosen = oldest
                 of = b
@@ -45,8 +50,10 @@ def begin(core: Core, s: Session, now: i64) -> None:
         request(core, Reading(of, chosen, 0, RETENTION))
 
 
-def waiting(core: Core, s: Session, b: Backlog, over: i64, now: i64) -> list[Segment]:
-    """The oldest segments of a queue, about as many as have to go; those of which all is in flight stay."""
+def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -> list[Segment]:
+    """Return up to ``most`` bytes of the queue's oldest segments: enough for ``over`` bytes of its messages, and
+    those written ``before`` that time. Segments with only inflight messages are left out.
+    """
     flying: dict[int, int] = {}
     for d in b.held:
         segment = d.message.segment
@@ -61,12 +68,12 @@ def waiting(core: Core, s: Session, b: Backlog, over: i64, now: i64) -> list[Seg
         n: i64 = owed - flying.get(id, 0)
         if n <= 0:
             continue
-        if over <= 0 and not too_old(s, segment, now):
+        if over <= 0 and segment.time >= before:
             break
         over -= b.bytes * n // b.count  # about; each message is looked at when it is read
         oldest.append(segment)
         size += segment.bytes
-        if size >= READ_BYTES:
+        if size >= most:
             break
     return oldest
 
@@ -75,7 +82,7 @@ def too_old(s: Session, segment: Segment, now: i64) -> bool:
     return s.max_age_ms != 0 and now - segment.time > s.max_age_ms
 
 
-def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[tuple[int, bytes]], now: i64) -> None:
+def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
     """The answer of the read: drop what is still too much, and look again."""
     s = b.session
     assert s is not None
@@ -83,39 +90,39 @@ def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[tuple[int, byte
     if b.ended:
         return
     before: i64 = b.count
-    for segment, id, data in placed(core, reading, rows):
-        if segment.id not in b.owed:
-            continue
-        old = too_old(s, segment, now)
-        if not old and not (s.max_bytes and held(s) > s.max_bytes):
+    for segment, parts in placed(core, reading, rows, b):
+        over: i64 = held(s) - s.max_bytes if s.max_bytes else 0
+        if too_old(s, segment, now):
+            over = EVERYTHING
+        if over <= 0 or has_unreadable(parts):
             break
-        found = unpack(core, segment, id, data, b)
-        if found is None:
-            segment.damaged = True
-        else:
-            drop_oldest(core, s, b, id, found, old, now)
-        if segment.damaged and id == segment.upto and (old or held(s) > s.max_bytes):
-            lost(core, b, segment, now)  # only when all that can be read is gone: else that would be settled twice
+        drop_oldest(core, b, segment, parts, over, RETENTION, now)
     n = before - b.count
     if n:
         core.log.append(f"unread messages of {s.client_id} fell off its log: {n}")
         begin(core, s, now)
 
 
-def drop_oldest(core: Core, s: Session, b: Backlog, id: int, found: list[Entry], old: bool, now: i64) -> None:
-    reads_next = is_next(core, b, id)
-    last: i64 = 0
-    for e in found:
-        if owed_target(b, e) is None:
-            continue
-        if not old and held(s) <= s.max_bytes:
-            return
-        last = e.message.seq
-        drop_entry(core, b, e.message, RETENTION, now)
-    if reads_next:
-        # all of it is settled or in flight: as if it had been read, or each position would have to be remembered
-        b.loaded = max(b.loaded, last)
-        b.read_to = id
+def drop_oldest(
+    core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], size: i64, reason: str, now: i64
+) -> None:
+    """Drop ``size`` bytes of the queue's oldest messages in this segment, all of whose rows were read."""
+    goal = b.bytes - size
+    for part in parts.values():
+        part.intact()
+    count_damage(core, b, segment, parts, now)
+    for id, part in parts.items():
+        # The read position follows, or each dropped offset would have to be remembered.
+        follows = not b.restored and is_next(core, b, id)
+        for e in entries_for(b, id, part):
+            if b.bytes <= goal:
+                return
+            drop_entry(core, b, e.message, reason, now)
+            if follows:
+                b.loaded = max(b.loaded, e.message.seq)
+        if follows:
+            b.read_to = id
+            b.rewind()
 
 
 def is_next(core: Core, b: Backlog, id: int) -> bool:

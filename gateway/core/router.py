@@ -4,17 +4,20 @@ No I/O, no clock: ``now`` is gateway time in ms. Nothing here raises for what a 
 """
 
 from collections.abc import Iterator
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from gateway.core import (
     acks,
+    backpressure,
     births,
     calls,
     dead,
+    full_store,
     lifecycle,
     load,
+    memory,
     owners,
     pacing,
     paths,
@@ -22,13 +25,14 @@ from gateway.core import (
     publish,
     ranks,
     reads,
+    reclaim,
     report,
     rules,
     subscribe,
     upkeep,
 )
 from gateway.core.answers import pong, release_acks
-from gateway.core.batch import Batch, Snapshot
+from gateway.core.batch import Batch, ReadRow, Snapshot
 from gateway.core.committed import committed
 from gateway.core.discard import NO_QUEUE, PRESENT, discard
 from gateway.core.engine_port import EnginePort
@@ -67,6 +71,8 @@ from gateway.mqtt.packets import (
 )
 from gateway.mqtt.reasons import PROTOCOL_ERROR, SERVER_SHUTTING_DOWN, UNSUPPORTED_PROTOCOL_VERSION, reason_name
 
+FLUSH_BYTES: Final = 4_194_304
+
 
 @final
 class Router:
@@ -97,7 +103,7 @@ class Router:
         """Segments whose records finish_load() must see."""
         return list(self.core.needed)
 
-    def finish_load(self, rows: list[tuple[int, bytes]], now: int) -> None:
+    def finish_load(self, rows: list[ReadRow], now: int) -> None:
         load.finish(self.core, rows, now)
 
     # in: connections
@@ -122,8 +128,7 @@ class Router:
         try:
             if p.type == PUBLISH and s is not None:
                 assert isinstance(p, Publish)
-                if c.meter is None or pacing.may_go_on(core, c, s, c.meter, p, now):
-                    publish.on_publish(core, c, s, p, now)
+                backpressure.on_publish(core, c, s, p, now)
             elif p.type == CONNECT:
                 assert isinstance(p, Connect)
                 lifecycle.on_connect(core, c, p)
@@ -147,6 +152,8 @@ class Router:
             acks.on_pubrec(core, c, s, p, now)
         elif type == PUBREL:
             assert isinstance(p, Ack)
+            if c.paused is not None:
+                backpressure.on_pubrel(core, c.paused, p.packet_id)
             publish.on_pubrel(core, c, s, p)
         elif type == PUBCOMP:
             assert isinstance(p, Ack)
@@ -163,7 +170,8 @@ class Router:
             subscribe.on_unsubscribe(core, c, s, p, now)
         elif type == DISCONNECT:
             assert isinstance(p, Disconnect)
-            lifecycle.on_disconnect(core, c, s, p, now)
+            if not backpressure.defers_disconnect(core, c, p):
+                lifecycle.on_disconnect(core, c, s, p, now)
         else:
             raise PacketError(PROTOCOL_ERROR, "a client must not send this packet")
 
@@ -193,8 +201,10 @@ class Router:
         core.waiting -= c.unsent
         c.unsent = 0
         core.clients.pop(c, False)
-        if c.parked is not None and c in core.parked:
-            core.parked.remove(c)
+        c.closing = True
+        c.set_quick()
+        c.unwritten = None
+        c.routes = {}
         s = c.session
         if s is not None:
             lifecycle.detach(core, c, s, False, now)
@@ -204,6 +214,11 @@ class Router:
             probing.closed(c, now)
         if c.remote is not None:
             calls.closed(core, c, c.remote)
+
+    def on_unread(self, c: Client, data: bytes) -> None:
+        """Bytes that arrive after a connection has ended under backpressure."""
+        c.decoder.feed(data)
+        backpressure.count_unread(self.core, c)
 
     def on_writable(self, c: Client, unsent: int, now: int) -> None:
         """After every write, and when the transport could write again: ``unsent`` bytes are still with it.
@@ -256,14 +271,15 @@ class Router:
     def on_commit_failed(self, number: int, text: str, now: int) -> None:
         upkeep.failed(self.core, text, now)
 
-    def on_segments(self, token: int, rows: list[tuple[int, bytes]], now: int) -> None:
+    def on_segments(self, token: int, rows: list[ReadRow], now: int) -> None:
         reads.arrived(self.core, token, rows, now)
 
     def on_store_usage(self, used_bytes: int, now: int) -> None:
         core = self.core
-        if used_bytes < core.used_bytes:
+        if used_bytes < core.quota.used_bytes:
             core.retry = True
-        core.used_bytes = used_bytes
+        core.quota.used_bytes = used_bytes
+        reclaim.run(core, now)
 
     # in: time
 
@@ -300,7 +316,7 @@ class Router:
         ranks.reload(self.core, now)
         owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
-        self.core.routes = {}
+        full_store.configure(self.core, now)
         self.core.trie.generation += 1
         for g in list(self.core.group_by_sid.values()):
             regroup(self.core, g, now)
@@ -323,11 +339,19 @@ class Router:
             for c in answering:
                 c.answering = False
                 release_acks(core, c)
+        core.memory.unflushed = 0
         sends = core.sends
         core.sends = []
         for c in sends:
             c.in_sends = False
         return sends
+
+    def has_sends(self) -> bool:
+        return len(self.core.sends) > 0 or len(self.core.answering) > 0
+
+    def must_flush(self) -> bool:
+        """Whether so much output has gathered that the driver should write it before it brings the next packet."""
+        return self.core.memory.unflushed > FLUSH_BYTES
 
     def take_batch(self, now: int) -> Batch | None:
         if self.core.uplinks.dead:
@@ -347,6 +371,8 @@ class Router:
     def take_resumed(self, now: int) -> list[Client]:
         """Clients that may go on; those that waited for room are tried again here."""
         core = self.core
+        if memory.audit_due(core):
+            memory.audit(core, now)
         if core.retry:
             core.retry = False
             self._retry_parked(now)
@@ -356,15 +382,17 @@ class Router:
 
     def _retry_parked(self, now: int) -> None:
         core = self.core
-        waiting = core.parked
-        core.parked = []
-        for c in waiting:
-            p = c.unpark()
-            if p is None or c.closed or c.closing:
+        for c in list(core.parked):
+            s = c.session
+            paused = c.paused
+            if s is None or paused is None:
                 continue
-            self.on_packet(c, p, now)
-            if c.parked is None:
-                core.unblock(c)
+            try:
+                goodbye = backpressure.retry(core, c, s, paused, now)
+                if goodbye is not None:
+                    self._on_other(c, s, goodbye, now)
+            except PacketError as e:
+                self.on_bad_packet(c, e.reason, e.text, now)
 
     def take_alarms(self) -> list[str]:
         """What an operator should know: trouble with the disk, messages lost, and their end."""
@@ -450,6 +478,7 @@ class Router:
 
     def received(self, n: int) -> None:
         self.core.ledger.bytes_received += n
+        self.core.memory.traffic += n
 
     def sent(self, n: int) -> None:
         self.core.ledger.bytes_sent += n

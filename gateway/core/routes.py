@@ -3,7 +3,7 @@
 from typing import Final
 
 from gateway.core.authorize import is_uplink_status
-from gateway.core.commits import pack_targets
+from gateway.core.commits import pack_targets, sid_of
 from gateway.core.limits import Limits
 from gateway.core.model import Client, Group, Route, Session, Target
 from gateway.core.nodes import FORGOTTEN, Event
@@ -16,11 +16,13 @@ from gateway.mqtt.errors import PacketError
 from gateway.mqtt.reasons import TOPIC_NAME_INVALID
 from sparkplug.aware import may_publish
 
-CACHE_MAX: Final = 100_000  # topics, for the broker
-CLIENT_CACHE_MAX: Final = 10_000  # topics, for a connection
+CACHE_BYTES_MIN: Final = 4_194_304  # between these, the caches get a quarter of the memory limit
+CACHE_BYTES_MAX: Final = 67_108_864
+ROUTE_BYTES: Final = 320  # of RAM, beyond its topic
+ENTRY_BYTES: Final = 100  # a target, or a topic in a connection's cache
 DELAYED: Final = "$delayed/"  # SECONDS/TOPIC, as EMQX has it
 DELAY_S_MAX: Final = 4_294_967
-CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time: the caches are bounded by count alone
+CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time
 
 
 def resolve(core: Core, c: Client, topic: bytes) -> Route:
@@ -33,14 +35,28 @@ def resolve(core: Core, c: Client, topic: bytes) -> Route:
     ):
         route = denied(core, s, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
-        if len(c.routes) >= CLIENT_CACHE_MAX:
-            c.routes = {}
+        own = core.routes.by_topic.get(topic) is not route
+        charge(core, ENTRY_BYTES + len(topic) + (2 * ROUTE_BYTES if own else 0))
         c.routes[topic] = route
     return route
 
 
+def charge(core: Core, size: int) -> None:
+    """Make room in the caches. They are emptied together, since any of them keeps a route alive."""
+    cache = core.routes
+    limit = core.limits.waiting_bytes_max
+    most = min(max(limit // 4 if limit else CACHE_BYTES_MAX, CACHE_BYTES_MIN), CACHE_BYTES_MAX)
+    if cache.bytes + size > most:
+        cache.bytes = 0
+        cache.by_topic = {}
+        cache.by_match = {}
+        for c in core.clients:
+            c.routes.clear()
+    cache.bytes += size
+
+
 def known(core: Core, topic: bytes) -> Route:
-    found = core.routes.get(topic)
+    found = core.routes.by_topic.get(topic)
     if found is not None and found.generation == core.trie.generation:
         return found
     name = check_topic_name(topic)
@@ -67,11 +83,7 @@ def brought(core: Core, remote: Remote, topic: bytes) -> Route:
     if here == topic:
         return route
     made = Route(here, local, route.generation)
-    made.targets = route.targets
-    made.groups = route.groups
-    made.durable = route.durable
-    made.key = route.key
-    made.no_local = route.no_local
+    made.share_targets(route)
     made.source = route.source
     made.closed = route.closed
     made.special = True
@@ -91,7 +103,7 @@ def denied(core: Core, s: Session, route: Route) -> Route:
 def route_of(core: Core, name: str) -> Route:
     """For messages of the broker's own: wills, $SYS."""
     topic = name.encode()
-    found = core.routes.get(topic)
+    found = core.routes.by_topic.get(topic)
     if found is not None and found.generation == core.trie.generation:
         return found
     return build(core, topic, name)
@@ -106,9 +118,8 @@ def build(core: Core, topic: bytes, name: str) -> Route:
     else:
         find_targets(core, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
-        if len(core.routes) >= CACHE_MAX:
-            core.routes = {}
-        core.routes[topic] = route
+        charge(core, ROUTE_BYTES + 2 * len(topic))
+        core.routes.by_topic[topic] = route
     return route
 
 
@@ -117,7 +128,6 @@ def forget_silent(core: Core) -> None:
     for node in gone:
         core.nodes.events.append(Event(FORGOTTEN, node, None, 0, 0, 0))
     if gone:
-        core.routes = {}
         core.trie.generation += 1
 
 
@@ -167,13 +177,36 @@ def find_targets(core: Core, route: Route) -> None:
             t.kept = group.backlog is not None
         if t.kept:
             route.durable.append(t)
-    route.key = pack_targets(route.durable)
+    intern_targets(core, route)
     route.closed = is_closed(core.limits, name)
     if core.limits.bridge:
         route.source = core.nodes.source_of(name)
         if core.nodes.take_full():
             core.alarms.append("more Sparkplug nodes or topics than are followed: what they say is no longer raised")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
+
+
+def intern_targets(core: Core, route: Route) -> None:
+    """Let topics with equal targets share one list, so that the cache does not grow with topics times subscribers."""
+    cache = core.routes
+    if cache.generation != route.generation:
+        cache.generation = route.generation
+        cache.by_match = {}
+    fields: list[int] = []
+    for t in route.targets + route.groups:
+        fields.append(
+            sid_of(t) << 5 | int(t.qos) << 3 | int(t.kept) << 2 | int(t.no_local) << 1 | int(t.retain_as_published)
+        )
+        if t.identifiers is not None:
+            fields.extend([-identifier for identifier in t.identifiers])
+    key = tuple(fields)
+    equal = cache.by_match.get(key)
+    if equal is not None:
+        route.share_targets(equal)
+        return
+    route.key = pack_targets(route.durable)
+    charge(core, 2 * (ROUTE_BYTES + len(route.topic)) + 2 * ENTRY_BYTES * len(fields))
+    cache.by_match[key] = route
 
 
 def is_closed(limits: Limits, name: str) -> bool:

@@ -12,9 +12,12 @@ from gateway.core.commits import backlog_of
 from gateway.core.message import Segment
 from gateway.core.model import Backlog
 from gateway.core.part import Part
-from gateway.core.record import Entry
+from gateway.core.record import pack_segment_records
 from gateway.core.state import SEGMENT_EXPIRED, Commit, Core
 
+NO_RECORDS: Final = pack_segment_records([], 0, [])
+RECORD_BYTES: Final = 6  # that a record adds to its message, at least
+ROW_BYTES: Final = 40  # that a row adds to its records, at least
 JOIN_BYTES: Final = 65_536  # of a segment that others join; it leaves the disk as a whole
 JOIN_MS: Final = 10_000  # between its first part and its last: so much older is its first than its age says
 UNPACKED_BYTES: Final = 1_048_576  # packed, of the parts that are held unpacked
@@ -40,6 +43,7 @@ def absorb(before: Segment, segment: Segment) -> None:
     before.time = segment.time
     before.bytes += segment.bytes
     before.expires = max(before.expires, segment.expires)
+    before.messages += segment.messages
     before.pending += segment.pending
 
 
@@ -56,6 +60,8 @@ def join(core: Core, open: Commit, segment: Segment) -> Segment:
         core.segments[before.id] = before
     core.newest = before
     del core.segments[segment.id]
+    if core.quota.sparse.pop(segment.id, None) is not None or before.pending == 0:
+        core.quota.sparse[before.id] = before
     absorb(before, segment)
     for m in open.messages:
         m.segment = before
@@ -69,20 +75,29 @@ def join(core: Core, open: Commit, segment: Segment) -> Segment:
     return before
 
 
-def part_of(core: Core, segment: Segment, id: int, data: bytes, b: Backlog | None) -> Part:
+def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlog | None) -> Part:
     """What was read under this id; held while others than ``b`` need it."""
     known = core.unpacked.found.get(id)
     if known is not None:
         return known
-    part = Part(segment, data)
-    if b is not None and not part.damaged and segment.pending > b.owed.get(segment.id, 0):
+    part = Part(segment, NO_RECORDS if segment.holes >> (id - segment.id) & 1 else data)
+    if part.damaged or part.unreadable:
+        seal(core, segment)
+    elif b is not None and segment.pending > b.owed.get(segment.id, 0):
         core.unpacked.add(id, part, UNPACKED_BYTES)
     return part
 
 
-def unpack(core: Core, segment: Segment, id: int, data: bytes, b: Backlog | None) -> list[Entry] | None:
-    """All messages of a part; None when it is damaged."""
-    return part_of(core, segment, id, data, b).all()
+def seal(core: Core, segment: Segment) -> None:
+    """Let no later commit join this segment."""
+    if core.newest is segment:
+        core.newest = None
+
+
+def unpin(core: Core, segment: Segment, now: i64) -> None:
+    segment.pending -= 1
+    if segment.pending == 0:
+        settle(core, segment, now)
 
 
 def unread(after: int, segment: Segment) -> range:
@@ -95,6 +110,7 @@ def settle(core: Core, segment: Segment, now: i64) -> None:
     if not segment.committed or segment.id not in core.segments:
         return
     del core.segments[segment.id]
+    core.quota.sparse.pop(segment.id, None)
     if core.limits.log_keep_bytes and not segment.damaged:
         core.kept.segments[segment.id] = segment
         core.kept.bytes += segment.bytes
@@ -104,6 +120,8 @@ def settle(core: Core, segment: Segment, now: i64) -> None:
 
 def delete(core: Core, segment: Segment, now: i64) -> None:
     core.commit.dead.extend(range(segment.id, segment.upto + 1))
+    core.commit.freed += segment.bytes
+    core.quota.log_bytes -= segment.bytes
     core.lazy(now)
 
 
@@ -115,6 +133,7 @@ def written(core: Core, open: Commit, now: i64) -> None:
     if segment is None:
         return
     segment.committed = True
+    core.quota.log_bytes += segment.bytes
     if segment.pending or core.limits.log_keep_bytes:
         segment = join(core, open, segment)
     if segment.pending == 0:

@@ -12,7 +12,8 @@ from gateway.core.ledger import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2, 
 from gateway.core.limits import HASH_TOPIC
 from gateway.core.members import next_pair, pick
 from gateway.core.message import Message
-from gateway.core.model import SENT, Client, Delivery, Group, Session, Target
+from gateway.core.model import SENT, Backlog, Client, Delivery, Group, Session, Target
+from gateway.core.pump import pump
 from gateway.core.queue import deliver0, offer
 from gateway.core.readahead import refill
 from gateway.core.state import Core
@@ -147,3 +148,11 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
         g = d.group
         if g is not None and g.members:
             pump_group(core, g, now)
+
+
+def pump_owner(core: Core, b: Backlog, now: i64) -> None:
+    """Send what waits in this queue, to its session or its group."""
+    if b.session is not None:
+        pump(core, b.session, now)
+    elif b.group is not None:
+        pump_group(core, b.group, now)

@@ -23,13 +23,28 @@ def waiting_bytes(core: Core) -> i64:
     return core.commit.bytes + (flying.bytes if flying is not None else 0)
 
 
+def disk_behind(core: Core) -> bool:
+    """The disk fails, or is behind by as much as may wait in RAM."""
+    return core.error_since != 0 or waiting_bytes(core) > core.limits.pending_bytes_max
+
+
+def _beyond(core: Core, sixteenths: i64) -> bool:
+    quota: i64 = core.limits.store_bytes_max
+    return quota != 0 and core.quota.fill(quota) + waiting_bytes(core) >= quota + quota // 16 * sixteenths
+
+
 def must_wait(core: Core) -> bool:
-    """The disk is full up to its budget, or behind by as much as may wait in RAM."""
-    waiting = waiting_bytes(core)
-    if core.error_since or waiting > core.limits.pending_bytes_max:
-        return True
-    budget = core.limits.store_bytes_max
-    return budget != 0 and core.used_bytes + waiting >= budget
+    """Whether a publisher has to wait for the store. During eviction a sixteenth of headroom keeps it going."""
+    return disk_behind(core) or _beyond(core, 1 if core.quota.evicting else 0)
+
+
+def overdrawn(core: Core) -> bool:
+    """Whether there is no room even for messages that have no publisher to wait: they may use an extra eighth."""
+    return _beyond(core, 2)
+
+
+def no_room(core: Core) -> bool:
+    return disk_behind(core) or overdrawn(core)
 
 
 def take_batch(core: Core, now: i64) -> Batch | None:
@@ -57,6 +72,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
             open.acks.clear()
             return None
         fresh = Commit(open.number + 1)
+    open.measure = core.quota.used_bytes + open.bytes > core.limits.store_bytes_max // 2
     core.flying = open
     core.commit = fresh
     rows(core, open, now)
@@ -110,6 +126,7 @@ def take_back(core: Core, open: Commit) -> None:
         m.segment = None
         still_owed(core, m)
     core.segments.pop(segment.id, None)
+    core.quota.sparse.pop(segment.id, None)
     open.dead.append(segment.id)  # a sync that failed may have left it on disk all the same
     open.segment = None
     open.records = []
@@ -209,4 +226,5 @@ def worked(core: Core, whole: bool) -> None:
         core.stall_at = 0
         core.error_since = 0
         core.store_error = ""
+        core.retry = True
         core.alarms.append("the store works again")

@@ -13,15 +13,17 @@ from gateway.core.limits import Limits
 from gateway.core.links import Uplinks
 from gateway.core.message import Message, PendingAck, Segment
 from gateway.core.meter import Meter
-from gateway.core.model import Backlog, Client, Group, Route, Session
+from gateway.core.model import Backlog, Client, Group, Paused, Route, Session
 from gateway.core.nodes import Nodes
 from gateway.core.part import Part
 from gateway.core.priority import Priorities
+from gateway.core.quota import Quota, row_cost
 from gateway.core.record import TargetSet
 from gateway.core.retained import Retained
 from gateway.core.seen import Seen
 from gateway.core.topics import Trie
 from gateway.core.watch import Watch
+from gateway.mqtt.packets import PUBCOMP, PUBLISH
 
 # what is done when a commit is on disk
 SEND: Final = 0  # bytes to a client
@@ -81,6 +83,9 @@ class Commit:
         self.wills: dict[str, bytes | None] = {}
         self.delayed: dict[int, bytes | None] = {}
         self.dead: list[int] = []
+        self.compacted: list[tuple[int, int, bytes, bytes]] = []
+        self.freed: i64 = 0  # bytes of the log that those two give up
+        self.measure: bool = False
         self.counters: list[tuple[int, str, int]] = []
         self.meta: dict[str, int | str] = {}
         self.waits_since: i64 = 0  # gateway ms since when acknowledgements wait for a store in trouble
@@ -115,6 +120,27 @@ class Reading:
         self.ids: list[int] = [id for s in segments for id in range(max(s.id, first), s.upto + 1)]
         self.reason = reason  # of the drops, when it is to give up
         self.token: int = 0
+        self.size: i64 = 0  # bytes to evict from each queue in ``others``
+
+
+@final
+class ReadRetry:
+    """The backoff of a queue whose next row cannot be read; times in gateway ms."""
+
+    def __init__(self, now: i64) -> None:
+        self.since = now
+        self.failed_at = now
+        self.due: i64 = 0  # 0 while a read is in progress
+        self.local: bool = False  # the fault has lasted, and the disk can read newer rows
+
+
+@final
+class ReadErrors:
+    def __init__(self) -> None:
+        self.retries: dict[Backlog, ReadRetry] = {}
+        self.gapped: dict[Backlog, bool] = {}  # queues with gaps, the next to be retried first
+        self.recovering: bool = False  # a gap is being read
+        self.failed_at: i64 = 0  # gateway ms of the last error, 0 = the alarm is off
 
 
 @final
@@ -129,8 +155,11 @@ class Unpacked:
         self.found[id] = part
         self.bytes += part.size
         while self.bytes > most:
-            oldest = next(iter(self.found))
-            self.bytes -= self.found.pop(oldest).size
+            self.forget(next(iter(self.found)))
+
+    def forget(self, id: int) -> None:
+        if id in self.found:
+            self.bytes -= self.found.pop(id).size
 
 
 @final
@@ -166,12 +195,26 @@ class Kept:
 
 
 @final
-class Copies:
-    """Retained messages that a SUBSCRIBE of a persistent session put into the log, by topic, with their positions."""
+class Memory:
+    """RAM that clients hold, beyond ``Core.waiting``; in bytes."""
 
     def __init__(self) -> None:
-        self.found: dict[str, tuple[Message, int]] = {}
-        self.last: i64 = 0
+        self.held: i64 = 0  # inflight messages and queue windows, at the last audit (memory.py)
+        self.tight: bool = False  # more than half of the limit was in use lately
+        self.tight_at: i64 = 0  # gateway ms
+        self.traffic: i64 = 0  # received and read since that audit
+        self.progress: dict[Session, int] = {}  # acknowledgements so far of the sessions that lagged then
+        self.unflushed: i64 = 0  # put into output buffers since the driver last wrote them
+        self.paused: i64 = 0  # PUBLISHes under backpressure
+
+
+@final
+class RouteCache:
+    def __init__(self) -> None:
+        self.by_topic: dict[bytes, Route] = {}
+        self.by_match: dict[tuple[int, ...], Route] = {}  # the first route with these targets
+        self.generation: int = -1  # of the subscriptions behind ``by_match``
+        self.bytes: i64 = 0  # estimated, with the connections' own caches
 
 
 @final
@@ -210,13 +253,13 @@ class Core:
         self.group_by_sid: dict[int, Group] = {}
         self.clients: dict[Client, bool] = {}
         self.seen: dict[str, Seen] = {}  # by client id, who came last at the end
-        self.routes: dict[bytes, Route] = {}
-        self.stored_wills: dict[str, bool] = {}
+        self.routes = RouteCache()
+        self.stored_wills: dict[str, int] = {}  # client id -> disk space
         self.sends: list[Client] = []  # this and the next four are for the driver
         self.flush: FlushCache | None = None  # while the direct or the device path gathers
         self.door = Door()
         self.resumed: list[Client] = []
-        self.parked: list[Client] = []
+        self.parked: dict[Client, bool] = {}  # whose PUBLISHes are paused
         self.waiting: i64 = 0  # bytes in RAM for slow clients: queues of memory sessions, what sockets did not take
         self.reads: list[tuple[int, list[int]]] = []
         self.log: list[str] = []
@@ -237,22 +280,23 @@ class Core:
         self.newest: Segment | None = None  # the last that was committed
         self.kept = Kept()
         self.unpacked = Unpacked()
+        self.read_errors = ReadErrors()
         self.readings: dict[int, Reading] = {}
         self.coming: dict[int, Reading] = {}  # by the first id, those of queues that read ahead
         self.needed: dict[int, Segment] = {}  # stored ids to be read at the start
         self.apps = Applications()
         self.nodes, self.uplinks, self.delayed = Nodes(), Uplinks(), Delayed()
         self.engine = EngineState()
-        self.copies: dict[tuple[int, str], Copies] = {}  # by sid and filter, while some of them were not sent yet
-        self.used_bytes: i64 = 0
-        self.full_since: i64 = 0
+        self.feeding: dict[Session, bool] = {}  # that have retained messages to come
+        self.quota = Quota()
+        self.memory = Memory()
+        self.alarmed: dict[str, int] = {}  # subject -> gateway ms of its last alarm
         self.store_error: str = ""
         self.error_since: i64 = 0  # gateway ms, 0 = the store works
         self.stall_at: i64 = 0  # gateway ms until which commits go without messages, 0 = the disk takes them
-        self.evict_from: int = 0  # segments up to this one were looked at
-        self.evict_at: i64 = 0
         self.sent_loads: list[tuple[Session, int, int, int]] = []  # QoS 2 in flight, to be read at the start
-        self.half: list[tuple[Backlog, int]] = []  # queues whose cursor stands inside a stored id, at the start
+        # at the start: (queue, stored id) where the cursor stands inside the row -> its messages for that queue
+        self.half: dict[tuple[Backlog, int], int] = {}
         self.wake_at: i64 = 0  # something is due earlier than the last tick said; 0 = not
         self.told: i64 = 0  # gateway ms at which the driver will look again, 0 = it has not been told
         self.timers: list[tuple[int, int, int]] = []  # (gateway ms, kind, sid or segment id)
@@ -275,6 +319,8 @@ class Core:
 
     def send(self, c: Client, data: bytes) -> None:
         c.out.write(data)
+        if not PUBLISH <= data[0] >> 4 <= PUBCOMP:  # those are counted by type
+            self.ledger.control_sent += 1
         if not c.in_sends:
             c.in_sends = True
             self.sends.append(c)
@@ -283,9 +329,19 @@ class Core:
         c.blocked = True
 
     def unblock(self, c: Client) -> None:
-        if c.blocked and not c.deaf and not c.swamped and c.parked is None:
+        if c.blocked and not c.deaf and not c.swamped and (c.paused is None or c.paused.reads_on):
             c.blocked = False
             self.resumed.append(c)
+
+    def pause(self, c: Client, cause: i64) -> Paused:
+        """The PUBLISH at hand cannot be taken yet; backpressure.py keeps it."""
+        paused = c.paused
+        if paused is None:
+            paused = Paused()
+            c.paused = paused
+            self.parked[c] = True
+        paused.cause = cause
+        return paused
 
     def answer_later(self, c: Client, data: bytes) -> None:
         """With the open commit; who has too many answers to come is read no further."""
@@ -316,7 +372,7 @@ class Core:
         """Unsent bytes above which a connection is congested; less for each where too many wait for all."""
         most: i64 = self.limits.waiting_bytes_max
         high: i64 = self.limits.out_high_bytes
-        return high // 16 if most and self.waiting * 2 > most else high
+        return high // 16 if most and (self.waiting + self.memory.held) * 2 > most else high
 
     def timer(self, at: i64, kind: int, id: int) -> None:
         when: int = at
@@ -336,7 +392,7 @@ class Core:
                 if segment is not None and at == segment.expires:
                     alive.add(entry)
             elif kind == PACED:
-                if s is not None and s.client is not None and s.client.paced:
+                if s is not None and s.client is not None and s.client.paused is not None:
                     alive.add(entry)
             elif s is not None and at == (s.deadline if kind == SESSION_END else s.will_at):
                 alive.add(entry)
@@ -403,14 +459,24 @@ class Core:
             self.commit.lazy_at = due
             self.wake(due)
 
+    def alarm_once(self, subject: str, line: str) -> None:
+        """Raise an alarm, at most once a minute for each subject."""
+        if subject not in self.alarmed:
+            self.alarmed[subject] = self.checked_at
+            self.alarms.append(line)
+
+    def count_will(self, client_id: str, packed: bytes | None) -> None:
+        self.quota.wills.used -= self.stored_wills.pop(client_id, 0)
+        if packed is not None:
+            cost = row_cost(len(client_id) + len(packed))
+            self.stored_wills[client_id] = cost
+            self.quota.wills.used += cost
+
     def will_row(self, client_id: str, packed: bytes | None) -> None:
         """A stored will; removing one that was never stored writes nothing."""
-        if packed is not None:
-            self.stored_wills[client_id] = True
-        elif self.stored_wills.pop(client_id, False):
-            pass
-        else:
+        if packed is None and client_id not in self.stored_wills:
             return
+        self.count_will(client_id, packed)
         self.commit.wills[client_id] = packed
         self.commit.urgent = True
 

@@ -7,17 +7,14 @@ from mypy_extensions import i64
 from gateway.core.acl import Rights
 from gateway.core.backlog import end
 from gateway.core.earliest import begin
-from gateway.core.fanout import one_kept
-from gateway.core.feed import add, feed, granted
+from gateway.core.feed import add, pending_flag
 from gateway.core.ledger import SESSION_END
-from gateway.core.message import Message
-from gateway.core.model import Backlog, Client, Group, Session, Target
+from gateway.core.model import Backlog, Client, Group, Session
 from gateway.core.outer import asked
-from gateway.core.pump import pump
-from gateway.core.ranks import lane
 from gateway.core.seen import names_each
 from gateway.core.shared import pump_group, regroup
-from gateway.core.state import RETAINED, Copies, Core
+from gateway.core.shares import admits_subscription
+from gateway.core.state import RETAINED, Core
 from gateway.core.topics import Subscription, check_filter, split_share
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError, ProtocolError
@@ -87,6 +84,9 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     if s.rights is not None and not s.rights.may_subscribe(plain, share != ""):
         core.log.append(f"{s.client_id}: may not subscribe to {f.filter}")
         return NOT_AUTHORIZED if version == V5 else 0x80
+    by_client = s.client is not None and s.uplink is None  # the others come from the settings
+    if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):
+        return QUOTA_EXCEEDED if version == V5 else 0x80
     qos = f.qos if s.outer is None else min(f.qos, 1)  # an engine keeps no handshakes
     sub = Subscription(s.sid, f.filter, qos, f.no_local, f.retain_as_published, f.retain_handling, identifier)
     known = f.filter in s.subscriptions
@@ -102,7 +102,12 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     if s.durable:
         key = (s.sid, f.filter)
         core.commit.unsubscribed.pop(key, False)
-        core.commit.subscriptions[key] = (s.sid, f.filter, sub.options, identifier)
+        core.commit.subscriptions[key] = (
+            s.sid,
+            f.filter,
+            sub.options | (pending_flag(s, f.filter) if known else 0),
+            identifier,
+        )
         core.commit.urgent = True
     if s.outer is not None:
         asked(core, s)
@@ -237,70 +242,6 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
 
 
 def send_retained(core: Core, s: Session, now: i64) -> None:
-    """To a durable session QoS > 0 goes through the log like any other; the rest waits for room on the connection."""
     fresh = s.fresh
     s.fresh = []
-    for sub in fresh:
-        found = core.retained.match(sub.filter)
-        rights = s.rights
-        if rights is not None:
-            found = [one for one in found if not rights.withholds(one[0])]
-        add(s, sub, copy_all(core, s, sub, found, now) if s.durable else found)
-    if s.backlog is not None:
-        pump(core, s, now)
-    feed(core, s, now)
-
-
-def copy_all(
-    core: Core, s: Session, sub: Subscription, found: list[tuple[str, Message]], now: i64
-) -> list[tuple[str, Message]]:
-    """Into the log, but for those of QoS 0, which come back. What an earlier SUBSCRIBE has put there and was not sent
-    since does for this one as well: who subscribes again and again does not fill the disk.
-    """
-    key = (s.sid, sub.filter)
-    before = core.copies.pop(key, None)
-    copies = Copies()
-    low: list[tuple[str, Message]] = []
-    for topic, m in found:
-        if not granted(core, m, sub):
-            low.append((topic, m))
-        elif m.deadline == 0 or m.deadline > now:
-            at: i64 = 0
-            if before is not None:
-                at = still_there(core, s, before, topic, m)
-            if not at:
-                at = through_log(core, s, sub, m)
-            place: int = at
-            copies.found[topic] = (m, place)
-            copies.last = max(copies.last, at)
-    if copies.found:
-        core.copies[key] = copies
-    return low
-
-
-def still_there(core: Core, s: Session, before: Copies, topic: str, m: Message) -> i64:
-    """The position of a copy that waits to be sent; 0 = there is none."""
-    known = before.found.get(topic)
-    if known is None or known[0] is not m:
-        return 0
-    b = s.backlog if s.ranks is None else lane(core, s, m.topic, False)
-    if b is None or known[1] in b.ahead or known[1] < b.unsent(core.next_seq):
-        return 0
-    return known[1]
-
-
-def forget_copies(core: Core) -> None:
-    """Of which all were sent."""
-    for key in list(core.copies):
-        s = core.by_sid.get(key[0])
-        if s is None or min([b.unsent(core.next_seq) for b in s.backlogs()], default=0) > core.copies[key].last:
-            del core.copies[key]
-
-
-def through_log(core: Core, s: Session, sub: Subscription, kept: Message) -> i64:
-    m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
-    s.matched += 1
-    t = Target(s, None, sub.qos, False, True, [sub.identifier] if sub.identifier else None)
-    if s.ranks is not None:
-        t.backlog = lane(core, s, m.topic, False)
-    return one_kept(core, t, m)
+    add(core, s, fresh, now)

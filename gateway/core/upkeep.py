@@ -5,7 +5,20 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core import calls, delayed, drain, kept, pacing, paths, retention, retry, wills
+from gateway.core import (
+    calls,
+    delayed,
+    drain,
+    feed,
+    full_store,
+    kept,
+    memory,
+    paths,
+    read_errors,
+    retention,
+    retry,
+    wills,
+)
 from gateway.core.answers import release_acks, release_pongs
 from gateway.core.backlog import drop_entry
 from gateway.core.births import prune
@@ -13,22 +26,21 @@ from gateway.core.commits import backlog_of, left
 from gateway.core.delivery import drop
 from gateway.core.hold import expire
 from gateway.core.ingest import forget_repeats
-from gateway.core.ledger import DISK, EVICTED, EXPIRED
+from gateway.core.ledger import DISK, EXPIRED
 from gateway.core.lifecycle import disconnect, session_due, turn_away
-from gateway.core.message import PendingAck, Segment
-from gateway.core.model import STAGED, Session
+from gateway.core.message import PendingAck
+from gateway.core.model import RATE, STAGED, Client, Session
 from gateway.core.pump import pump
 from gateway.core.readahead import request
 from gateway.core.shared import pump_groups
 from gateway.core.stall import RETRY_MS, carries, put_off, worked
 from gateway.core.state import CONNACKED, PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Commit, Core, Reading
-from gateway.core.subscribe import forget_copies
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT, QUOTA_EXCEEDED, SERVER_UNAVAILABLE
 
 CHECK_MS: Final = 1000
 HANG_MS: Final = 5000  # a commit takes less on any disk that works
-EVICT_SHARE: Final = 50  # one fiftieth of the budget, and what is above it, is given up at a time
+ALARM_MS: Final = 60_000  # between two alarms on one subject
 
 
 def tick(core: Core, now: i64) -> i64:
@@ -56,6 +68,8 @@ def tick(core: Core, now: i64) -> i64:
         due = drain.run(core, due, now)
     if core.delayed.order:
         due = delayed.run(core, due, now)
+    if core.read_errors.retries:
+        due = read_errors.run(core, due, now)
     flush = core.flush
     return due if flush is None else paths.tick(core, flush, due, now)
 
@@ -68,7 +82,7 @@ def run_timers(core: Core, now: i64) -> None:
         elif kind == WILL:
             wills.due(core, id, now)
         elif kind == PACED:
-            pacing.due(core, id)
+            core.retry = True
         elif kind == SEGMENT_EXPIRED:
             segment = core.segments.get(id)
             if segment is not None and segment.expires <= now:
@@ -77,9 +91,12 @@ def run_timers(core: Core, now: i64) -> None:
 
 def check(core: Core, now: i64) -> None:
     """What is looked at once a second."""
+    if core.parked:
+        core.retry = True  # a wait that lasts changes how the connection is read
     check_clients(core, now)
     retry.check(core, now)
     expire_retained(core, now)
+    full_store.check(core, now)
     check_disk(core, now)
     check_hang(core, now)
     if core.nodes.superseded:
@@ -91,10 +108,18 @@ def check(core: Core, now: i64) -> None:
         core.commit.urgent = True  # the disk had no room for them
     if core.uplinks.calls:
         calls.check(core, now)
-    if core.copies:
-        forget_copies(core)
+    feed.check(core, now)
+    read_errors.check(core, now)
+    memory.audit(core, now)
+    if core.alarmed:
+        core.alarmed = {subject: at for subject, at in core.alarmed.items() if now - at < ALARM_MS}
     if core.ledger.has_drops() and now >= core.counters_at + core.limits.counter_commit_ms:
         core.lazy(now)
+
+
+def held_up(c: Client) -> bool:
+    """Whether the broker is the cause of its silence: it does not read it, or delays it by the rate limit."""
+    return c.blocked or (c.paused is not None and c.paused.cause == RATE)
 
 
 def check_clients(core: Core, now: i64) -> None:
@@ -102,7 +127,7 @@ def check_clients(core: Core, now: i64) -> None:
     silent = [
         c
         for c in core.clients
-        if (c.keep_alive_ms and c.connected and not c.blocked and now - c.heard > c.keep_alive_ms)
+        if (c.keep_alive_ms and c.connected and now - c.heard > c.keep_alive_ms and not held_up(c))
         or (c.connect is None and now - c.opened > late)
     ]
     for c in silent:
@@ -124,19 +149,7 @@ def expire_retained(core: Core, now: i64) -> None:
 
 
 def check_disk(core: Core, now: i64) -> None:
-    """At the budget publishers are pushed back; when that lasts, the oldest of the log is given up."""
-    budget = core.limits.store_bytes_max
-    full = budget != 0 and core.used_bytes >= budget
-    if not full:
-        if core.full_since:
-            core.full_since = 0
-            core.evict_from = 0
-            core.alarms.append("the store is below its budget again")
-    elif not core.full_since:
-        core.full_since = now
-        core.alarms.append(f"the store has reached its budget of {budget} bytes: publishers are pushed back")
-    elif now - core.full_since >= core.limits.push_back_ms and now >= core.evict_at:
-        evict(core, core.used_bytes - budget + budget // EVICT_SHARE, now)
+    """Give up on publishes that have waited too long for a failing disk."""
     if core.stall_at and core.flying is None:
         worked(core, False)
     if core.error_since:
@@ -159,24 +172,6 @@ def check_hang(core: Core, now: i64) -> None:
         release_pongs(core)
 
 
-def evict(core: Core, size: i64, now: i64) -> None:
-    oldest: list[Segment] = []
-    for id, segment in core.segments.items():
-        if id <= core.evict_from or not segment.committed:
-            continue
-        oldest.append(segment)
-        size -= segment.bytes
-        if size <= 0:
-            break
-    core.evict_at = now + 2 * CHECK_MS
-    if not oldest:
-        core.evict_from = 0
-        return
-    core.evict_from = oldest[-1].id
-    core.alarms.append(f"the store is full: the oldest messages ({len(oldest)} segments of the log) are dropped")
-    request(core, Reading(None, oldest, 0, EVICTED))
-
-
 def failed(core: Core, text: str, now: i64) -> None:
     """The commit did not get to the disk: it is tried again; publishers wait."""
     flying = core.flying
@@ -185,6 +180,7 @@ def failed(core: Core, text: str, now: i64) -> None:
         core.error_since = now
         core.alarms.append(f"the store fails: {text}")
     core.store_error = text
+    flying.compacted = []  # the rows on disk remain valid, and a full disk must get a chance to delete
     flying.submitted = False
     flying.hangs = False
     if not flying.waits_since:

@@ -3,7 +3,7 @@
 from mypy_extensions import i64
 
 from gateway.core.authorize import may_publish_now
-from gateway.core.fanout import deliver_all, deliver_kept, deliver_rest, retain
+from gateway.core.fanout import deliver_kept, deliver_own, deliver_rest, lose, retain
 from gateway.core.identity import Identity
 from gateway.core.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
 from gateway.core.ledger import ACL
@@ -12,6 +12,7 @@ from gateway.core.model import Route, Session
 from gateway.core.nodes import COMMAND, NDEATH, Source
 from gateway.core.record import pack_will
 from gateway.core.routes import route_of
+from gateway.core.stall import overdrawn
 from gateway.core.state import WILL, Core
 from gateway.mqtt.packets import Will
 from sparkplug.aware import stamp_death
@@ -77,19 +78,21 @@ def publish_will(
     if source is not None and source.kind < COMMAND:
         ingest_will(core, route, source, m, s, now)
     else:
-        deliver_all(core, route, m, s, False, now)
+        deliver_own(core, route, m, s, now)
     core.will_row(client_id, None)
     core.commit.urgent = True
 
 
 def ingest_will(core: Core, route: Route, source: Source, m: Message, s: Session | None, now: i64) -> None:
-    """The death of a Sparkplug node, as if it had published it itself; no retry, so the open commit takes it always."""
+    """The death of a Sparkplug node, as if it had published it itself."""
     if core.limits.bridge_death_time and source.kind == NDEATH:
         m.payload = stamp_death(source.topic, m.payload, now + core.nodes.utc_offset_ms)
     late = arrive(core, None, source, m.payload, m.qos, now)
     if late == REPEATED:
         late = LIVE  # the same bytes as last time, but another connection has ended
-    if route.durable:
+    if overdrawn(core):
+        lose(core, route, s)
+    elif route.durable:
         kept = enclosed(core, m, late, now)
         kept.promised = True
         deliver_kept(core, route, kept, s, False, now)

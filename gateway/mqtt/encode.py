@@ -57,8 +57,12 @@ def encode_publish(
     expiry: int = -1,
     alias: int = 0,
     subscription_identifiers: list[int] | None = None,
+    follows: int = 0,
 ) -> bytes:
-    """A PUBLISH; properties are left out below 5.0, the packet id at QoS 0."""
+    """A PUBLISH; properties are left out below 5.0, the packet id at QoS 0.
+
+    ``follows``: bytes of payload that the caller writes after it, to avoid copying them.
+    """
     first = packets.PUBLISH << 4 | qos << 1
     if retain:
         first |= 1
@@ -67,7 +71,7 @@ def encode_publish(
     middle = u16(packet_id) if qos else b""
     if version == V5:
         middle += publish_properties(props, expiry, alias, subscription_identifiers)
-    return b"%b%b%b" % (publish_head(first, topic, len(middle) + len(payload)), middle, payload)
+    return b"%b%b%b" % (publish_head(first, topic, len(middle) + len(payload) + follows), middle, payload)
 
 
 def encode_ack(type: int, packet_id: int, reason: int, version: int) -> bytes:

@@ -8,6 +8,7 @@ from mypy_extensions import i16, i32, i64
 from gateway.mqtt.fields import varint
 
 COPY_MAX: Final = 2048  # larger pieces are kept as they are
+SHARED_MIN: Final = 32_768  # a piece this large is not copied for each connection that is to get it
 NEAR_MAX: Final = 32_768  # copied bytes that may stand together: a larger buffer costs more to grow than to start anew
 KEEP_MAX: Final = 1024  # a buffer that held more is not kept
 
@@ -22,6 +23,7 @@ class Outgoing:
 
     def __init__(self) -> None:
         self.size: i64 = 0  # bytes
+        self.shares: bool = False  # it holds such a piece
         self._near = BytesWriter()
         self._parts: list[bytes] = []  # what comes before it
 
@@ -74,11 +76,23 @@ class Outgoing:
         parts = self._parts
         if parts:
             self._parts = []
+            self.shares = False
             parts.append(data)
             data = b"".join(parts)
         return data
 
+    def take_pieces(self) -> list[bytes]:
+        """All of it, once, without joining it."""
+        if len(self._near):
+            self._spill()
+        parts = self._parts
+        self._parts = []
+        self.size = 0
+        self.shares = False
+        return parts
+
     def _far(self, data: bytes) -> None:
+        self.shares = self.shares or len(data) >= SHARED_MIN
         if len(self._near):
             self._spill()
         self._parts.append(data)

@@ -8,6 +8,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core import probing
+from gateway.core.fifo import Fifo
 from gateway.core.model import Client
 from gateway.core.router import Router
 from gateway.core.uplink import Login
@@ -19,6 +20,7 @@ AWAKE_TURNS: Final = 16  # polls for more before the loop sleeps: some 40 us
 TRY_TURNS: Final = 256
 LUCK_MAX: Final = 8
 LONE_TURNS: Final = 4  # in a row with one read each: then no second one is waited for
+WRITE_BYTES: Final = 65_536  # of a large piece, given to the transport at a time
 READ_BYTES_MAX: Final = 262_144  # of one connection in a turn: uvloop would read eight megabytes before others
 
 
@@ -93,10 +95,10 @@ class Turn:
         if not client.drains():
             self._reads += 1
             if self._lone >= LONE_TURNS and self._reads == 1:
-                self._send(now)
+                self.flush(now)
         self.touch()
 
-    def _send(self, now: int) -> None:
+    def flush(self, now: int) -> None:
         for client in self.router.take_sends():
             link = client.link
             assert isinstance(link, Connection)
@@ -111,7 +113,7 @@ class Turn:
         self.number += 1
         now = self.time()
         self._fresh = False
-        self._send(now)
+        self.flush(now)
         last = self._last
         if last:
             self._last = {}
@@ -128,7 +130,7 @@ class Turn:
                 connection.read_on()
         if self.router.busy(now):
             self.after(now)
-        if self._stay_awake():
+        if self._stay_awake() or self.router.has_sends():
             self.touch()
 
     def _stay_awake(self) -> bool:
@@ -178,6 +180,9 @@ class Connection:
         self._client: Client | None = None  # None before the start and after the last word
         self._transport: asyncio.Transport | None = None
         self._paused: bool = False
+        self._cut_off: Client | None = None  # ended under backpressure: what it had sent is still to be counted
+        self._written: int = 0  # bytes of the first of the client's unwritten pieces
+        self._unwritten: int = 0  # bytes of the rest
         self._turn_number: int = 0  # of the last read
         self._turn_bytes: int = 0  # read in it
 
@@ -196,6 +201,8 @@ class Connection:
     def data_received(self, data: bytes) -> None:
         client = self._client
         if client is None:
+            if self._cut_off is not None:
+                self.turn.router.on_unread(self._cut_off, data)
             return  # after the last word the peer is read only to see it close
         turn = self.turn
         if client.congested:
@@ -231,6 +238,8 @@ class Connection:
         self._report_unsent()
 
     def resume_writing(self) -> None:
+        if self._unwritten and self._client is not None:
+            self.turn.router.core.touch(self._client)
         self._report_unsent()
         self.turn.touch()
 
@@ -242,15 +251,20 @@ class Connection:
             return
         try:
             router = self.turn.router
-            data = client.take()
-            if len(data):
-                transport.write(data)
-                router.sent(len(data))
+            size: int = client.out.size
+            if client.aborted:
+                transport.abort()
+                return
+            if client.out.shares or self._unwritten:
+                self._write_pieces(client, transport)
+            elif size:
+                transport.write(client.take())
+            router.sent(size)
             if client.closing:
-                self._finish(client, transport, len(data) > 0, now)
+                self._finish(client, transport, size > 0 or client.cut_off, now)
             else:
                 congested = client.congested
-                router.on_writable(client, transport.get_write_buffer_size(), now)
+                router.on_writable(client, transport.get_write_buffer_size() + self._unwritten, now)
                 if (congested and not client.congested) or client.in_sends:
                     self.turn.touch()  # what had to wait may follow
                 if client.blocked != self._paused:
@@ -258,6 +272,27 @@ class Connection:
         except Exception as e:
             self.turn.fault(self.peer, e)
             transport.abort()
+
+    def _write_pieces(self, client: Client, transport: asyncio.Transport) -> None:
+        """Write only as the socket takes it: a transport may copy, and large payloads are shared between clients."""
+        pieces: Fifo[bytes] = client.unwritten or Fifo()
+        client.unwritten = pieces
+        client.waiting = 0
+        self._unwritten += client.out.size
+        for taken in client.out.take_pieces():
+            pieces.append(taken)
+        while pieces and not transport.is_closing():
+            if not client.closing and transport.get_write_buffer_size() > self.turn.high_water_bytes:
+                break
+            piece = pieces.head()
+            start = self._written
+            end = min(len(piece), start + WRITE_BYTES)
+            self._written = end
+            self._unwritten -= end - start
+            if end == len(piece):
+                pieces.popleft()
+                self._written = 0
+            transport.write(memoryview(piece)[start:end])
 
     def resume(self, now: int) -> None:
         """The core takes packets of this connection again."""
@@ -307,12 +342,14 @@ class Connection:
                 if client.watch is not None:
                     probing.packet(client, packet, now)
                 router.on_packet(client, packet, now)
+                if router.must_flush():
+                    self.turn.flush(now)
         except PacketError as bad:
             router.on_bad_packet(client, bad.reason, bad.text, now)
         except Exception as e:  # a name of its own: compiled, one name has one type
             self.turn.fault(self.peer, e)
             self.abort()
-        if client.blocked != self._paused:
+        if client.blocked != self._paused and self._client is not None:
             self._pause(client.blocked)
 
     def _pause(self, pause: bool) -> None:
@@ -329,7 +366,7 @@ class Connection:
         client = self._client
         transport = self._transport
         if client is not None and transport is not None:
-            self.turn.router.on_writable(client, transport.get_write_buffer_size(), self.turn.now())
+            self.turn.router.on_writable(client, transport.get_write_buffer_size() + self._unwritten, self.turn.now())
 
     def _finish(self, client: Client, transport: asyncio.Transport, last_word: bool, now: int) -> None:
         """Flush, then close.
@@ -341,6 +378,7 @@ class Connection:
         """
         turn = self.turn
         self._client = None
+        self._cut_off = client if client.cut_off else None
         turn.lingering[self] = now + CLOSE_MS
         turn.router.on_closed(client, now)
         if last_word and transport.can_write_eof() and not transport.is_closing():

@@ -128,9 +128,16 @@ class OutboundSettings(SecuritySettings):
         "mqtt.max_waiting_bytes",
         Size(words={"unlimited": 0}),
         "256MiB",
-        "RAM for all slow clients together: queues of sessions that end with their connection, and what sockets do not "
-        "take.",
+        "RAM for all slow clients together: in-memory queues, output buffers and inflight messages. Caches and input "
+        "buffers are sized from it too.",
         "waiting_bytes_max",
+    )
+    mqtt_max_retained_bytes: int = setting(
+        "mqtt.max_retained_bytes",
+        Size(words={"unlimited": 0}),
+        "512MiB",
+        "RAM for retained messages, about 1 KiB per topic plus the payload. Beyond it new topics are refused.",
+        "retained_bytes_max",
     )
     mqtt_max_subscriptions: int = setting(
         "mqtt.max_subscriptions",

@@ -161,7 +161,7 @@ class Settings(CollectorSettings):
         "mqtt.mqueue_policy",
         Choice(*POLICIES),
         "drop_oldest",
-        'What a full queue does: "drop_oldest" (QoS 0 first), "drop_newest", "push_back" (stop reading the publisher).',
+        'What a full queue does: "drop_oldest" (QoS 0 first), "drop_newest", "push_back" (pause the publisher).',
         "mqueue_policy",
     )
     mqtt_upgrade_qos: bool = setting(
@@ -241,7 +241,15 @@ class Settings(CollectorSettings):
         "client_types",
     )
     store_max_bytes: int = setting(
-        "store.max_bytes", Size(1_048_576), "1GiB", "Disk budget of the message store.", "store_bytes_max"
+        "store.max_bytes", Size(1_048_576), "1GiB", "Disk quota of the message store.", "store_bytes_max"
+    )
+    store_when_full: str = setting(
+        "store.when_full",
+        Choice("drop_oldest", "block"),
+        "drop_oldest",
+        'At the quota: "drop_oldest" applies backpressure for store.push_back_s, then evicts the oldest messages of '
+        'the largest queues; "block" keeps applying backpressure and never evicts.',
+        "when_full",
     )
     store_min_free_bytes: int = setting("store.min_free_bytes", Size(), "64MiB", "Disk space left to others.")
     store_commit_window_ms: int = setting(
@@ -262,7 +270,7 @@ class Settings(CollectorSettings):
         "store.push_back_s",
         Duration(0, 86400, ms=True),
         "30s",
-        "How long publishers are held back at a full store before its oldest messages are dropped.",
+        "How long a full store applies backpressure, once, before it starts to evict (see store.when_full).",
         "push_back_ms",
     )
     sys_interval: int = setting(
@@ -306,6 +314,9 @@ class Settings(CollectorSettings):
                 setattr(limits, entry.limit, value if codes is None else codes[value])
         limits.acl = Acl(self.acl, [], {}) if self.acl else None
         limits.own_topics = state_topics(self.bridge_host_id)
+        limits.collectors = [rule.client_id for rule in self.collector]
+        if limits.waiting_bytes_max:  # a commit exists in several copies on its way to the disk
+            limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 8, 1 << 20))
         return limits
 
     def reload(self) -> "Settings":

@@ -72,18 +72,14 @@ def test_too_large_and_without_a_rule_are_kept_too() -> None:
     assert ("uplink-refused", "too_large") in got.props["user_property"]
 
 
-def test_a_full_disk_puts_it_off() -> None:
+def test_a_full_store_takes_the_dead_letter() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept(receive_maximum=1)
     fill(b, "t/1", 3)
     b.router.core.limits.store_bytes_max = 1
     peer.puback(peer.expect(Publish).packet_id, 0x99)
-    peer.nothing()
     s = session_of(b, SESSION)
-    assert s.owed() == 3
-    b.router.core.limits.store_bytes_max = 0
-    b.advance(3000)
     assert peer.take().payload == b"1"
     b.advance(3000)
     assert backlog_of(b, "$dead/up").count == 1

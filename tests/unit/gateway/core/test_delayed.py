@@ -8,7 +8,7 @@ from gateway.core.delayed import BURST
 from gateway.core.message import Message
 from gateway.core.record import pack_delayed
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, session_of
+from tests.core_rig import backlog_of, broker, connect, core_of, pretend_usage, session_of
 from tests.memory import MemoryBroker
 
 TOPIC_NAME_INVALID = 0x90
@@ -465,10 +465,10 @@ def test_given_back_it_does_not_come_later(version: int) -> None:
 def test_at_the_budget_its_publishers_wait() -> None:
     b = broker(store_bytes_max=1_000_000)
     publisher = connect(b, "p")
-    b.router.on_store_usage(2_000_000, b.now)
+    pretend_usage(b, 2_000_000)
     pid = publisher.publish("$delayed/5/t", b"x", 1)
     publisher.expect_nothing()
-    b.router.on_store_usage(0, b.now)
+    pretend_usage(b, 0)
     b.pump()
     publisher.expect("PUBACK", pid=pid, reason=0)
 

@@ -205,11 +205,9 @@ def test_a_full_store_takes_from_the_time_before_too() -> None:
     begun(b, "app").drop()
     core = core_of(b)
     core.limits.push_back_ms = 0
-    most = core.limits.store_bytes_max
-    b.router.on_store_usage(most, b.now)
-    b.store.used_bytes = lambda: most  # type: ignore[method-assign]
-    b.advance(3000)
-    assert core.ledger.drops(session_of(b, "app").sid) == {"evicted": 40}  # ten are in flight
+    core.limits.store_bytes_max = 1
+    b.advance(5000)
+    assert core.ledger.drops(session_of(b, "app").sid) == {"evicted": 50}
     assert core.ledger.drops(session_of(b, "device").sid) == {"evicted": 50}
     audit(core, b.store)
 

@@ -5,7 +5,7 @@ import pytest
 from gateway.core import feed
 from gateway.core.limits import Limits
 from gateway.core.message import Message
-from gateway.core.model import Client, Session
+from gateway.core.model import Client, Feed, Session
 from gateway.core.state import Core
 from gateway.core.topics import Subscription
 
@@ -26,7 +26,7 @@ def subscribed(core: Core, qos: int) -> tuple[Session, Client]:
     s.client, c.session = c, s
     sub = Subscription(1, "t/#", qos)
     s.subscriptions["t/#"] = sub
-    feed.add(s, sub, core.retained.match("t/#"))
+    s.feeds.append(Feed(sub, core.retained.scan("t/#")))
     return s, c
 
 
@@ -82,7 +82,7 @@ def test_a_repeated_subscription_begins_anew(core: Core) -> None:
     first = s.settled
     sub = Subscription(1, "t/#", 0)
     s.subscriptions["t/#"] = sub
-    feed.add(s, sub, core.retained.match("t/#"))
+    feed.add(core, s, [sub], 0)
     core.limits.out_high_bytes = 1_000_000
     c.take()
     c.congested = False

@@ -106,7 +106,7 @@ def test_it_gives_way_before_publishers_are_held_back() -> None:
     for turn in range(40):
         settle(b, 20, start=20 * turn)
         assert not core_of(b).parked
-        assert not core_of(b).full_since
+        assert not core_of(b).quota.full
     assert core_of(b).kept.bytes <= 9_000
 
 

@@ -86,7 +86,12 @@ def test_counting_goes_on_after_a_restart() -> None:
     assert after.drops(4) == {"disk": 3}
     after.puback_sent += 1
     after.drop(4, ledger.DISK)
-    assert sorted(after.take_changes()) == [(0, "dropped.disk", 4), (0, "puback_sent", 11), (4, "dropped.disk", 4)]
+    assert sorted(after.take_changes()) == [
+        (0, "dropped.disk", 4),
+        (0, "packets_sent", 11),
+        (0, "puback_sent", 11),
+        (4, "dropped.disk", 4),
+    ]
 
 
 def test_every_counter_is_in_the_snapshot() -> None:
@@ -94,5 +99,7 @@ def test_every_counter_is_in_the_snapshot() -> None:
     names = [name for name in dir(book) if not name.startswith("_") and isinstance(getattr(book, name), int)]
     for value, name in enumerate(names, 1):
         setattr(book, name, value)
-    assert book.snapshot() == {name: value for value, name in enumerate(names, 1)}
+    snapshot = book.snapshot()
+    del snapshot["packets_sent"]  # the sum of control_sent and those counted by type
+    assert snapshot == {name: value for value, name in enumerate(names, 1) if name != "control_sent"}
     assert len(names) == 28

@@ -79,7 +79,7 @@ def test_who_leaves_while_it_waits_leaves_nothing_behind() -> None:
     writer.drop()
     again = connect(b, "w")
     b.advance(2000)
-    assert core_of(b).parked == []
+    assert not core_of(b).parked
     assert again.put("t", b"", 1).reason in (0, 0x10)
     for n in range(12):
         again.buffer_publish("t", str(n).encode(), 1)

@@ -103,8 +103,8 @@ def test_a_damaged_segment_does_not_stop_it() -> None:
     last, targets, _ = b.store.segments[first]
     b.store.segments[first] = last, targets, b""
     b.advance(2000)
-    assert numbers(b, "app") == [5]
-    assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 4}
+    assert numbers(b, "app") == [4, 5]
+    assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 3}
 
 
 def test_what_may_stay_of_a_damaged_segment_is_not_written_off() -> None:
@@ -120,8 +120,8 @@ def test_what_may_stay_of_a_damaged_segment_is_not_written_off() -> None:
     last, targets, _ = b.store.segments[first]
     b.store.segments[first] = last, targets, b""
     b.advance(2000)
-    assert numbers(b, "app") == [4, 5]
-    assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 3}
+    assert numbers(b, "app") == [3, 4, 5]
+    assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 2}
     assert numbers(b, "device") == [1, 2, 3, 4, 5]
     assert backlog_of(b, "app").count == 0
 

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.limits import Limits
 from gateway.core.model import Backlog, Client, Session
-from gateway.core.routes import CACHED_TOPIC_BYTES_MAX, CLIENT_CACHE_MAX, build, resolve, route_of
+from gateway.core.routes import CACHE_BYTES_MIN, CACHED_TOPIC_BYTES_MAX, ROUTE_BYTES, build, resolve, route_of
 from gateway.core.state import Core
 from gateway.core.topics import Subscription
 from gateway.mqtt.errors import PacketError
@@ -55,12 +55,23 @@ def test_a_route_holds_until_a_subscription_changes() -> None:
     assert resolve(core, c, b"a") is not route
 
 
-def test_a_client_remembers_so_many_routes_and_no_more() -> None:
+def test_the_caches_of_all_connections_share_one_limit():
     core = core_with()
-    c = Client(None, "", 100, 0)
-    for n in range(CLIENT_CACHE_MAX + 10):
-        resolve(core, c, str(n).encode())
-    assert len(c.routes) <= CLIENT_CACHE_MAX
+    core.limits.waiting_bytes_max = 1
+    clients = [Client(None, "", 100, 0) for _ in range(10)]
+    core.clients = dict.fromkeys(clients, True)
+    for n in range(30_000):
+        resolve(core, clients[n % 10], str(n).encode())
+    assert 0 < sum(len(c.routes) for c in clients) < CACHE_BYTES_MIN // ROUTE_BYTES
+
+
+def test_topics_with_the_same_subscribers_share_their_targets():
+    b = broker()
+    connect(b, "all").subscribe("a/#", qos=1)
+    connect(b, "one").subscribe("a/3", qos=1)
+    first, second, third = (route_of(core_of(b), f"a/{n}") for n in (1, 2, 3))
+    assert first.targets is second.targets
+    assert (len(first.targets), len(third.targets)) == (1, 2)
 
 
 @pytest.mark.parametrize("topic", [b"a/#", b"a/+", b"\xff", b"a\x00"])
@@ -96,5 +107,5 @@ def test_a_long_topic_is_not_remembered() -> None:
     c = Client(None, "", 100, 0)
     for size in (CACHED_TOPIC_BYTES_MAX, CACHED_TOPIC_BYTES_MAX + 1):
         assert len(resolve(core, c, b"x" * size).targets) == 1
-    assert [len(topic) for topic in core.routes] == [CACHED_TOPIC_BYTES_MAX]
+    assert [len(topic) for topic in core.routes.by_topic] == [CACHED_TOPIC_BYTES_MAX]
     assert [len(topic) for topic in c.routes] == [CACHED_TOPIC_BYTES_MAX]

@@ -144,7 +144,7 @@ def test_who_subscribes_again_and_again_does_not_fill_the_disk(ranked: bool) -> 
     topics = {got.topic for got in client.take_all()}
     assert topics == {f"r/{number}" for number in range(50)}
     b.advance(2000)
-    assert not core_of(b).copies
+    assert not core_of(b).feeding
 
 
 def test_what_was_sent_comes_again_with_the_next_subscribe() -> None:

@@ -50,27 +50,6 @@ def test_messages_on_disk_expire_with_their_segment() -> None:
     assert core_of(b).ledger.drops(session_of(b, "s").sid) == {"expired": 2}
 
 
-def test_after_the_push_back_the_oldest_are_given_up_and_counted() -> None:
-    b = broker(store_bytes_max=5_000, push_back_ms=3_000)
-    client = connect(b, "s")
-    client.subscribe("t", qos=1)
-    client.drop()
-    publisher = connect(b, "p", clean=True)
-    for n in range(100):
-        publisher.publish("t", str(n).encode().ljust(100, b"x"), 1)
-    assert len(core_of(b).parked) == 1
-    took = backlog_of(b, "s").count
-    b.advance(2_500)
-    assert backlog_of(b, "s").count == took
-    b.advance(10_000)
-    drops = core_of(b).ledger.drops(session_of(b, "s").sid)
-    assert set(drops) == {"evicted"}
-    assert 0 < drops["evicted"] < took
-    publisher.expect("PUBACK")
-    found = [int(got.payload.rstrip(b"x")) for got in connect(b, "s").take_all()]
-    assert found == list(range(drops["evicted"], drops["evicted"] + len(found)))
-
-
 def trouble(version: int) -> tuple[MemoryBroker, Client, Client]:
     b = broker(error_hold_ms=2_000)
     client = connect(b, "s")

@@ -1,0 +1,117 @@
+"""The policy for a full store: backpressure, eviction and compaction."""
+
+import pytest
+
+from tests.core_rig import backlog_of, broker, connect
+from tests.pressure_rig import MIB, break_reads, collect, drops, numbers, offline, payload, send, status
+
+
+def small(**limits):
+    return broker(store_bytes_max=MIB, push_back_ms=3000, **limits)
+
+
+def test_backpressure_is_applied_once_and_not_again_after_a_restart():
+    b = small()
+    offline(b, "laptop", "#")
+    waits = send(b, "t", range(300), wait_ms=10_000)
+    b.advance(2000)
+    b.crash()
+    waits += send(b, "t", range(300, 400), wait_ms=10_000)
+    assert len(waits) == 400
+    assert [3000 <= wait <= 5000 for wait in waits if wait] == [True]
+    assert 0.9 * MIB < b.store.used_bytes() < 1.07 * MIB
+    assert collect(b, "laptop") == list(range(drops(b, "laptop")["evicted"], 400))
+
+
+def test_block_never_evicts():
+    b = small(when_full="block")
+    offline(b, "collector", "#")
+    taken = len(send(b, "t", range(300), wait_ms=100_000))
+    assert 100 < taken < 110
+    assert status(b)["store"]["evict_in_s"] is None
+    assert collect(b, "collector") == list(range(taken))
+    assert len(send(b, "t", range(5), wait_ms=2000)) == 5
+
+
+def test_an_undeclared_session_loses_before_a_larger_collector_and_a_small_one_never():
+    b = small(collectors=["hist*"])
+    for name in ("alarms", "historian", "laptop"):
+        offline(b, name, name)
+    send(b, "alarms", range(5))
+    send(b, "historian", range(55))
+    assert len(send(b, "laptop", range(200), wait_ms=10_000)) == 200
+    assert drops(b, "historian") == {}
+    assert len(send(b, "historian", range(55, 200), wait_ms=10_000)) == 145
+    assert drops(b, "historian")["evicted"] > 100
+    assert len(collect(b, "laptop")) >= 30, "it keeps about a third"
+    assert collect(b, "alarms") == list(range(5))
+
+
+def test_log_and_status_name_the_session_and_the_time_left():
+    b = small()
+    offline(b, "laptop", "#")
+    for number in range(60):
+        send(b, "t", [number])
+        b.advance(1000)
+    store = status(b)["store"]
+    assert store["evict_from"] == "laptop"
+    assert 40 <= store["full_in_s"] <= 48 and store["evict_in_s"] == store["full_in_s"] + 3
+    assert any("oldest messages of laptop will be evicted" in line for line in b.router.take_alarms())
+
+
+@pytest.mark.parametrize("policy", ["drop_oldest", "block"])
+def test_a_sparse_session_does_not_pin_the_log(policy):
+    b = small(when_full=policy)
+    offline(b, "alarms", "alarm")
+    offline(b, "historian", "plant")
+    for turn in range(30):
+        publisher = connect(b, "p", clean=True, expiry=0)
+        for number in range(10):
+            publisher.buffer_publish("plant", payload(number, 20_000), 1)
+        publisher.buffer_publish("alarm", payload(turn, 1), 1)
+        publisher.flush()
+        assert collect(b, "historian") == list(range(10))
+        b.advance(1100)
+        if turn % 7 == 0:
+            b.crash()
+    assert collect(b, "alarms") == list(range(30))
+    assert status(b)["drops"] == {}
+
+
+@pytest.mark.parametrize("connected", [True, False])
+def test_unacknowledged_deliveries_do_not_pin_a_full_store(connected):
+    b = small()
+    stalled = connect(b, "stalled")
+    stalled.subscribe("t", qos=1)
+    send(b, "t", range(10), 100_000)
+    if not connected:
+        stalled.drop()
+    assert len(send(b, "t", range(10, 60), 100_000, 10_000)) == 50
+    b.advance(1000)
+    assert len(send(b, "t", range(60, 70), 100_000, 10_000)) == 10
+    assert len(backlog_of(b, "stalled").ahead) < 5
+    assert len(collect(b, "stalled")) + drops(b, "stalled")["evicted"] >= 70
+
+
+def test_eviction_goes_on_while_reads_fail():
+    b = small()
+    offline(b, "laptop", "#")
+    bad = break_reads(b)
+    bad.update(range(1000))
+    assert len(send(b, "t", range(200), wait_ms=10_000)) == 200
+    bad.clear()
+    assert collect(b, "laptop") == list(range(drops(b, "laptop")["evicted"], 200))
+
+
+def test_deletes_and_due_delayed_messages_enter_a_full_store():
+    b = small(when_full="block")
+    offline(b, "collector", "#")
+    display = connect(b, "display", clean=True, expiry=0)
+    display.subscribe("job", qos=1)
+    client = connect(b, "p")
+    client.put("recipe", b"1", 1, retain=True)
+    client.put("$delayed/20/job", b"7", 1)
+    send(b, "t", range(200))
+    assert client.put("recipe", b"", 1, retain=True).reason == 0
+    b.advance(21_000)
+    assert status(b)["store"]["full"] and numbers(display) == [7]

@@ -1,0 +1,39 @@
+"""Slow clients together stay within mqtt.max_waiting_bytes, and persistent ones lose nothing by it."""
+
+import pytest
+
+from tests.core_rig import broker, connect, core_of
+from tests.pressure_rig import MIB, numbers, payload, send, status
+
+
+def inflight_bytes(b):
+    return sum(len(d.message.payload) for s in core_of(b).by_sid.values() for d in s.inflight.values())
+
+
+@pytest.mark.parametrize("connected", [True, False])
+def test_inflight_payloads_are_bounded_and_retransmitted_from_the_log(connected):
+    b = broker(waiting_bytes_max=2 * MIB)
+    names = [f"panel{n}" for n in range(12)]
+    for name in names:
+        client = connect(b, name)
+        client.subscribe(name, qos=1)
+        send(b, name, range(8), 300_000)
+        if not connected:
+            client.drop()
+    b.advance(4000)
+    assert inflight_bytes(b) <= 2 * MIB
+    for name in names:
+        got = connect(b, name).take_all()
+        assert [one.payload for one in got] == [payload(n, 300_000) for n in range(8)]
+        assert got[0].dup
+    assert status(b)["drops"] == {}
+
+
+def test_clients_that_hold_the_same_message_are_not_disconnected():
+    b = broker(waiting_bytes_max=2 * MIB)
+    clients = [connect(b, f"panel{n}") for n in range(20)]
+    for client in clients:
+        client.subscribe("t", qos=1)
+    send(b, "t", [1], 500_000)
+    b.advance(4000)
+    assert [numbers(client) for client in clients] == [[1]] * 20

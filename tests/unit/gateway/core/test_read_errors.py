@@ -1,0 +1,69 @@
+"""An I/O error delays messages and never deletes one."""
+
+import pytest
+
+from tests.core_rig import broker, connect
+from tests.pressure_rig import break_reads, numbers, offline, payload, send, status
+
+
+def queued(filter="t", size=20_000):
+    b = broker()
+    offline(b, "collector", filter)
+    send(b, "t", range(20), size)
+    return b, break_reads(b)
+
+
+def over(b, client, seconds):
+    found = []
+    for _ in range(seconds):
+        b.advance(1000)
+        found += numbers(client)
+    return found
+
+
+def test_a_disk_that_fails_for_a_minute_costs_nothing_and_keeps_the_order():
+    b, bad = queued()
+    bad.update(b.store.segments)
+    client = connect(b, "collector")
+    assert over(b, client, 60) == [] and status(b)["store"]["read_errors"]
+    assert len([line for line in b.router.take_alarms() if "read error" in line]) == 1
+    bad.clear()
+    assert over(b, client, 5) == list(range(20))
+    assert status(b)["drops"] == {} and not status(b)["store"]["read_errors"]
+
+
+@pytest.mark.parametrize("filter", ["t", "$share/g/t"])
+@pytest.mark.parametrize("size", [10, 20_000])
+@pytest.mark.parametrize("corrupt", [False, True])
+def test_a_bad_sector_is_passed_over_kept_and_retried(filter, size, corrupt):
+    b, bad = queued(filter, size)
+    bad.add(5)
+    assert over(b, connect(b, "collector"), 12) == [n for n in range(20) if n != 4]
+    b.crash()
+    client = connect(b, "collector")
+    assert over(b, client, 3) == []
+    assert status(b)["store"]["unreadable_messages"] == status(b)["queue"]["messages"] == 1
+    bad.clear()
+    if corrupt:
+        b.store.segments[5] = (*b.store.segments[5][:2], b"")
+    assert over(b, client, 5) == ([] if corrupt else [4])
+    assert status(b)["drops"] == ({"damaged": 1} if corrupt else {})
+    assert not b.store.segments
+
+
+def test_a_half_delivered_row_that_cannot_be_read_at_the_start():
+    b = broker(max_inflight=1)
+    offline(b, "collector", "t")
+    publisher = connect(b, "p", clean=True, expiry=0)
+    for number in range(5):
+        publisher.buffer_publish("t", payload(number, 1), 1)
+    publisher.flush()
+    connect(b, "collector").take()
+    b.advance(2000)
+    bad = break_reads(b)
+    bad.update(b.store.segments)
+    b.crash()
+    b.advance(3000)
+    bad.clear()
+    assert over(b, connect(b, "collector"), 5) == [1, 2, 3, 4]
+    assert status(b)["drops"] == {}

@@ -1,0 +1,81 @@
+"""What is stored outside the log has a share of the quota, and is refused beyond it."""
+
+import pytest
+
+from tests.conformance.client import Client
+from tests.core_rig import broker, connect
+from tests.pressure_rig import MIB, collect, numbers, offline, payload, send, status
+
+
+def until_refused(client, topic, size, **options):
+    for number in range(5000):
+        if client.put(f"{topic}/{number}", b"x" * size, 1, **options).reason == 0x97:
+            return number
+    raise AssertionError("nothing was refused")
+
+
+@pytest.mark.parametrize("limits", [{"store_bytes_max": MIB}, {"retained_bytes_max": MIB // 4}])
+def test_retained_messages(limits):
+    b = broker(**limits)
+    client = connect(b, "p")
+    assert 100 < until_refused(client, "r", 1100, retain=True) < 150
+    old = connect(b, "old", 4, clean=True)
+    old.publish("r/new", b"x" * 1100, 1, retain=True)
+    assert old.link.closed and not old.link.inbox
+    assert status(b)["drops"] == {"retained_full": 2}
+    assert client.put("r/0", b"x" * 1110, 1, retain=True).reason < 0x80, "existing topics still change"
+    for number in (0, 1):
+        client.put(f"r/{number}", b"", 1, retain=True)
+    assert client.put("r/new", b"x" * 1100, 1, retain=True).reason < 0x80
+
+
+def test_retained_messages_above_the_quota_open_whole_and_leave_the_log_room():
+    b = broker()
+    offline(b, "collector", "t")
+    client = connect(b, "p")
+    for number in range(30):
+        client.put(f"r/{number}", payload(number, 100_000), 1, retain=True)
+    log = b.store.used_bytes
+    b.store.used_bytes = lambda: log() + 3_000_000
+    b.limits.store_bytes_max = MIB
+    b.crash()
+    assert len(send(b, "t", range(5))) == 5
+    b.advance(100_000)
+    assert collect(b, "collector") == list(range(5))
+    reader = connect(b, "reader", clean=True, expiry=0)
+    reader.subscribe("r/#", qos=1)
+    assert numbers(reader) == list(range(30))
+
+
+def test_delayed_messages():
+    assert until_refused(connect(broker(store_bytes_max=MIB), "p"), "$delayed/60/t", 10_000) == 13
+
+
+def test_sessions_and_subscriptions():
+    b = broker(store_bytes_max=MIB)
+    client = connect(b, "first")
+    for number in range(80):
+        client.subscribe(f"{number:900}", qos=1)
+    assert 65 < status(b)["subscriptions"] < 75
+    late = Client(b.open(), 5)
+    late.send_connect("n" * 900, expiry=100)
+    late.expect("CONNACK", reason=0x97)
+    connect(b, "n" * 900, expiry=0)
+    connect(b, "first", clean=True)
+    b.advance(1000)
+    connect(b, "n" * 900)
+
+
+def test_a_persistent_subscription_takes_retained_messages_lazily_and_over_a_crash():
+    b = broker()
+    client = connect(b, "p")
+    for number in range(700):
+        client.put(f"r/{number}", payload(number, 1000), 1, retain=True)
+    offline(b, "laptop", "r/+")
+    b.advance(3000)
+    assert b.store.used_bytes() < 100_000
+    b.crash()
+    assert set(collect(b, "laptop")) == set(range(700))
+    b.advance(3000)
+    b.crash()
+    assert collect(b, "laptop") == []
