@@ -1,6 +1,5 @@
 """``forebay status``."""
 
-import json
 from typing import Annotated, Any
 
 import typer
@@ -8,7 +7,7 @@ from rich.table import Table
 
 from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import broker_at
-from gateway.cli.terminal import shown
+from gateway.cli.terminal import json_text, shown
 from gateway.cli.watching import WatchOption, show
 from gateway.figures import size as size
 from gateway.figures import span as span
@@ -18,7 +17,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JS
 
 def say(as_json: bool, line: str, /, **facts: object) -> None:
     """What a command did: a line for people, or the facts in it as a JSON object."""
-    typer.echo(json.dumps(facts, ensure_ascii=False, default=str) if as_json else line)
+    typer.echo(json_text(facts) if as_json else line)
 
 
 def status(

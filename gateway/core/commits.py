@@ -140,6 +140,7 @@ def state_of(core: Core, s: Session) -> bytes:
         fill_cursor(core, b, row)
     row.id_end = s.id_wanted
     row.user = s.user
+    row.proof = s.proof
     if b is not None and b.history is not None:
         fill_history(core, b, b.history, row)
     for d in s.inflight.values():

@@ -400,6 +400,10 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = 
     if s.expiry_s == 0:
         end_session(core, s, now)
         return
+    keep_offline(core, s, now)
+
+
+def keep_offline(core: Core, s: Session, now: i64) -> None:
     for g in s.groups:
         regroup(core, g, now)
     if s.expiry_s != NEVER:

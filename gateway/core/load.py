@@ -26,6 +26,7 @@ from gateway.core.record import (
     unpack_segment_targets,
     unpack_state,
     unpack_will,
+    will_publisher,
 )
 from gateway.core.rules import apply_all, rights_of
 from gateway.core.segments import RECORD_BYTES, absorb, fits, part_of, settle
@@ -109,6 +110,7 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
     s.id_end = state.id_end
     s.id_wanted = state.id_end
     s.user = state.user
+    s.proof = state.proof
     s.rights = rights_of(core, s)
     b = s.backlog
     if b is not None and state.history >= 0:
@@ -272,13 +274,14 @@ def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
         core.count_will(client_id, data)
         try:
             w, at = unpack_will(data)
+            publisher = will_publisher(data)
         except Corrupt:
             core.alarms.append(f"stored will of {client_id} is damaged: left out")
             core.will_row(client_id, None)
             continue
         s = core.sessions.get(client_id)
         if s is None or (w.delay == 0 and not at):
-            publish_will(core, client_id, w, s, now)
+            publish_will(core, client_id, w, s, now, publisher)
             continue
         s.will = w
         s.will_at = at if at else now + w.delay * 1000

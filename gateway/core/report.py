@@ -174,6 +174,7 @@ def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Row:
     return {
         "client_id": s.client_id,
         "kind": "session",
+        "user": (s.user or None) if s.uplink is None else None,
         "connected": c is not None,
         "peer": c.peer if c is not None else None,
         "version": {3: "3.1", 4: "3.1.1", 5: "5.0"}.get(s.version, "?"),
