@@ -1,0 +1,96 @@
+"""Run the released code, or the code under test, on a directory, using only its public interface."""
+
+import json
+import socket
+import ssl
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any, Final, Self
+
+import pytest
+import trustme
+
+from tests.conformance.peer import Peer, TcpHost
+from tests.harness import REPO, Broker, free_port
+from tests.page import Page
+
+COMMIT: Final = "bfbcfc2da2eb865de1d4c37a55550ef5bb99dadd"
+SETTINGS: Final = """
+data_dir = "data"
+tls = {{ cert = "cert.pem", key = "cert.pem" }}
+store.max_bytes = "4MiB"
+mqtt.mqueue_priorities = {{ "priority/high" = 200 }}
+
+[[client_type]]
+client_id = "application"
+type = "application"
+
+[[uplink]]
+name = "cloud"
+addresses = ["mqtt://127.0.0.1:{port}"]
+rules = [{{ direction = "out", filter = "uplink/#", qos = 1 }}]
+"""
+
+
+def extract(folder: Path) -> Path:
+    """Write the released sources and docs into ``folder``."""
+    if not (REPO / ".git").exists():
+        pytest.skip("the released code comes from the git history")
+    parts = ["gateway", "sparkplug", "firmware_profiles", "systemd", "docs", "pyproject.toml"]
+    archive = subprocess.run(["git", "archive", COMMIT, *parts], cwd=REPO, capture_output=True, check=False)
+    assert archive.returncode == 0, f"these tests need a full clone (git fetch --unshallow): {archive.stderr.decode()}"
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
+
+
+def configure(folder: Path) -> Path:
+    """Create a settings file and a certificate. All paths are relative, so the directory can be copied."""
+    folder.mkdir()
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(folder / "ca.pem")
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(folder / "cert.pem")
+    (folder / "forebay.toml").write_text(SETTINGS.format(port=free_port()))
+    (folder / "password").write_text("correct horse\n")
+    return folder
+
+
+class Gateway:
+    """The code in ``root`` on a directory from ``configure``. Leaving the context is a kill -9."""
+
+    def __init__(self, root: Path, folder: Path, web: bool = False) -> None:
+        self.folder = folder
+        port = free_port()
+        self.page = Page(port, ssl.create_default_context(cafile=folder / "ca.pem"))
+        settings = {"http.listen_tls": f"127.0.0.1:{port}"} if web else {}
+        self.broker = Broker(folder / "data", settings, root=root, arguments=("-c", "forebay.toml"))
+        self.peer = Peer(TcpHost(self.broker), "")
+        self.connect = self.peer.connect_raw
+
+    def __enter__(self) -> Self:
+        self.broker.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.broker.kill9()
+        self.peer.close()
+        assert "Traceback" not in self.broker.log(), self.broker.log()
+
+    def cli(self, command: str) -> str:
+        line = [sys.executable, "-m", "gateway", *command.split()]
+        env = self.broker.environment()
+        done = subprocess.run(line, cwd=self.folder, env=env, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def control(self, **command: object) -> Any:
+        with socket.socket(socket.AF_UNIX) as sock, sock.makefile() as lines:
+            sock.settimeout(30)
+            sock.connect(str(self.folder / "data" / "control.sock"))
+            sock.sendall(json.dumps(command).encode() + b"\n")
+            return json.loads(lines.readline())
+
+    def api(self, token: str, name: str) -> int:
+        """Return the HTTP status of a control command."""
+        headers = {"authorization": f"Bearer {token}"}
+        return self.page.ask("POST", "/api/control", json.dumps({"cmd": name}), headers).status

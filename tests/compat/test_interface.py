@@ -1,0 +1,30 @@
+"""The released public interface still exists. Additions pass; removals and incompatible changes fail."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.compat.interface import PINNED, broken, describe
+from tests.harness import REPO, gateway_root
+
+
+def test_released_interface_still_exists(released: Path) -> None:
+    missing = broken(PINNED.read_text(), describe(gateway_root(), REPO, released))
+    assert not missing, "\n".join(["removed or changed since the release:", *missing])
+
+
+@pytest.mark.parametrize(
+    ("pinned", "current", "compatible"),
+    [
+        ("cli run", "cli new\ncli run", True),
+        ("cli run", "cli new", False),
+        ("json status .a = number", "json status .a = string", False),
+        ("json status .a = number", "json status .a = null", True),
+        ("json status .a = null", "json status .b = null", False),
+        ("python f(a) = position 0", "python f(a) = position 1", False),
+        ("python f requires = a b", "python f requires = a", True),
+        ("python f requires", "python f requires = a", False),
+    ],
+)
+def test_comparison(pinned: str, current: str, compatible: bool) -> None:
+    assert (not broken(pinned, current)) == compatible

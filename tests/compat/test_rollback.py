@@ -1,0 +1,71 @@
+"""After a rollback the released code opens what today's code wrote, and a second upgrade loses nothing either."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.compat.release import Gateway, configure
+from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
+from tests.harness import gateway_root
+
+
+def copy(folder: Path) -> Path:
+    """Receiving empties the queues, so intermediate checks run on a copy."""
+    return shutil.copytree(folder, folder.with_name("copy"), ignore=shutil.ignore_patterns("*.sock"))
+
+
+@pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), pytest.param("new", "kill", marks=pytest.mark.slow)])
+def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: str, stop: str) -> None:
+    folder = configure(tmp_path / "site")
+    tokens: dict[str, str] = {}
+
+    def write(root: Path, label: str) -> None:
+        with Gateway(root, folder) as gateway:
+            tokens[label] = fill(gateway, label, first=not tokens)
+            if stop == "sigterm":
+                gateway.peer.close()
+                assert gateway.broker.sigterm() == 0
+
+    if creator == "old":
+        write(released, "old")
+    write(gateway_root(), "new")
+    verify(released, copy(folder), tokens)
+    write(released, "rollback")
+    verify(gateway_root(), folder, tokens)
+
+
+@pytest.mark.slow
+def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
+    folder = configure(tmp_path / "site")
+    alarms = [str(number).encode() for number in range(200)]
+    bulk = [number.to_bytes(2) * 1500 for number in range(20 * len(alarms))]  # three times the quota
+    new = Gateway(gateway_root(), folder)
+    new.broker.settings["store.push_back_s"] = 0
+    with new:
+        for name in ("alarm", "bulk"):
+            subscribe_and_leave(session(new, name), name)
+        publisher = new.connect("publisher")
+        for number, alarm in enumerate(alarms):
+            publisher.buffer_publish("alarm", alarm, 1)
+            for payload in bulk[20 * number : 20 * number + 20]:
+                publisher.buffer_publish("bulk", payload, 1)
+            publisher.flush()
+            assert not any(got.reason for got in publisher.recv_many("PUBACK", 21))
+        publisher.disconnect()
+        assert new.broker.sigterm() == 0
+
+    def drain(gateway: Gateway, extra: list[bytes]) -> None:
+        for name, sent in (("bulk", bulk), ("alarm", alarms + extra)):
+            evicted = gateway.peer.host.session(name)["drops"].get("evicted", 0)
+            assert name == "alarm" or 0 < evicted < len(sent)
+            assert_receives(resume(gateway, name), sent[evicted:])
+
+    # Raise the quota: from here on, a missing message cannot be a further eviction.
+    new.cli("config set store.max_bytes=16MiB -c forebay.toml")
+    with Gateway(released, copy(folder)) as old:
+        drain(old, [])
+    with Gateway(released, folder) as old:
+        put(old.connect("publisher"), "alarm", b"rollback")
+    with Gateway(gateway_root(), folder) as again:
+        drain(again, [b"rollback"])

@@ -1,0 +1,66 @@
+"""Data directories and backups written by the released code open whole."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.compat.release import Gateway, configure
+from tests.compat.scenario import DELAY_S, assert_receives, fill, put, resume, session, subscribe_and_leave, verify
+from tests.harness import gateway_root
+from tests.page import wait_for
+
+
+@pytest.mark.parametrize("stop", ["kill", pytest.param("sigterm", marks=pytest.mark.slow)])
+def test_data_directory(released: Path, tmp_path: Path, stop: str) -> None:
+    folder = configure(tmp_path / "site")
+    with Gateway(released, folder) as old:
+        token = fill(old, "old")
+        if stop == "sigterm":
+            old.peer.close()
+            assert old.broker.sigterm() == 0
+    verify(gateway_root(), folder, {"old": token})
+
+
+def test_backup(released: Path, tmp_path: Path) -> None:
+    folder = configure(tmp_path / "site")
+    with Gateway(released, folder) as old:
+        token = fill(old, "old")
+        old.cli("backup backup.tar -c forebay.toml")
+    shutil.rmtree(folder / "data")
+    for name in ("forebay.toml", "cert.pem"):
+        (folder / name).unlink()
+    new = Gateway(gateway_root(), folder)
+    new.cli("backup backup.tar --verify")
+    new.cli("restore backup.tar")
+    verify(gateway_root(), folder, {"old": token})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("retained", "delayed"), [(50, 50), (95, 5), (5, 95)])
+def test_quota_mostly_taken_by_retained_and_delayed(
+    released: Path, tmp_path: Path, retained: int, delayed: int
+) -> None:
+    """The release had no shares of the quota, so its data can be far above them."""
+    folder = configure(tmp_path / "site")
+    large = [bytes([number]) * 30_000 for number in range(100)]
+    queued = [bytes([number]) for number in range(100)]
+    with Gateway(released, folder) as old:
+        for name in ("queued", "delayed"):
+            subscribe_and_leave(session(old, name), name)
+        publisher = old.connect("publisher")
+        for payload in queued:
+            put(publisher, "queued", payload)
+        for payload in large[:retained]:
+            put(publisher, f"retained/{payload[0]}", payload, retain=True)
+        for payload in large[:delayed]:
+            put(publisher, f"$delayed/{DELAY_S}/delayed", payload)
+        wait_for(lambda: old.peer.status()["store"]["used_bytes"] > 3_000_000, "70% of the quota is used")
+    with Gateway(gateway_root(), folder) as new:
+        reader = new.connect("reader")
+        reader.subscribe("retained/#", qos=1)
+        assert_receives(reader, large[:retained], ordered=False)
+        assert_receives(resume(new, "delayed"), large[:delayed])
+        put(reader, "queued", b"new")
+        assert_receives(resume(new, "queued"), [*queued, b"new"])
+        assert not any(new.peer.status()["drops"].values())
