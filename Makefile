@@ -1,4 +1,4 @@
-.PHONY: help run test test-slow image soak lint format bench drill docs lock clean
+.PHONY: help run test test-slow image soak soak-uplinks lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -9,7 +9,7 @@ INSTALLED = FOREBAY_EXPECT=$$(cat .venv/.installed) $(SUITE)
 INTERPRETED = FOREBAY_EXPECT=interpreted PYTHONPATH=. $(SUITE)
 
 help:  ## show this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 18
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 21
 
 run: .venv/.installed  ## install into .venv and start the broker on 127.0.0.1:1883, data in ./var
 	@exec .venv/bin/forebay run --data-dir var
@@ -25,7 +25,10 @@ test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, b
 image: $(if $(filter test faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi); TASK=test, faults, update-test: in QEMU; TASK=twice compares
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
-soak: .venv/.dev .venv/.installed  ## five minutes of uplinks under load while links, brokers and the gateway fail at random
+soak: .venv/.dev .venv/.installed  ## ten minutes on a full store in 256 MiB, with faults; SOAK_S sets the seconds
+	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
+
+soak-uplinks: .venv/.dev .venv/.installed  ## five minutes of uplinks under load while links, brokers and the gateway fail at random
 	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/test_uplink_chaos.py
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter

@@ -1,7 +1,7 @@
 """An uplink under 2,000 messages/s at QoS 1 while everything on its way fails at random: nothing is lost, the order
 stays, and what comes twice was in flight when a connection ended, or just acknowledged when the gateway was killed.
 
-FOREBAY_CHAOS_S is how long each remote is tried (12 s; ``make soak`` takes 150), FOREBAY_SEED what is random.
+FOREBAY_CHAOS_S is how long each remote is tried (12 s; ``make soak-uplinks`` takes 150), FOREBAY_SEED what is random.
 """
 
 import os

@@ -1,0 +1,19 @@
+"""The soak's measure of a stall."""
+
+import pytest
+
+from tests.soak.stalls import Interval, longest
+
+
+@pytest.mark.parametrize(
+    ("excused", "expected"),
+    [
+        ([], (10, 10)),
+        ([(2, 5), (25, 30)], (10, 10)),
+        ([(5, 17)], (3, 10)),
+        ([(13, 14), (12, 16), (15, 17)], (5, 10)),
+        ([(9, 21)], (1, 0)),
+    ],
+)
+def test_excused_time_is_subtracted_once(excused: list[Interval], expected: Interval) -> None:
+    assert longest([(0, 1), (10, 20)], excused) == expected
