@@ -111,7 +111,7 @@ def refuse(core: Core, c: Client, reason: int, why: str) -> None:
         core.log.append(f"refused {describe(c.peer, p.client_id, p.username or '')}: {why}")
     code = reason if c.version == V5 else connack_v3(reason)
     data = fit(Connack(False, code), c.version, c.max_packet)
-    if data is not None:
+    if data:  # empty where 3.1.1 has no code for the reason
         core.send(c, data)
     c.closing = True
     core.touch(c)
