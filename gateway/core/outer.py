@@ -3,6 +3,8 @@
 What was not settled when the connection ends is forgotten here: the engine still has it.
 """
 
+from typing import Final
+
 from mypy_extensions import i64
 
 from gateway.core.backlog import delivery
@@ -14,11 +16,13 @@ from gateway.core.model import Backlog, Delivery, Outer, Session, Target
 from gateway.core.pump import pump
 from gateway.core.queue import deliver0
 from gateway.core.ranks import of
-from gateway.core.routes import target
+from gateway.core.routes import CACHED_TOPIC_BYTES_MAX, target
 from gateway.core.rules import of_session, rule_of
 from gateway.core.state import Core
 from gateway.core.topics import Subscription, matches
 from gateway.mqtt.packets import Connect
+
+CACHED_TOPICS_MAX: Final = 1024  # for each connected reader: about 0.5 MB at most
 
 
 def filters_of(core: Core, s: Session) -> list[str]:
@@ -73,6 +77,8 @@ def asked(core: Core, s: Session) -> None:
 def left(core: Core, s: Session) -> None:
     """Its connection has ended."""
     withdraw(core, s)
+    if s.outer is not None:
+        s.outer.targets = {}
     core.engine.tell(CLOSED, s.client_id, [])
 
 
@@ -115,7 +121,7 @@ def without(core: Core, s: Session, queue: Fifo[Delivery], b: Backlog) -> Fifo[D
 
 def target_of(core: Core, s: Session, o: Outer, topic: bytes) -> Target | None:
     """How it goes to this session; None when none of its subscriptions asks for it, or it may not have it."""
-    if o.generation != core.trie.generation or len(o.targets) > 10_000:
+    if o.generation != core.trie.generation or len(o.targets) >= CACHED_TOPICS_MAX:
         o.generation = core.trie.generation
         o.targets = {}
     if topic in o.targets:
@@ -127,7 +133,8 @@ def target_of(core: Core, s: Session, o: Outer, topic: bytes) -> Target | None:
             subs.append(sub)
     rights = s.rights
     found = None if not subs or (rights is not None and rights.withholds(name)) else target(s, None, subs)
-    o.targets[topic] = found
+    if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+        o.targets[topic] = found
     return found
 
 
