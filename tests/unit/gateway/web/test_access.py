@@ -222,6 +222,22 @@ async def test_metrics_are_for_those_who_may_read_everything_anyway(rig: Rig, us
     assert await rig.access.basic(request(headers=basic(user, "right"), **FAR)) is reads
 
 
+@pytest.mark.parametrize("scraper", ["ann", "historian"])
+async def test_a_scrape_does_not_reset_the_count_of_wrong_passwords(rig: Rig, scraper: str) -> None:
+    rig.passwords.add(scraper, b"right")
+    for _ in range(FAILURES_MAX):
+        assert await rig.access.basic(request(headers=basic(scraper, "right"), **FAR))
+        assert not await rig.access.basic(request(headers=basic("ann", "wrong"), **FAR))
+    with pytest.raises(BusyError):
+        await rig.access.basic(request(headers=basic("ann", "wrong"), **FAR))
+
+
+async def test_a_user_removed_during_the_hash_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    rig.passwords.add("ann", b"right")
+    monkeypatch.setattr(Passwords, "verify", lambda *_: rig.passwords.remove("ann") is None)
+    assert await rig.access.login("10.0.0.5", "ann", "right") is None
+
+
 async def test_another_scheme_is_no_login(rig: Rig) -> None:
     assert not await rig.access.basic(request(headers={"authorization": "Bearer x"}))
 
