@@ -119,6 +119,8 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
     if g is not None:
         s.matched -= 1
     if b is not None and b.ended and not b.outer:
+        if b.sid == 0:
+            s.matched -= 1  # evicted while inflight, and its acknowledgement will not come
         return  # counted when it ended
     if s.uplink is not None and reason == TOO_LARGE:
         reason = why_unfit(s, d, now)
