@@ -29,6 +29,7 @@ class Loop:
         self.reading_late = False
         self.failing = False
         self.order: dict[int, int] = {}  # copy -> place in the order of the broker
+        self.paused: dict[Client, list[Publish]] = {}  # the backpressure buffers, as last seen
         self.stored: set[int] = set()  # copies that were ever on disk
         self.router = Router(limits, None, self.now, seed)
 
@@ -50,6 +51,7 @@ class Loop:
         for client in router.take_auth():
             router.on_authenticated(client, True, self.now)
             moved = True
+        self._note_taken()
         for client in router.take_sends():
             self._write(client)
             moved = True
@@ -66,11 +68,10 @@ class Loop:
         elif self.submitted is not None and not self.holding:
             self._commit()
             moved = True
-        parked = [(c, c.parked) for c in router.core.parked]
+        self._note_taken()
+        self.paused = {c: self.paused[c] for c in router.core.parked}  # in the order of the retries
         resumed = router.take_resumed(self.now)
-        for c, p in parked:
-            if c.parked is not p and not c.closed and not c.closing:
-                self._processed(p)
+        moved = self._note_taken() or moved
         for client in resumed:
             link = self.links.get(client)
             if link is not None:
@@ -128,10 +129,26 @@ class Loop:
                 if packet is None:
                     return
                 self.router.on_packet(client, packet, self.now)
-                if client.parked is None and not client.closing:
+                self._note_taken()
+                if client.paused is not None:
+                    self.paused[client] = list(client.paused.packets)
+                elif not client.closing:
                     self._processed(packet)
         except PacketError as error:
             raise AssertionError(f"the broker takes a good packet for a bad one: {error.text}") from error
+
+    def _note_taken(self) -> bool:
+        """Record the PUBLISHes that have left a backpressure buffer. Return whether there were any."""
+        before = len(self.order)
+        for client, packets in list(self.paused.items()):
+            if client.paused is None:
+                del self.paused[client]
+            else:
+                self.paused[client] = list(client.paused.packets)
+            for packet in packets:
+                if packet not in self.paused.get(client, ()):
+                    self._processed(packet)
+        return len(self.order) > before
 
     def _processed(self, packet: Packet | None) -> None:
         if isinstance(packet, Publish):
@@ -152,6 +169,7 @@ class Loop:
             link.peer.offline_at = self.now
         self.gone(link.peer)
         self.router.on_closed(link.client, self.now)
+        self._note_taken()
 
 
 def copy_of(payload: bytes) -> int:

@@ -36,7 +36,7 @@ def small_limits(rng: random.Random, full: bool) -> Limits:
     limits.commit_window_ms = rng.choice([0, 20, 500])
     limits.hold_bytes_max = rng.choice([200, 10_000])
     limits.push_back_ms = 1500
-    limits.store_bytes_max = 1500 if full else 0
+    limits.store_bytes_max = 65_536 if full else 0  # the sessions must fit into their share of it
     limits.pending_bytes_max = rng.choice([300, 67_108_864])
     return limits
 
@@ -185,7 +185,8 @@ class Walk(Witness):
                 return
             topic = rng.choice(TOPICS)
             expiry = rng.choice([0, 0, 3]) if self.expiry else 0
-            post = Post(len(self.posts) + 1, topic, qos, topic == "r/a", expiry, rng.choice([20, 20, 60]))
+            size = rng.choice([20, 9000 if self.full else 20, 60])
+            post = Post(len(self.posts) + 1, topic, qos, topic == "r/a", expiry, size)
             self.posts[post.number] = post
             post.exact = s.persistent
             post.epoch = self.epoch
