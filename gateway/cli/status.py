@@ -9,6 +9,7 @@ from gateway.cli.options import ConfigOption, DataDirOption
 from gateway.cli.remote import broker_at
 from gateway.cli.terminal import json_text, shown
 from gateway.cli.watching import WatchOption, show
+from gateway.doctor.store import check as store_findings
 from gateway.figures import size as size
 from gateway.figures import span as span
 
@@ -84,7 +85,7 @@ def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
         rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks held; ends in {ends}"))
     if answer["read_only"]:
         rows.append(("READ-ONLY", f"nothing can be kept: {answer['read_only']}"))
-    return rows
+    return rows + [(finding.severity.upper(), finding.what) for finding in store_findings(answer["store"])]
 
 
 def _wear(wear: dict[str, Any]) -> str:

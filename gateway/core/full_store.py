@@ -5,6 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core import eviction, reclaim, shares
+from gateway.core.stall import must_wait
 from gateway.core.state import Core
 
 BLOCK: Final = "block"
@@ -98,10 +99,15 @@ def _first_victim(core: Core) -> str | None:
     return victims[0].name if victims else None
 
 
+def _evicts(core: Core) -> bool:
+    most = core.limits.store_bytes_max
+    return core.quota.evicting and core.quota.fill(most) >= most // 100 * TIGHT_PERCENT
+
+
 def _full_in_s(core: Core) -> int | None:
     """Extrapolate the last minute; None when the store does not grow."""
     q = core.quota
-    if q.full or q.evicting:
+    if q.full or _evicts(core):
         return 0
     if len(q.samples) < 2:
         return None
@@ -125,9 +131,9 @@ def status(core: Core) -> dict[str, object]:
     return {
         "used_bytes": q.used_bytes,
         "max_bytes": most,
-        "full": q.full or (q.evicting and q.fill(most) >= most // 100 * TIGHT_PERCENT),
+        "full": q.full and (not q.evicting or must_wait(core)),  # publishers are paused
         "when_full": core.limits.when_full,
-        "evicting": q.evicting,
+        "evicting": _evicts(core),
         "full_in_s": _full_in_s(core),
         "evict_in_s": _evict_in_s(core),
         "evict_from": _first_victim(core),

@@ -24,6 +24,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         leads=leads_of(told["flows"]),
         leads_left_out=told["flows_left_out"],
         nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"]) for row in told["nodes"]),
+        store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
         engine=told.get("engine", {}),
     )

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor import engines
+from gateway.doctor import engines, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -39,6 +39,7 @@ _DROP_SETTINGS: Final = {
 
 
 def check(case: Case) -> Iterator[Finding]:
+    yield from store.check(case.snapshot.store)
     yield from _disk(case)
     yield from _flash(case)
     yield from _expiry(case)
@@ -88,7 +89,7 @@ def _disk(case: Case) -> Iterator[Finding]:
     if lasts < case.ask.outage_s:
         yield Finding(
             "disk_budget", ERROR, f"the disk budget of {_size(gateway.store_max)} is too small for this outage",
-            f"{why}; then publishers are held back, and after store.push_back_s the oldest messages are dropped",
+            f"{why}; then publishers are paused or the oldest messages are evicted (store.when_full)",
             f'store.max_bytes = "{_mib(gateway.store_used + wanted * 1.2)}"', GATEWAY, HERE, loses=(AWAY_TOO_LONG,),
             only_while=f"the collectors are away for less than {span(lasts)}",
         )  # fmt: skip

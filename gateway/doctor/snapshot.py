@@ -131,6 +131,7 @@ class Snapshot:
     leads: tuple[Lead, ...] = ()
     leads_left_out: int = 0
     nodes: tuple[Mapping[str, Any], ...] = ()  # of the Sparkplug bridge
+    store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
     engine: Mapping[str, Any] = field(default_factory=dict)  # of the log of the applications, where that is not here
 

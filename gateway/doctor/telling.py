@@ -25,6 +25,7 @@ def told(
         "flows_left_out": facts["flows_left_out"],
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,
+        "store": status["store"],
         "uplinks": status["uplinks"],
         "engine": status.get("engine", {}),
     }

@@ -37,6 +37,8 @@ REASONS: Final = {
     ledger.NO_RULE: "their uplink has no rule for them any more",
     ledger.LOOP: "were here before, or came through too many gateways",
     ledger.DELAYED: "a malformed $delayed/ topic, or too many wait there",
+    ledger.BACKPRESSURE: "discarded unacknowledged while the publisher was paused",
+    ledger.RETAINED_FULL: "not retained: retained messages are at their limit",
     ledger.RETENTION: "older or more than an application's log may hold",
 }
 UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
@@ -55,6 +57,10 @@ def state(report: Report | None, error: str) -> Values:
         return {"level": "bad", "text": f"Read-only: nothing can be kept: {status['read_only']}"}
     if store["error"]:
         return {"level": "bad", "text": f"The disk takes nothing: {store['error']}"}
+    if store.get("read_errors"):
+        return {"level": "bad", "text": "The disk returns read errors: messages are kept and retried"}
+    if store.get("evicting"):
+        return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {store['evict_from']}"}
     if store["full"]:
         return {"level": "bad", "text": "Disk budget used up: publishers are held back"}
     if status.get("safe_mode"):

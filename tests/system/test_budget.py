@@ -50,12 +50,11 @@ def test_a_collector_that_drains_in_time_loses_nothing(tmp_path: Path) -> None:
             assert disk_bytes(tmp_path / "data") < BUDGET_BYTES + MARGIN_BYTES
             shown = status(broker)
             assert shown["store"]["full"] and shown["parked"] == 1 and shown["drops"] == {}
-            publisher.send(mqtt.frame(0xC0, b""))
+            publisher.ping()
             publisher.expect_nothing(0.5)
             with collector(broker, 1) as wire:
                 taken = [number_of(one) for one in drain(broker, wire)]
                 publisher.wait_for(mqtt.PUBACK)
-                publisher.wait_for(mqtt.PINGRESP)
                 taken += [number_of(one) for one in drain(broker, wire)]
         assert taken == list(range(stuck + 1))
         until(lambda: not status(broker)["store"]["full"], "below the budget again")
@@ -77,13 +76,13 @@ def test_where_nobody_drains_the_oldest_go_and_are_counted(tmp_path: Path) -> No
                 publisher.wait_for(mqtt.PUBACK, code=0)
                 most = max(most, disk_bytes(tmp_path / "data"))
         assert most < BUDGET_BYTES + MARGIN_BYTES, most
-        until(lambda: not status(broker)["store"]["full"], "room again")
+        until(lambda: status(broker)["store"]["used_bytes"] < BUDGET_BYTES, "room again")
         dropped = status(broker)["drops"]["evicted"]
         assert dropped > 0 and status(broker)["drops"] == {"evicted": dropped}
         assert session_drops(broker, "collector") == {"evicted": dropped}
         until(lambda: sys_value(broker, "dropped/evicted") == str(dropped), "in $SYS")
         assert sys_value(broker, "sessions/collector/dropped/evicted") == str(dropped)
-        assert "dropped" in broker.log()
+        assert "evicting the oldest messages of collector" in broker.log()
         until(lambda: broker.log() and status(broker)["store"]["error"] is None, "no error")
         for stop in (broker.kill9, broker.sigterm):
             stop()

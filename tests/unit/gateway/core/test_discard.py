@@ -5,6 +5,7 @@ import pytest
 from gateway.core.discard import NO_QUEUE, PRESENT
 from tests.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.memory import MemoryBroker
+from tests.pressure_rig import numbers as received
 from tests.property.audit import audit
 
 
@@ -87,3 +88,17 @@ def test_not_of_who_is_there_or_has_none() -> None:
     assert b.router.discard("full", b.now) == PRESENT
     assert len(here.take_all()) == 2
     assert b.router.discard("nobody", b.now) == NO_QUEUE
+
+
+def test_a_purge_leaves_shared_messages_to_the_group():
+    b = broker()
+    first = connect(b, "first")
+    first.subscribe("$share/g/t", qos=1)
+    fill(b, "t", 3)
+    first.drop()
+    second = connect(b, "second")
+    second.subscribe("$share/g/t", qos=1)
+    assert b.router.discard("first", b.now) == 0
+    b.router.remove_session("first", b.now)
+    b.pump()
+    assert received(second) == [0, 1, 2]

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.core_rig import broker, connect, core_of, fill
+from tests.pressure_rig import offline, status
 
 
 def test_status_counts_what_is_there() -> None:
@@ -146,3 +147,29 @@ def test_a_client_that_bears_the_name_of_a_group_is_not_taken_for_it() -> None:
     connect(b, "$share/g/x")
     kinds = sorted(str(row["kind"]) for row in b.router.longest(9, b.now) if row["client_id"] == "$share/g/x")
     assert kinds == ["group", "session"]
+
+
+def test_sys_topics_of_a_session_fit_into_a_packet_and_end_with_it():
+    b = broker()
+    for name in ("panel", "/" * 30_000):
+        offline(b, name, "t")
+    connect(b, "p").publish("t", b"1", 0)
+    b.advance(11_000)
+    monitor = connect(b, "monitor")
+    monitor.subscribe("$SYS/broker/sessions/#", qos=0)
+    assert [got.topic for got in monitor.take_all()] == ["$SYS/broker/sessions/panel/dropped/qos0_offline"]
+    b.router.remove_session("panel", b.now)
+    b.advance(11_000)
+    monitor.subscribe("$SYS/broker/sessions/#", qos=0)
+    assert [got.payload for got in monitor.take_all()] == [b""]
+
+
+def test_every_sent_packet_is_counted():
+    b = broker()
+    reader = connect(b, "reader")
+    reader.subscribe("t", qos=2)
+    reader.ping()
+    connect(b, "writer").put("t", b"1", 2)
+    reader.take()
+    # two CONNACKs, SUBACK, PINGRESP, PUBREC, PUBCOMP, PUBLISH, PUBREL
+    assert status(b)["counters"]["packets_sent"] == 8

@@ -5,6 +5,7 @@ import pytest
 from tests.conformance.client import Client
 from tests.core_rig import broker, connect
 from tests.pressure_rig import MIB, collect, numbers, offline, payload, send, status
+from tests.spb_bytes import metric, nbirth
 
 
 def until_refused(client, topic, size, **options):
@@ -79,3 +80,24 @@ def test_a_persistent_subscription_takes_retained_messages_lazily_and_over_a_cra
     b.advance(3000)
     b.crash()
     assert collect(b, "laptop") == []
+
+
+def test_wills():
+    b = broker(store_bytes_max=MIB)
+    will = ("gone", bytes(20_000), 1, False)
+    connect(b, "first", will=will)
+    connect(b, "first", will=will)
+    second = Client(b.open(), 5)
+    second.send_connect("second", will=will)
+    second.expect("CONNACK", reason=0x97)
+
+
+def test_births():
+    b = broker(store_bytes_max=MIB)
+    offline(b, "collector", "spBv1.0/#")
+    node = connect(b, "node")
+    for name in ["same"] * 20 + [f"node{n}" for n in range(20)]:
+        node.publish(f"spBv1.0/G/NBIRTH/{name}", nbirth(0, 0, 1_700_000_000_000, metric("x" * 8000)), 0)
+    b.advance(2000)
+    assert len(b.store.bridge) == 7 and status(b)["drops"] == {"retained_full": 14}
+    assert len(connect(b, "collector").take_all()) == 40

@@ -1,0 +1,53 @@
+"""Findings about a store that is filling up or cannot be read. ``forebay status`` shows them too."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from gateway.doctor.finding import ERROR, GATEWAY, WARNING, Finding
+from gateway.figures import size, span
+
+HERE: Final = "this gateway"
+FILLING: Final = 0.5  # of the quota; the trend of an emptier store is mostly that of a burst
+SHARE_FULL: Final = 0.9
+_SHARES: Final = {
+    "retained": ("retained messages", "store.max_bytes, or delete retained messages"),
+    "retained_ram": ("retained messages in RAM", "mqtt.max_retained_bytes, or delete retained messages"),
+    "delayed": ("delayed messages", "store.max_bytes"),
+    "sessions": ("persistent sessions and subscriptions", "store.max_bytes, or forebay sessions remove"),
+    "births": ("Sparkplug births", "store.max_bytes"),
+    "wills": ("wills", "store.max_bytes"),
+}
+
+
+def check(store: Mapping[str, Any]) -> Iterator[Finding]:
+    """Judge the ``store`` object of a status. An older gateway sends none of the fields that matter here."""
+    if "when_full" not in store:
+        return
+    yield from _quota(store)
+    for key, (name, remedy) in _SHARES.items():
+        used, most = store["shares"][key]["used_bytes"], store["shares"][key]["max_bytes"]
+        if most and used >= SHARE_FULL * most:
+            what = f"{name} take {size(used)} of their limit of {size(most)}"
+            yield Finding("store_share", ERROR, what, "new ones are refused at the limit", remedy, GATEWAY, HERE)
+    if store["read_errors"]:
+        skipped = store["unreadable_messages"]
+        what = "the disk returns read errors" + (f": {skipped} messages cannot be read" if skipped else "")
+        why = "the messages are kept and retried, and delivered when they can be read"
+        yield Finding("store_read_errors", ERROR, what, why, "the disk: replace it", GATEWAY, HERE)
+
+
+def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:
+    name = store["evict_from"] or "the largest queue"
+    remedy = f"connect {name}, or forebay sessions remove if it is not needed, or raise store.max_bytes"
+    why = f'store.when_full is "{store["when_full"]}"'
+    if store["when_full"] == "block":
+        outcome = f"publishers are paused until {name} drains"
+    elif store["evicting"]:
+        outcome = f"the oldest messages of {name} are being evicted"
+    else:
+        outcome = f"the oldest messages of {name} will be evicted in {span((store['evict_in_s'] or 0) * 1000)}"
+    if store["full"] or store["evicting"]:
+        yield Finding("store_full", ERROR, f"the store is full: {outcome}", why, remedy, GATEWAY, HERE)
+    elif store["full_in_s"] and store["used_bytes"] >= FILLING * store["max_bytes"]:
+        what = f"at the current rate the store is full in {span(store['full_in_s'] * 1000)}: {outcome}"
+        yield Finding("store_filling", WARNING, what, why, remedy, GATEWAY, HERE)
