@@ -237,6 +237,7 @@ class Broker:
         """What may change while serving, besides the router's limits."""
         self._settings = settings
         self._bridge.configure(settings, self.now())
+        self._store.set_quota(settings.store_max_bytes)
         self._pump.interval_ms = settings.store_commit_interval_ms
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))

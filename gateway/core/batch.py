@@ -13,6 +13,9 @@ SegmentRow = tuple[int, int, bytes]
 # b"" when the row is missing or corrupt, and PARTIAL followed by the intact records when only some are corrupt.
 ReadRow = tuple[int, bytes | None]
 PARTIAL: Final = b"\xff"
+# A session's counter row of this name is 1 from the loss of some of its rows until its client has been told.
+DAMAGE_COUNTER: Final = "session.incomplete"
+ORPHAN_PREFIX: Final = "$damaged/"  # client id of the placeholder for a session whose own id is lost
 
 
 @final

@@ -317,7 +317,7 @@ def rows(core: Core, open: Commit, now: i64) -> None:
     else:
         changed = core.ledger.take_drops()
     # a memory session's own die with it: its sid may be given anew after a crash
-    open.counters = [row for row in changed if row[0] == 0 or stored(core, row[0])]
+    open.counters = [row for row in open.counters + changed if row[0] == 0 or stored(core, row[0])]
 
 
 def moved(core: Core, open: Commit, now: i64) -> None:

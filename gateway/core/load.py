@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core import feed, full_store, gaps, ranks
+from gateway.core import feed, full_store, gaps, ranks, session_state
 from gateway.core.backlog import all_backlogs, by_sid, delivery
 from gateway.core.batch import ReadRow, Snapshot
 from gateway.core.births import load_births
@@ -45,6 +45,7 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
         core.next_seq = max(core.next_seq, ids)
     load_sessions(core, snapshot)
     load_states(core, snapshot)
+    session_state.restore(core, snapshot, now)
     load_subscriptions(core, snapshot)
     load_segments(core, snapshot)
     ranks.load(core, snapshot, now)
@@ -319,6 +320,7 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
     core.needed = {}
     apply_all(core)
     withdraw(core, now)
+    session_state.drop_orphans(core, now)
     for ended in [s for s in core.by_sid.values() if s.expiry_s == 0]:
         end_session(core, ended, now)
     for g in [g for g in core.groups.values() if not g.members]:
@@ -358,10 +360,10 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
             continue
         e = same[0]
         d = delivery(core, e.message, t.qos, t.retain_as_published, t.identifiers, b)
-        d.qos = 2
+        d.qos = 2 if packet_id > 0 else 1  # see session_state.restore_inflight
         d.state = SENT
-        d.packet_id = packet_id
-        s.inflight[packet_id] = d
+        d.packet_id = abs(packet_id)
+        s.inflight[abs(packet_id)] = d
         if b.session is s:
             b.restored[seq] = d
         else:

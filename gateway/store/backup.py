@@ -9,25 +9,23 @@ import json
 import os
 import sqlite3
 import tarfile
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from io import BufferedReader, BytesIO
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, final
 
-from gateway.store.connection import one_line
+from gateway.store.connection import connect_read_only, one_line
+from gateway.store.copying import Progress, copy_database
 from gateway.store.migrations import SCHEMA, versions
+from gateway.store.read_errors import reading, retrying
 from gateway.store.salvage import beside, sync_directory
 
 DATABASE: Final = "forebay.db"
 _MANIFEST: Final = "manifest.json"
 _FORMAT: Final = 2
-_STEP_PAGES: Final = 256  # 1 MiB
 _CHUNK_BYTES: Final = 1 << 20
 _MANIFEST_BYTES_MAX: Final = 1 << 20
-
-Progress = Callable[[int, int], None]
-"""(done, of all) in pages."""
 
 
 class BackupError(Exception):
@@ -110,24 +108,11 @@ def _is_backup(file: Path) -> bool:
 
 def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
     """One moment of the database, while others write to it; its schema and the oldest that can read it."""
-    copy.unlink(missing_ok=True)
     try:
-        origin = sqlite3.connect(f"{source.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None)
-        try:
-            origin.execute("BEGIN")  # else every commit of the gateway would begin the copy anew
-            schema, min_reader = versions(origin)
-            _check_version(source, schema, min_reader)
-            os.close(os.open(copy, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
-            target = sqlite3.connect(copy, isolation_level=None)
-            try:
-                target.execute("PRAGMA synchronous = OFF")
-                origin.backup(target, pages=_STEP_PAGES, progress=lambda _s, left, all: progress(all - left, all))
-                # the copy comes in one piece: a log of its own would be left out of the backup
-                target.execute("PRAGMA journal_mode = DELETE")
-            finally:
-                target.close()
-        finally:
-            origin.close()
+        with closing(retrying(lambda: connect_read_only(source))) as origin:
+            schema, min_reader = retrying(lambda: versions(origin))
+        _check_version(source, schema, min_reader)
+        copy_database(source, copy, progress)
         verify(source, copy)
     except sqlite3.Error as error:
         raise BackupError(f"{source}: {one_line(error)}") from error
@@ -144,15 +129,17 @@ def _check_version(file: Path, schema: int, min_reader: int) -> None:
 
 def verify(file: Path, database: Path) -> None:
     """That the database is sound."""
-    connection = sqlite3.connect(database, isolation_level=None)
+
+    def quick_check() -> None:
+        with closing(sqlite3.connect(database, isolation_level=None)) as connection, reading():
+            verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+            if verdict != "ok":
+                raise sqlite3.DatabaseError(f"the database in it is damaged: {verdict}")
+
     try:
-        verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+        retrying(quick_check)
     except sqlite3.Error as error:
         raise BackupError(f"{file}: {one_line(error)}") from error
-    finally:
-        connection.close()
-    if verdict != "ok":
-        raise BackupError(f"{file}: the database in it is damaged: {' '.join(str(verdict).split())}")
 
 
 class _Source(NamedTuple):

@@ -14,10 +14,13 @@ from typing import Any, Final, final
 
 from gateway.core.batch import Batch, ReadRow, Snapshot
 from gateway.core.limits import NEVER
-from gateway.store.connection import one_line
+from gateway.store.connection import connect_read_only, one_line
+from gateway.store.errors import StoreError
 from gateway.store.load import load
 from gateway.store.migrations import SCHEMA, versions
+from gateway.store.read_errors import ReadError, retrying
 from gateway.store.reader import OnRead, SegmentReader
+from gateway.store.repairs import Repairs
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
 
@@ -55,17 +58,20 @@ class FrozenStore:
     def open(self) -> Snapshot:
         """What can be read."""
         try:
-            connection = self._connect()
+            connection = retrying(self._connect)
             try:
-                schema, oldest = versions(connection)
+                schema, oldest = retrying(lambda: versions(connection))
                 if schema < SCHEMA or oldest > SCHEMA:
                     raise sqlite3.DatabaseError(f"of another version (schema {schema})")
-                snapshot = load(connection)
+                try:
+                    snapshot = retrying(lambda: load(connection, Repairs()))
+                except ReadError:
+                    snapshot = load(connection, Repairs(), skip_unreadable=True)
                 snapshot.bridge = list(snapshot.bridge)  # the connection is closed below
             finally:
                 connection.close()
-            self._reader = SegmentReader(self._connect, self._on_read)
-        except (sqlite3.Error, OSError) as e:
+            self._reader = SegmentReader(self._connect, self._on_read, None)
+        except (sqlite3.Error, OSError, StoreError) as e:
             snapshot = Snapshot()
             snapshot.sessions = [(1, UNREADABLE, 0, NEVER, 0)]
             snapshot.subscriptions = [(1, "#", _QOS2, 0)]
@@ -74,18 +80,10 @@ class FrozenStore:
         return snapshot
 
     def _connect(self) -> sqlite3.Connection:
-        connection = sqlite3.connect(
-            f"{self._path.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
-        )
-        try:
-            connection.execute("SELECT count(*) FROM meta").fetchall()
-        except BaseException:
-            connection.close()
-            raise
-        return connection
+        return connect_read_only(self._path)
 
     def read_now(self, ids: list[int]) -> list[ReadRow]:
-        return [(id, b"") for id in ids] if self._reader is None else self._reader.fetch(ids)
+        return [(id, None) for id in ids] if self._reader is None else self._reader.fetch_retrying(ids)
 
     def start(self) -> None:
         if self._reader is not None:
@@ -95,6 +93,9 @@ class FrozenStore:
         self._failed += 1
         self._on_done(batch.number, self._reason)
 
+    def set_quota(self, quota_bytes: int) -> None:
+        """Nothing is written."""
+
     def call(self, answer: Callable[[], None]) -> None:
         """No thread commits, so none can hang."""
         answer()
@@ -103,7 +104,7 @@ class FrozenStore:
         if self._reader is not None:
             self._reader.submit(token, ids)
         else:
-            self._on_read(token, [(id, b"") for id in ids])
+            self._on_read(token, [(id, None) for id in ids])
 
     def used_bytes(self) -> int:
         return 0

@@ -3,9 +3,15 @@
 import sqlite3
 from collections.abc import Iterator
 from typing import Final, final
-from zlib import crc32
 
-from gateway.store.load import NO_RECORDS_CRC
+from gateway.store.migrations import optional_column
+from gateway.store.read_errors import raise_if_unreadable
+from gateway.store.records import intact, read_column, read_records
+from gateway.store.repairs import COUNT_LOST
+from gateway.store.sessions import IDENTITY, INSERT_SESSION, KEY_SALVAGED, READ_INDEX, SUBSCRIPTIONS
+from gateway.store.totals import KEY_LOG_END, ROWS_SID, totals_valid
+
+NO_CRC: Final = -1  # no CRC-32 equals it, so that reading the row reports the loss
 
 Value = int | bytes
 Row = tuple[object, ...]
@@ -14,7 +20,7 @@ Bound = tuple[str, Row]  # a condition and its parameters
 
 @final
 class Table:
-    """One table: its columns with the kind of each (i integer, t text, b blob, v integer or text), and its keys."""
+    """One table: its columns and keys. Kinds: i integer, t text, b blob, v integer or text, c optional checksum."""
 
     def __init__(self, name: str, columns: str, kinds: str, keys: str, key_kinds: str) -> None:
         self.name = name
@@ -27,8 +33,8 @@ class Table:
 # without the records of the segments: those are fetched one by one, so that a bad one costs only itself
 TABLES: Final = (
     Table("meta", "key, value", "tv", "rowid", "i"),
-    Table("session", "sid, client_id, kind, expiry_s, deadline", "itiii", "sid", "i"),
-    Table("subscription", "sid, filter, options, identifier", "itii", "sid, filter", "it"),
+    Table("session", "sid, client_id, kind, expiry_s, deadline, crc", "itiiic", "sid", "i"),
+    Table("subscription", "sid, filter, options, identifier, crc", "itiic", "sid, filter", "it"),
     Table("cursor", "sid, crc, state", "iib", "sid", "i"),
     Table("counter", "sid, name, value", "iti", "sid, name", "it"),
     Table("will", "client_id, crc, data", "tib", "client_id", "t"),
@@ -48,6 +54,11 @@ class Harvest:
         self._target = target
         self._losses: list[str] = []
         self._lost_records = 0
+        self._lost_rows = 0  # of the log; each held at least one message
+        self._first_reached: int | None = None  # the lowest segment id that the walk found
+        self._sessions_damaged = False
+        self._identities: list[Row] = []  # from the index of the sessions
+        self._log_gaps: list[int] = []  # the segment id before each unreadable part, 0 at the start of the log
         self._before = {table.name: _count(target, table) for table in TABLES}
 
     def summary(self) -> str:
@@ -59,7 +70,7 @@ class Harvest:
         """One line for each thing that is missing."""
         if not self._lost_records:
             return self._losses
-        return [*self._losses, f"the messages of {self._lost_records} segment(s) were damaged and are lost"]
+        return [*self._losses, f"messages of {self._lost_records} segment(s) were damaged and are lost"]
 
     def note(self, line: str) -> None:
         """Add a line to the losses."""
@@ -71,8 +82,46 @@ class Harvest:
         if bad := self._copy(source, table, walk):
             self._losses.append(f"table {table.name}: {bad} row(s) made no sense and are lost")
         if walk.gaps:
-            self._losses.append(f"table {table.name}: {walk.gaps} unreadable part(s), rows may be missing")
+            self._losses.append(f"table {table.name}: {len(walk.gaps)} unreadable part(s), rows may be missing")
             self.gapped.add(table.name)
+        if table.name == "segment":
+            self._lost_rows = bad
+            self._first_reached = self._target.execute("SELECT min(id) FROM segment").fetchone()[0]
+            self._log_gaps = [key if isinstance(key, int) else 0 for key in walk.gaps]
+        if table.name in ("session", "subscription") and (bad or walk.gaps):
+            self._sessions_damaged = True
+            try:
+                self._identities = source.execute(READ_INDEX).fetchall()
+            except sqlite3.Error as error:
+                raise_if_unreadable(error)
+
+    def record_losses(self) -> None:
+        """Count the lost messages in the new database, and leave what start-up needs to recover sessions."""
+        if self._sessions_damaged:
+            self._target.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, 1)", (KEY_SALVAGED,))
+        for row in self._identities:
+            if identity := _checked(row, "iti"):
+                self._target.execute(INSERT_SESSION, (*identity, 0, 0, NO_CRC))
+        if lost := self._lost_rows + sum(map(self._lost_after, self._log_gaps)):
+            self._target.execute(COUNT_LOST, (lost,))
+            self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
+
+    def _lost_after(self, id: int) -> int:
+        """Estimate the messages missing after this segment from the log offsets on both sides of the gap."""
+        run = self._target.execute
+        after = run("SELECT id, last, targets FROM segment WHERE id > ? ORDER BY id LIMIT 1", (id,)).fetchone()
+        if after is None:
+            meta = dict(run("SELECT key, value FROM meta"))
+            stamped = meta.get(KEY_LOG_END)
+            end = stamped if isinstance(stamped, int) and totals_valid(meta) else 0
+        elif after[0] == id + 1 or (id == 0 and after[0] != self._first_reached):
+            return 0  # only an inner page was destroyed, and its leaves were found
+        else:
+            end = min(int.from_bytes(after[2][:8], "big"), after[1]) - 1
+        if before := run("SELECT last FROM segment WHERE id = ?", (id,)).fetchone():
+            return max(1, end - int(before[0]))
+        cursors = [int.from_bytes(state[:8], "big") for (state,) in run("SELECT state FROM cursor")]
+        return end - max((cursor for cursor in cursors if cursor < end), default=end)
 
     def add_leaf(self, source: sqlite3.Connection, table: Table) -> None:
         """Copy what one leaf of the table has and the walk could not reach."""
@@ -81,7 +130,7 @@ class Harvest:
     def _copy(self, source: sqlite3.Connection, table: Table, walk: "_Walk") -> int:
         """Rows that made no sense."""
         with_records = table.name == "segment"
-        columns = f"{table.columns}, records" if with_records else table.columns
+        columns = f"{table.columns}, records, checksums" if with_records else table.columns
         # a row that is already there stands: a walk and a leaf may meet the same one
         insert = f"INSERT OR IGNORE INTO {table.name} ({columns}) VALUES ({', '.join('?' * (columns.count(',') + 1))})"
         bad = 0
@@ -100,7 +149,10 @@ class Harvest:
 
 
 def _count(connection: sqlite3.Connection, table: Table) -> int:
-    count: int = connection.execute(f"SELECT count(*) FROM {table.name}").fetchone()[0]
+    internal = (
+        f" WHERE sid != {ROWS_SID} AND name NOT IN ('{IDENTITY}', '{SUBSCRIPTIONS}')" if table.name == "counter" else ""
+    )
+    count: int = connection.execute(f"SELECT count(*) FROM {table.name}{internal}").fetchone()[0]
     return count
 
 
@@ -108,7 +160,7 @@ def _checked(row: Row, kinds: str) -> Row | None:
     """The row with its text decoded, None when a value is not of its column's kind."""
     values: list[object] = []
     for value, kind in zip(row, kinds, strict=True):
-        if isinstance(value, int) and kind in "iv":
+        if kind == "c" or (isinstance(value, int) and kind in "iv"):
             values.append(value)
         elif isinstance(value, bytes) and kind == "b":
             values.append(value)
@@ -124,14 +176,14 @@ def _checked(row: Row, kinds: str) -> Row | None:
 
 def _with_records(source: sqlite3.Connection, row: Row) -> tuple[Row, bool]:
     segment_id, last, targets_crc, records_crc, targets = row
-    try:
-        found = source.execute("SELECT records FROM segment WHERE id = ?", (segment_id,)).fetchone()
-    except sqlite3.Error:
-        found = None
-    if found is not None and isinstance(found[0], bytes) and crc32(found[0]) == records_crc:
-        return (*row, found[0]), True
-    # the targets stay, so that each session's loss is counted when its records are asked for
-    return (segment_id, last, targets_crc, NO_RECORDS_CRC, targets, b""), False
+    assert isinstance(segment_id, int)
+    stored = read_records(source, segment_id)
+    checksums = read_column(source, segment_id, "checksums") or None
+    if stored.corrupt is None and intact(records_crc, stored.records):
+        return (*row, stored.records, checksums), True
+    # The targets stay, so that each session's loss is counted on reading. So do the bytes, if any record is intact.
+    raw = stored.corrupt if stored.records and stored.corrupt else b""
+    return (segment_id, last, targets_crc, NO_CRC, targets, raw, checksums), False
 
 
 @final
@@ -139,10 +191,16 @@ class _Walk:
     """Goes through a table in key order, leaps over what cannot be read and comes back to it from behind."""
 
     def __init__(self, source: sqlite3.Connection, table: Table) -> None:
-        self.gaps = 0
+        self.gaps: list[Value | None] = []  # the first key column of the row before each
         self._source = source
         self._table = table
-        self._columns = f"{table.keys}, {table.columns} FROM {table.name}"
+        columns = table.columns
+        if table.kinds.endswith("c"):
+            try:
+                columns = columns.removesuffix("crc") + optional_column(source, table.name)
+            except sqlite3.Error as error:  # the walk meets it again
+                raise_if_unreadable(error)
+        self._columns = f"{table.keys}, {columns} FROM {table.name}"
         self._keys = table.keys.split(", ")
         # text comes and goes as bytes: what is damaged need not be UTF-8
         self._slots = ["CAST(? AS TEXT)" if kind == "t" else "?" for kind in table.key_kinds]
@@ -159,7 +217,7 @@ class _Walk:
                 yield row
             if not self._broken:
                 return
-            self.gaps += 1
+            self.gaps.append(last)
             landing = self._landing(last)
             upper = None if landing is None else self._first("<", landing)
             for _, row in self._run(lower, upper, "DESC"):
@@ -185,7 +243,8 @@ class _Walk:
                         upper = self._beyond("<", keys)
                     found = bool(limit)
                     yield keys, row[len(keys) :]
-            except sqlite3.Error:
+            except sqlite3.Error as error:
+                raise_if_unreadable(error)
                 self._broken = bool(limit)
                 # the driver reads one row ahead and drops the one before an error: fetch that one alone
                 limit, found = " LIMIT 1", not limit
@@ -224,7 +283,8 @@ class _Walk:
                     return None
                 self._check_order(row[: len(self._keys)], bound, None)
                 return value
-            except sqlite3.Error:
+            except sqlite3.Error as error:
+                raise_if_unreadable(error)
                 continue
         return None
 

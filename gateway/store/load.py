@@ -1,88 +1,103 @@
 """Reads the Snapshot that a start needs: everything but the records of the log."""
 
 import sqlite3
-from typing import Final
-from zlib import crc32
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
 
 from gateway.core.batch import Snapshot
-from gateway.process import COURTESY
-from gateway.store.rows import BridgeRows, SegmentRows
+from gateway.core.ledger import DAMAGED, DROPPED
+from gateway.core.record import Corrupt, Reader, read_message
+from gateway.store.read_errors import reading
+from gateway.store.records import intact
+from gateway.store.repairs import Repairs
+from gateway.store.rows import BridgeRows
+from gateway.store.sessions import load_sessions
+from gateway.store.targets import load_targets
+from gateway.store.totals import ROWS_SID, SET_COUNTER, totals_valid
 
-READ_SEGMENTS: Final = "SELECT id, records_crc, records FROM segment WHERE id IN (SELECT value FROM json_each(?))"
 
-# the salvage writes this where the records were lost: no crc32 equals it, so that reading reports the loss
-NO_RECORDS_CRC: Final = -1
+class _Blobs(NamedTuple):
+    table: str
+    key: str
+    column: str
+    description: str
+    messages: int  # counted as dropped for each corrupt row
 
 
-def load(connection: sqlite3.Connection) -> Snapshot:
-    """All tables in one consistent read. What fails its checksum is left out, with a line in ``damage``.
+_CURSORS: Final = _Blobs("cursor", "sid", "state", "the queue position of session", 0)
+_RETAINED: Final = _Blobs("retained", "topic", "data", "the retained message of", 1)
+_WILLS: Final = _Blobs("will", "client_id", "data", "the will of", 1)
+_BRIDGE: Final = _Blobs("bridge", "key", "data", "the Sparkplug record of", 0)
+_DELAYED: Final = _Blobs("delayed", "id", "data", "delayed message", 1)
 
-    Raises sqlite3.DatabaseError when the file itself is damaged.
+
+def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool = False) -> Snapshot:
+    """Read all tables in one transaction. A corrupt row is left out, named in ``damage`` and added to ``repairs``.
+
+    Raises ReadError when the disk fails, and sqlite3.DatabaseError when the file's structure is corrupt.
     """
     snapshot = Snapshot()
+
+    def rows(blobs: _Blobs) -> Iterator[tuple[Any, bytes]]:
+        for key, crc, data in connection.execute(
+            f"SELECT {blobs.key}, crc, CAST({blobs.column} AS BLOB) FROM {blobs.table} ORDER BY {blobs.key}"
+        ):
+            if intact(crc, data) and not (blobs is _RETAINED and _wrong_topic(key, data)):
+                yield key, data
+                continue
+            snapshot.damage.append(f"{blobs.description} {key!r} was damaged and is lost")
+            repairs.set_aside(blobs.table, (key, crc, data))
+            repairs.lost += blobs.messages
+            # "+" forces a scan: a corrupt key is out of order, so a search would miss it
+            repairs.add(f"DELETE FROM {blobs.table} WHERE +{blobs.key} IS ? AND crc IS ?", key, crc)
+
     connection.execute("BEGIN")
     try:
-        snapshot.meta = dict(connection.execute("SELECT key, value FROM meta"))
-        snapshot.sessions = connection.execute(
-            "SELECT sid, client_id, kind, expiry_s, deadline FROM session ORDER BY sid"
-        ).fetchall()
-        snapshot.subscriptions = connection.execute(
-            "SELECT sid, filter, options, identifier FROM subscription ORDER BY sid, filter"
-        ).fetchall()
-        snapshot.counters = connection.execute("SELECT sid, name, value FROM counter ORDER BY sid, name").fetchall()
-        for sid, crc, state in connection.execute("SELECT sid, crc, state FROM cursor ORDER BY sid"):
-            if _intact(crc, state):
-                snapshot.cursors[sid] = state
-            else:
-                snapshot.damage.append(f"the queue position of session {sid} was damaged and is lost")
-        snapshot.retained = _blobs(connection, "retained", "topic", "retained message", snapshot.damage)
-        snapshot.wills = _blobs(connection, "will", "client_id", "will", snapshot.damage)
-        snapshot.bridge = _bridge(connection, snapshot.damage)
-        for id, crc, data in connection.execute("SELECT id, crc, data FROM delayed ORDER BY id"):
-            if _intact(crc, data):
-                snapshot.delayed.append((id, data))
-            else:
-                snapshot.damage.append(f"delayed message {id} was damaged and is lost")
-        rows = connection.execute("SELECT id, last, targets_crc, targets FROM segment ORDER BY id")
-        segments = SegmentRows()
-        snapshot.segments = segments
-        for segment_id, last, crc, targets in rows:
-            if _intact(crc, targets):
-                segments.add(segment_id, last, targets)
-            else:
-                snapshot.damage.append(f"messages {segment_id} to {last} were damaged and are lost")
+        with reading():
+            snapshot.meta = dict(connection.execute("SELECT key, value FROM meta"))
+            snapshot.counters = connection.execute(
+                "SELECT sid, name, value FROM counter"
+                " WHERE typeof(sid) = 'integer' AND typeof(name) = 'text' AND typeof(value) = 'integer'"
+            ).fetchall()
+            snapshot.cursors = dict(rows(_CURSORS))
+            load_sessions(connection, snapshot, repairs)
+            snapshot.retained = list(rows(_RETAINED))
+            snapshot.wills = list(rows(_WILLS))
+            snapshot.bridge = BridgeRows(connection, [key for key, _ in rows(_BRIDGE)])
+            snapshot.delayed = list(rows(_DELAYED))
+            load_targets(connection, snapshot, repairs, skip_unreadable)
     finally:
-        connection.execute("ROLLBACK")
+        connection.rollback()
+    _count_missing(snapshot, repairs)
+    if repairs.lost:
+        counters = {(sid, name): value for sid, name, value in snapshot.counters}
+        counters[0, DROPPED + DAMAGED] = counters.get((0, DROPPED + DAMAGED), 0) + repairs.lost
+        snapshot.counters = [(*key, value) for key, value in counters.items()]
     return snapshot
 
 
-def _blobs(
-    connection: sqlite3.Connection, table: str, key: str, what: str, damage: list[str]
-) -> list[tuple[str, bytes]]:
-    good: list[tuple[str, bytes]] = []
-    for name, crc, data in connection.execute(f"SELECT {key}, crc, data FROM {table} ORDER BY {key}"):
-        if _intact(crc, data):
-            good.append((name, data))
-        else:
-            damage.append(f"the {what} of {name!r} was damaged and is lost")
-    return good
+def _count_missing(snapshot: Snapshot, repairs: Repairs) -> None:
+    """Compare the rows that were found with the stored row counts."""
+    expected = {name: value for sid, name, value in snapshot.counters if sid == ROWS_SID}
+    snapshot.counters = [row for row in snapshot.counters if row[0] != ROWS_SID]
+    for table, rows in (("retained", snapshot.retained), ("will", snapshot.wills), ("delayed", snapshot.delayed)):
+        missing = expected.get(table, 0) - len(rows) - len(repairs.corrupt.get(table, ()))
+        if missing > 0 and totals_valid(snapshot.meta):
+            repairs.lost += missing
+            snapshot.damage.append(f"{missing} {table} message(s) were on damaged pages and are lost")
+        if expected.get(table, 0) != len(rows):
+            repairs.add(SET_COUNTER, ROWS_SID, table, len(rows))
 
 
-def _bridge(connection: sqlite3.Connection, damage: list[str]) -> BridgeRows:
-    bad: set[str] = set()
-    for key, crc, data in connection.execute("SELECT key, crc, data FROM bridge ORDER BY key"):
-        if not _intact(crc, data):
-            damage.append(f"the Sparkplug record of {key!r} was damaged and is lost")
-            bad.add(key)
-    return BridgeRows(connection, bad)
-
-
-def _intact(crc: object, data: object) -> bool:
-    return isinstance(data, bytes) and crc32(data) == crc
-
-
-def read_segments(connection: sqlite3.Connection, ids_json: str) -> dict[int, bytes | None]:
-    """Records by segment id; None where the checksum does not match. Raises sqlite3.Error."""
-    rows = connection.execute(READ_SEGMENTS, (ids_json,)).fetchall()
-    COURTESY.step_aside()
-    return {segment_id: records if _intact(crc, records) else None for segment_id, crc, records in rows}
+def _wrong_topic(key: object, data: bytes) -> bool:
+    """Check a retained message's key, which the checksum does not cover, against the topic in the message."""
+    if not isinstance(key, str):
+        return True
+    if key.encode() in data:
+        return False
+    reader = Reader(data)
+    try:
+        read_message(reader)
+    except (Corrupt, OverflowError):
+        return False  # the core reports it
+    return not reader.more()

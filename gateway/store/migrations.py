@@ -9,11 +9,11 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
 
-from gateway.store.connection import connect
+from gateway.store.connection import connect, connect_read_only
 from gateway.store.errors import StoreError
 from gateway.store.lock import DirectoryLock
+from gateway.store.read_errors import retrying
 
 if TYPE_CHECKING:
     from sqlite_utils import Database
@@ -61,6 +61,14 @@ def _delayed(db: "Database") -> None:
 MIGRATIONS: Final[list[tuple[Callable[["Database"], None], int]]] = [(_first, 1), (_bridge, 2), (_delayed, 3)]
 SCHEMA: Final = len(MIGRATIONS)
 
+# Nullable checksum columns, by table. They need no schema number: older versions name the columns that they use, and
+# leave NULL here when they replace a row.
+OPTIONAL_COLUMNS: Final = {
+    "segment": ("checksums", "BLOB"),
+    "session": ("crc", "INTEGER"),
+    "subscription": ("crc", "INTEGER"),
+}
+
 
 def migrate(connection: sqlite3.Connection, path: Path) -> None:
     """Bring the database up to date, each migration in a transaction of its own.
@@ -73,8 +81,21 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
             f"{path}: written by a newer version (schema {have}, readable from schema {min_reader} on;"
             f" this version knows {SCHEMA})"
         )
-    if have >= SCHEMA:
-        return
+    if have < SCHEMA:
+        _run_migrations(connection, have)
+    for table, (column, kind) in OPTIONAL_COLUMNS.items():
+        if optional_column(connection, table) != column:
+            connection.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
+
+
+def optional_column(connection: sqlite3.Connection, table: str) -> str:
+    """Return the name of the table's checksum column, or "NULL" if this database does not have it."""
+    column = OPTIONAL_COLUMNS[table][0]
+    found = connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = ?", (table, column)).fetchall()
+    return column if found else "NULL"
+
+
+def _run_migrations(connection: sqlite3.Connection, have: int) -> None:
     from sqlite_utils import Database  # 4 MB that most starts need not have
 
     db = Database(connection, execute_plugins=False)
@@ -114,8 +135,8 @@ def min_reader_of(path: Path) -> int:
     if not path.exists():
         return 0
     try:
-        with closing(sqlite3.connect(f"file:{quote(str(path))}?mode=ro", uri=True)) as connection:
-            return versions(connection)[1]
+        with closing(retrying(lambda: connect_read_only(path))) as connection:
+            return retrying(lambda: versions(connection))[1]
     except sqlite3.Error as error:
         raise StoreError(f"{path}: {error}") from None
 

@@ -1,15 +1,17 @@
 """What waits in the database for one session or shared group, read beside a gateway that serves, or without one.
 
-The database is some milliseconds behind: what its receiver has just acknowledged may still be shown.
+The database is some milliseconds behind: what its receiver has just acknowledged may still be shown. No transaction
+stays open while the caller handles a message, because that would keep the write-ahead log from being reused.
 """
 
+import logging
 import sqlite3
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, NamedTuple, final
-from zlib import crc32
+from typing import Any, Final, NamedTuple, final
 
+from gateway.core.batch import PARTIAL
 from gateway.core.message import Message, Segment
 from gateway.core.model import LANE
 from gateway.core.part import Part
@@ -20,10 +22,15 @@ from gateway.core.record import (
     unpack_segment_targets,
     unpack_state,
 )
-from gateway.store.connection import one_line
+from gateway.store.connection import connect_read_only, one_line
+from gateway.store.read_errors import retrying
+from gateway.store.records import intact, read_records
 
 SESSION: Final = 0
 GROUP: Final = 1
+_STEP_SEGMENTS: Final = 256
+
+_log: Final = logging.getLogger("forebay.store")
 
 
 @final
@@ -48,43 +55,46 @@ def waiting(database: Path, client_id: str, show: Callable[[int], None] = lambda
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
     try:
-        with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None)) as db:
-            db.execute("BEGIN")
+        with closing(retrying(lambda: connect_read_only(database))) as db:
             yield from _waiting(db, database, client_id, show)
     except sqlite3.Error as error:
         raise QueueError(f"{database}: {one_line(error)}") from error
 
 
 def _waiting(db: sqlite3.Connection, database: Path, client_id: str, show: Callable[[int], None]) -> Iterator[Waiting]:
-    row = db.execute("SELECT sid FROM session WHERE client_id = ?", (client_id,)).fetchone()
-    if row is None:
+    rows = _query(db, "SELECT sid FROM session WHERE client_id = ?", client_id)
+    if not rows:
         raise QueueError(f"{client_id}: no session or group of this name in {database}")
-    own: int = row[0]
-    states = {sid: _state(crc, state) for sid, crc, state in db.execute("SELECT sid, crc, state FROM cursor")}
-    first, last = db.execute("SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)").fetchone()
-    told = -1
-    segments = db.execute("SELECT id, targets_crc, targets FROM segment ORDER BY id")
-    for segment_id, targets_crc, targets in segments:
-        percent = 100 * (segment_id - first) // (last - first or 1)
-        if percent != told:
-            show(told := percent)
-        if crc32(targets) != targets_crc:
-            continue
-        try:
-            _, since, _, sets = unpack_segment_targets(targets)
-            if any(target.sid % LANE == own for one in sets for target in one.targets):
+    own: int = rows[0][0]
+    [(first, last)] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
+    states = {sid: _state(crc, state) for sid, crc, state in _query(db, "SELECT sid, crc, state FROM cursor")}
+    told, segment_id = -1, 0
+    select = "SELECT id, targets_crc, targets FROM segment WHERE id > ? AND id <= ? ORDER BY id LIMIT ?"
+    while segments := _query(db, select, segment_id, last, _STEP_SEGMENTS):
+        for segment_id, targets_crc, targets in segments:
+            percent = 100 * (segment_id - first) // (last - first or 1)
+            if percent != told:
+                show(told := percent)
+            since, wanted = 0, True  # without a valid target list, the records decide
+            if intact(targets_crc, targets):
+                with suppress(Corrupt):
+                    _, since, _, sets = unpack_segment_targets(targets)
+                    wanted = any(target.sid % LANE == own for one in sets for target in one.targets)
+            if wanted:
                 yield from _of_segment(db, segment_id, own, states, since)
-        except Corrupt:
-            continue  # the gateway reports and counts it when it comes to read it
+
+
+def _query(db: sqlite3.Connection, sql: str, *values: object) -> list[Any]:
+    return retrying(lambda: db.execute(sql, values).fetchall())
 
 
 def _of_segment(
     db: sqlite3.Connection, segment_id: int, own: int, states: dict[int, SessionState], since: int
 ) -> Iterator[Waiting]:
-    records_crc, records = db.execute("SELECT records_crc, records FROM segment WHERE id = ?", (segment_id,)).fetchone()
-    if crc32(records) != records_crc:
-        return
-    for entry in Part(Segment(segment_id), records).all() or ():
+    stored = retrying(lambda: read_records(db, segment_id))
+    if stored.corrupt is not None:
+        _log.warning("segment %d of the message log is damaged: only its intact messages are shown", segment_id)
+    for entry in Part(Segment(segment_id), stored.records.removeprefix(PARTIAL)).all() or ():
         target = _owed(entry.message.seq, entry.targets, own, states)
         if target is not None:
             message = entry.message
@@ -102,6 +112,6 @@ def _owed(seq: int, targets: list[StoredTarget], own: int, states: dict[int, Ses
 
 def _state(crc: int, data: bytes) -> SessionState:
     try:
-        return unpack_state(data) if crc32(data) == crc else SessionState()
+        return unpack_state(data) if intact(crc, data) else SessionState()
     except Corrupt:
         return SessionState()

@@ -4,32 +4,43 @@ import json
 import logging
 import sqlite3
 import threading
+import time
 from collections.abc import Callable
+from pathlib import Path
 from queue import SimpleQueue
 from typing import Final, final
 
-from gateway.core.batch import ReadRow
+from gateway.core.batch import PARTIAL, ReadRow
 from gateway.process import COURTESY, give_way
 from gateway.store.connection import Connect, one_line
-from gateway.store.load import read_segments
+from gateway.store.quarantine import quarantine
+from gateway.store.read_errors import PAUSE_S, RETRY_S, retrying
+from gateway.store.records import Stored, intact, read_records
 
 _log: Final = logging.getLogger("forebay.store")
+
+_READ: Final = "SELECT id, records_crc, records FROM segment WHERE id IN (SELECT value FROM json_each(?))"
+_REPORTED_MAX: Final = 10_000
+_LOG_EVERY_S: Final = 60.0
 
 OnRead = Callable[[int, list[ReadRow]], None]
 
 
 @final
 class SegmentReader:
-    """Gives every segment that was asked for, in that order; b"" for one that is gone or damaged."""
+    """Returns a ReadRow for every segment that was asked for, in that order."""
 
-    def __init__(self, connect: Connect, on_read: OnRead) -> None:
+    def __init__(self, connect: Connect, on_read: OnRead, data_dir: Path | None) -> None:
+        """Corrupt segments are quarantined in ``data_dir``; None if it is read-only."""
         self.damaged = 0
-        self._connect = connect
         self._on_read = on_read
-        self._connection = connect()
+        self._data_dir = data_dir
+        self._reported: set[int] = set()
+        self._log_at = 0.0
+        self._connection = retrying(connect)
         # attach now: while this connection holds the log's index, a failed commit that reached the log file can never
         # come back to life through a recovery when the writer reopens
-        self._connection.execute("SELECT count(*) FROM meta").fetchall()
+        retrying(lambda: self._connection.execute("SELECT count(*) FROM meta").fetchall())
         self._jobs: SimpleQueue[tuple[int, list[int]] | None] = SimpleQueue()
         self._thread: threading.Thread | None = None
 
@@ -59,31 +70,40 @@ class SegmentReader:
     def fetch(self, ids: list[int]) -> list[ReadRow]:
         """The records of these segments, now, on this thread."""
         try:
-            found = read_segments(self._connection, json.dumps(ids))
-        except sqlite3.Error:
-            found = self._fetch_singly(ids)
-        for segment_id, records in found.items():
-            if records is None:
-                self.damaged += 1
-                _log.warning("segment %d of the message log is damaged: its messages are lost", segment_id)
-        return [(segment_id, found.get(segment_id) or b"") for segment_id in ids]
+            rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
+        except sqlite3.Error:  # one bad page must not cost its neighbours
+            return [(id, self._fetch_one(id)) for id in ids]
+        COURTESY.step_aside()
+        found = {id: records if intact(crc, records) else self._fetch_one(id) for id, crc, records in rows}
+        return [(id, found.get(id, b"")) for id in ids]
 
-    def _fetch_singly(self, ids: list[int]) -> dict[int, bytes | None]:
-        # one bad page must not cost its neighbours, and a passing error must not cost anything
-        self._reopen()
-        found: dict[int, bytes | None] = {}
-        for segment_id in ids:
-            try:
-                found.update(read_segments(self._connection, json.dumps([segment_id])))
-            except sqlite3.Error as error:
-                _log.warning("segment %d of the message log cannot be read: %s", segment_id, one_line(error))
-                found[segment_id] = None
-        return found
+    def fetch_retrying(self, ids: list[int]) -> list[ReadRow]:
+        """Like ``fetch``, but retry unreadable segments for a few seconds."""
+        found = dict(self.fetch(ids))
+        deadline = time.monotonic() + RETRY_S
+        while (failed := [id for id in ids if found[id] is None]) and time.monotonic() < deadline:
+            time.sleep(PAUSE_S)
+            found.update(self.fetch(failed))
+        return [(id, found[id]) for id in ids]
 
-    def _reopen(self) -> None:
+    def _fetch_one(self, id: int) -> bytes | None:
         try:
-            fresh = self._connect()
-        except sqlite3.Error:
-            return  # the old one may still serve
-        self._connection.close()
-        self._connection = fresh
+            stored = read_records(self._connection, id)
+        except sqlite3.Error as error:
+            if time.monotonic() >= self._log_at:
+                self._log_at = time.monotonic() + _LOG_EVERY_S
+                _log.warning("segment %d of the message log cannot be read and is kept: %s", id, one_line(error))
+            return None
+        if stored.corrupt is not None and id not in self._reported:
+            self._report(id, stored)
+        return stored.records
+
+    def _report(self, id: int, stored: Stored) -> None:
+        if len(self._reported) >= _REPORTED_MAX:
+            self._reported.clear()
+        self._reported.add(id)
+        self.damaged += 1
+        if self._data_dir is not None and stored.corrupt:
+            quarantine(self._data_dir, f"segment-{id}", stored.corrupt)
+        lost = "some" if stored.records.startswith(PARTIAL) else "none" if stored.records else "all"
+        _log.warning("segment %d of the message log is damaged: %s of its messages are lost", id, lost)

@@ -15,6 +15,7 @@ from gateway.replacing import hand_over
 from gateway.store.backup import DATABASE, BackupError, Manifest, chunks, opened, private, removed, verify
 from gateway.store.connection import is_damage
 from gateway.store.lock import DirectoryLock
+from gateway.store.read_errors import READ_CODES, ReadError
 from gateway.store.salvage import beside, set_aside_unreadable_log, sync_directory
 
 
@@ -34,6 +35,8 @@ def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files:
             for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
                 locks.callback(DirectoryLock(served / "forebay.lock").release)
             return _restore(file, tar, manifest, places, stamp, replace)
+    except ReadError as error:
+        raise BackupError(f"the write-ahead log of the old database: {error}") from error
     except OSError as error:
         raise BackupError(f"{error.filename or file}: cannot be written: {error.strerror or error}") from error
 
@@ -98,7 +101,7 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
             with closing(sqlite3.connect(database)) as old:  # the last to close it removes the log
                 old.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         except sqlite3.Error as error:
-            damaged = is_damage(error)
+            damaged = is_damage(error) or error.sqlite_errorcode in READ_CODES
     for ending in ("-wal", "-journal"):
         log = beside(database, ending)
         if log.exists():

@@ -5,9 +5,12 @@ rows are read each time they are asked for.
 import sqlite3
 from array import array
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import final, overload
 
 from gateway.core.batch import SegmentRow
+from gateway.store.errors import StoreError
+from gateway.store.read_errors import retrying
 
 
 @final
@@ -46,13 +49,19 @@ class SegmentRows(Sequence[SegmentRow]):
 
 @final
 class BridgeRows:
-    """Keys and data of the bridge's table, but for the ``bad`` ones. Only until the store starts."""
+    """The rows of the bridge's table that have these keys. Usable only until the store starts."""
 
-    def __init__(self, connection: sqlite3.Connection, bad: set[str]) -> None:
+    def __init__(self, connection: sqlite3.Connection, keys: list[str]) -> None:
         self._connection = connection
-        self._bad = bad
+        self._keys = keys
 
     def __iter__(self) -> Iterator[tuple[str, bytes]]:
-        for key, data in self._connection.execute("SELECT key, data FROM bridge ORDER BY key"):
-            if key not in self._bad:
-                yield key, data
+        """Raises StoreError."""
+        try:
+            for key in self._keys:
+                yield from retrying(partial(self._read, key))
+        except sqlite3.Error as error:
+            raise StoreError(f"the stored Sparkplug records cannot be read: {error}") from error
+
+    def _read(self, key: str) -> list[tuple[str, bytes]]:
+        return self._connection.execute("SELECT key, CAST(data AS BLOB) FROM bridge WHERE key = ?", (key,)).fetchall()

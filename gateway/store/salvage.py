@@ -3,11 +3,14 @@
 The new database is built beside the damaged one and swapped in by renames, so that a crash on the way loses nothing.
 """
 
+import errno
 import os
 import shutil
 import sqlite3
 import struct
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +18,8 @@ from gateway.store.connection import PAGE_BYTES, connect
 from gateway.store.harvest import TABLES, Harvest, Table
 from gateway.store.leaves import each_leaf
 from gateway.store.migrations import migrate
+from gateway.store.read_errors import ReadError, raise_if_unreadable, reading
+from gateway.store.sectors import BadSectors, copy_readable
 
 _WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
 _WAL_HEADER_BYTES: Final = 32
@@ -46,6 +51,9 @@ def set_aside_unreadable_log(path: Path) -> list[str]:
             header = file.read(_WAL_HEADER_BYTES)
     except FileNotFoundError:
         return []
+    except OSError as error:
+        _raise_if_io_error(error)
+        raise
     alone = not path.exists() or path.stat().st_size == 0
     if not header or (_wal_header_is_good(header) and not alone):
         return []
@@ -53,6 +61,11 @@ def set_aside_unreadable_log(path: Path) -> list[str]:
     os.rename(wal, beside(aside, "-wal"))
     what = "a write-ahead log without its database" if alone else "not a write-ahead log"
     return [f"{wal.name}: {what}, the commits in it are lost; set aside as {aside.name}-wal"]
+
+
+def _raise_if_io_error(error: OSError) -> None:
+    if error.errno == errno.EIO:
+        raise ReadError from error
 
 
 def _wal_header_is_good(header: bytes) -> bool:
@@ -67,10 +80,11 @@ def _wal_header_is_good(header: bytes) -> bool:
     return struct.unpack(">2I", header[24:32]) == (first, second)
 
 
-def salvage(path: Path, reason: str) -> list[str]:
+def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
     """Replace the damaged database by one with the rows that could be read; the lines to report.
 
-    Raises OSError or sqlite3.Error when there is no room for the new one; then the damaged one is still in place.
+    Raises OSError or sqlite3.Error when there is no room for the new one, or when a read fails outside the ``bad``
+    sectors; then the damaged one is still in place.
     """
     fresh = beside(path, ".new")
     for ending in ("", "-wal", "-shm"):
@@ -80,8 +94,11 @@ def salvage(path: Path, reason: str) -> list[str]:
         migrate(target, fresh)
         target.execute("BEGIN")
         harvest = Harvest(target)
-        _copy(path, harvest)
-        kept, losses = harvest.summary(), harvest.losses()
+        with _readable(path, bad, harvest) as source, reading():
+            _copy(source, harvest)
+        kept = harvest.summary()
+        harvest.record_losses()
+        losses = harvest.losses()
         target.execute("COMMIT")
         target.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     finally:
@@ -94,6 +111,23 @@ def salvage(path: Path, reason: str) -> list[str]:
     sync_directory(path.parent)
     line = f"{path.name}: {reason}; set aside as {aside.name}; kept {kept}"
     return [line] if kept == "nothing" else [line, *losses]
+
+
+@contextmanager
+def _readable(path: Path, bad: BadSectors, harvest: Harvest) -> Iterator[Path]:
+    """Yield the database, or a temporary copy without its bad sectors."""
+    copy = beside(path, ".readable")
+    try:
+        for ending in ("", "-wal"):
+            beside(copy, ending).unlink(missing_ok=True)
+            if bad and beside(path, ending).exists():
+                copy_readable(beside(path, ending), beside(copy, ending), bad)
+        if beside(path, "-wal") in bad:
+            harvest.note("the write-ahead log is damaged: the commits after its unreadable sector are lost")
+        yield copy if bad else path
+    finally:
+        for ending in ("", "-wal", "-shm"):
+            beside(copy, ending).unlink(missing_ok=True)
 
 
 def _copy(path: Path, harvest: Harvest) -> None:
@@ -114,6 +148,7 @@ def _copy(path: Path, harvest: Harvest) -> None:
             for name, source in each_leaf(copy, roots):
                 harvest.add_leaf(source, tables[name])
     except OSError as error:  # most likely no room for the copy: what the walk found is kept
+        _raise_if_io_error(error)
         harvest.note(f"the damaged parts got no closer look: {error.strerror}")
     finally:
         for ending in ("", "-wal", "-shm"):
@@ -140,7 +175,8 @@ def _tables(source: sqlite3.Connection) -> dict[int, Table]:
         source.execute("PRAGMA writable_schema = ON")
         source.execute("PRAGMA query_only = ON")
         roots = dict(source.execute("SELECT name, rootpage FROM sqlite_master WHERE type = 'table'"))
-    except sqlite3.Error:
+    except sqlite3.Error as error:
+        raise_if_unreadable(error)
         return {}
     return {roots[table.name.encode()]: table for table in TABLES if table.name.encode() in roots}
 

@@ -10,19 +10,16 @@ from typing import Final, final
 
 from gateway.core.batch import Batch, ReadRow, Snapshot
 from gateway.store import salvage
-from gateway.store.connection import PAGE_BYTES, connect, is_damage, one_line
+from gateway.store.connection import connect, file_bytes, one_line
 from gateway.store.errors import StoreError
-from gateway.store.load import load
 from gateway.store.lock import DirectoryLock
-from gateway.store.migrations import migrate
 from gateway.store.reader import OnRead, SegmentReader
 from gateway.store.spare import Spare, is_full
+from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
-from gateway.store.writer import SUSPECT, OnDone, Writer
+from gateway.store.writer import WAL_BYTES_LEAST, OnDone, Writer
 
-_CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole after a crash
 _READER_CACHE_BYTES: Final = 256 * 1024  # a segment is read once: keeping its pages would serve nobody
-_SMALLEST_BYTES: Final = 512  # of a database; SQLite takes a shorter file for a new one and writes over it
 
 
 @final
@@ -67,15 +64,16 @@ class Store:
             raise StoreError(f"cannot make the data directory {self._path.parent}: {error.strerror}") from error
         self._lock = DirectoryLock(self._path.parent / "forebay.lock")
         try:
+            startup = Startup(self._path, self._connect)
             spare = Spare(salvage.beside(self._path, ".spare"))
             try:
-                snapshot, connection = self._open_or_salvage()
+                snapshot, connection = startup.open()
             except sqlite3.Error as error:
                 if not (is_full(error) and spare.spend()):
                     raise
-                snapshot, connection = self._open_or_salvage()
+                snapshot, connection = startup.open()
             self._writer = Writer(connection, self._connect, self._path, self._min_free_bytes, spare, self._on_done)
-            self._reader = SegmentReader(self._connect_reader, self._on_read)
+            self._reader = SegmentReader(self._connect_reader, self._on_read, self._path.parent)
         except (sqlite3.Error, OSError) as error:
             self.close()
             raise StoreError(f"cannot open {self._path}: {one_line(error)}") from error
@@ -83,39 +81,6 @@ class Store:
             self.close()
             raise
         return snapshot
-
-    def _open_or_salvage(self) -> tuple[Snapshot, sqlite3.Connection]:
-        damage = salvage.finish_interrupted(self._path) + salvage.set_aside_unreadable_log(self._path)
-        suspect = salvage.beside(self._path, SUSPECT)
-        crashed = _size(self._wal) > 0  # a clean end leaves no log
-        thorough = bool(damage) or suspect.exists() or (crashed and _size(self._path) <= _CHECK_BYTES)
-        try:
-            snapshot, connection = self._open_file(thorough)
-        except sqlite3.Error as error:
-            if not is_damage(error):
-                raise
-            damage += salvage.salvage(self._path, one_line(error))
-            snapshot, connection = self._open_file(False)
-        suspect.unlink(missing_ok=True)
-        snapshot.damage[:0] = damage
-        return snapshot, connection
-
-    def _open_file(self, thorough: bool) -> tuple[Snapshot, sqlite3.Connection]:
-        if 0 < _size(self._path) < _SMALLEST_BYTES:
-            raise sqlite3.DatabaseError("too short for a database")
-        if _size(self._path) % PAGE_BYTES and not _size(self._wal):  # SQLite reads zeros there
-            raise sqlite3.DatabaseError("its end is missing")
-        connection = self._connect()
-        try:
-            migrate(connection, self._path)
-            if thorough:
-                verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-                if verdict != "ok":
-                    raise sqlite3.DatabaseError(f"check failed: {' '.join(verdict.split())}")
-            return load(connection), connection
-        except BaseException:
-            connection.close()
-            raise
 
     def _connect(self) -> sqlite3.Connection:
         return connect(self._path, self._durability, self._cache_bytes)
@@ -126,7 +91,7 @@ class Store:
     def read_now(self, ids: list[int]) -> list[ReadRow]:
         """Records of segments on the caller's thread; only before ``start``."""
         assert self._reader is not None and not self._running
-        return self._reader.fetch(ids)
+        return self._reader.fetch_retrying(ids)
 
     def start(self) -> None:
         """Start the threads; after ``open``."""
@@ -144,13 +109,18 @@ class Store:
         assert self._writer is not None
         self._writer.submit(batch)
 
+    def set_quota(self, quota_bytes: int) -> None:
+        """Refuse messages while another program's read transaction holds more write-ahead log than this."""
+        assert self._writer is not None
+        self._writer.wal_bytes_max = max(quota_bytes, WAL_BYTES_LEAST)
+
     def call(self, answer: Callable[[], None]) -> None:
         """Let the thread that commits call this when it comes to it."""
         assert self._writer is not None
         self._writer.call(answer)
 
     def read(self, token: int, ids: list[int]) -> None:
-        """Read segments; ``on_read(token, [(segment_id, records), ...])``, b"" for what is gone or damaged."""
+        """Read segments; ``on_read(token, rows)`` gets a ReadRow for each."""
         assert self._reader is not None
         self._reader.submit(token, ids)
 
@@ -161,7 +131,7 @@ class Store:
     def stats(self) -> StoreStats:
         """A reading that waits for no lock; sizes are refreshed at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()
-        stats.file_bytes = _size(self._path) + _size(self._wal)
+        stats.file_bytes = file_bytes(self._path) + file_bytes(self._wal)
         if self._writer is not None:
             self._writer.report(stats)
         if self._reader is not None:
@@ -179,10 +149,3 @@ class Store:
         if self._lock is not None:
             self._lock.release()
             self._lock = None
-
-
-def _size(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except OSError:
-        return 0

@@ -55,7 +55,7 @@ class StoreStats:
         self.commit_ms_counts: list[int] = []  # as CommitTimes counts them
         self.commit_ms_sum = 0.0
         self.bytes_written = 0  # by the writer since the start, checkpoints included
-        self.damaged = 0  # segments that could not be read since the start
+        self.damaged = 0  # segments found corrupt since the start
 
 
 @final
@@ -79,7 +79,11 @@ class WriteMeter:
     def read(self) -> int:
         """Bytes since ``attach``."""
         if self._fd >= 0:
-            for line in os.pread(self._fd, 512, 0).splitlines():
+            try:
+                lines = os.pread(self._fd, 512, 0).splitlines()
+            except OSError:
+                return self.last
+            for line in lines:
                 if line.startswith(b"wchar:"):
                     self.last = int(line[6:]) - self._base
         return self.last

@@ -14,7 +14,9 @@ from typing import Final, final
 from gateway.core.batch import Batch
 from gateway.process import COURTESY, give_way
 from gateway.store import apply
-from gateway.store.connection import LOST, PAGE_BYTES, Connect, is_corrupt, one_line
+from gateway.store.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
+from gateway.store.deletes import DeferredDeletes
+from gateway.store.read_errors import ReadError, reading, retrying
 from gateway.store.spare import Spare, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
 from gateway.synced import is_read_only
@@ -29,16 +31,19 @@ _SLACK_PAGES: Final = 1024  # free pages that stay in the file: they will be nee
 _GAUGE_S: Final = 0.2
 _GAUGE_BYTES: Final = 1024 * 1024  # written; the budget is kept by what the gauge says
 _ROOM_BYTES: Final = 1024 * 1024  # never given to messages: taking them away writes a little, too
-
-# beside the database: the next start checks the whole file
-SUSPECT: Final = ".suspect"
+_SHRINK_AFTER_S: Final = 5.0  # under load, free pages are returned once they have been unused for this long
+_SHRINK_PAUSE_S: Final = 0.1
+_SHRINK_RETRY_S: Final = 60.0
+_BLOCKED_S: Final = 60.0  # commits fail on a bad sector for this long before the database is rebuilt
+_BLOCKED_GAP_S: Final = 20.0  # failures further apart are unrelated
+WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
 
 OnDone = Callable[[int, str | None], None]
 
 
 @final
 class Writer:
-    """Owns the connection that writes. After any failure it is dropped and opened anew."""
+    """Owns the connection that writes. After any failure but a read error it is dropped and opened anew."""
 
     def __init__(
         self,
@@ -71,7 +76,14 @@ class Writer:
         self._gauged_bytes = 0
         self._pages_used = 0
         self._free_bytes = 0
-        apply.prepare(connection)
+        self._free_pages = 0
+        self._gauge_error = ""
+        self._shrink_at = time.monotonic() + _SHRINK_AFTER_S
+        self._deferred = DeferredDeletes()
+        self._blocked: dict[bool, tuple[float, float]] = {}  # batch has messages -> first and last read error in a row
+        self._wal_held = 0  # bytes of the write-ahead log, if a reader kept the last checkpoint from finishing
+        self.wal_bytes_max = WAL_BYTES_LEAST
+        retrying(lambda: apply.prepare(connection))
         self._path = path
         self._file = _identity(path)
         self._gauge()
@@ -135,6 +147,7 @@ class Writer:
                 continue
             COURTESY.step_aside()
             reason = self._commit(job)
+            self._delete_deferred()
             if job.measure:
                 self._gauge()
             COURTESY.step_aside()
@@ -148,12 +161,11 @@ class Writer:
         try:
             refusal = self._refusal(batch)
             if refusal is None:
-                if self._connection is None:
-                    self._reopen()
-                assert self._connection is not None
-                COURTESY.step_aside()
-                apply.commit(self._connection, batch)
+                self._write(batch)
+                self._blocked.pop(bool(batch.segment_id), None)
                 refusal = self._lost() or self._unsynced()
+        except ReadError as error:
+            refusal = self._bad_sector(batch) or one_line(error)
         except Exception as error:  # whatever it was, the caller must hear of its batch
             refusal = one_line(error)
             if not isinstance(error, (sqlite3.Error, OSError)):
@@ -170,6 +182,48 @@ class Writer:
         self._commits += 1
         self._last_error = ""
         return None
+
+    def _write(self, batch: Batch) -> None:
+        try:
+            self._apply(batch, deletes=True)
+        except ReadError:
+            if not batch.dead_segments or batch.compacted:  # a compaction and its deletes belong together
+                raise
+            self._apply(batch, deletes=False)
+            self._deferred.add(batch.dead_segments)
+        except sqlite3.Error as error:
+            if not is_corrupt(error):
+                raise
+            self._reopen()  # corruption must show twice
+            self._apply(batch, deletes=True)
+
+    def _apply(self, batch: Batch, deletes: bool) -> None:
+        if self._connection is None:
+            self._reopen()
+        assert self._connection is not None
+        COURTESY.step_aside()
+        with reading():
+            apply.commit(self._connection, batch, deletes)
+
+    def _delete_deferred(self) -> None:
+        if self._connection is not None:
+            self._deferred.retry(self._connection)
+
+    def _bad_sector(self, batch: Batch) -> str | None:
+        """Ask for a restart when read errors have blocked commits for long although the disk as a whole works."""
+        now, kind = time.monotonic(), bool(batch.segment_id)
+        first, last = self._blocked.get(kind, (now, now))
+        if now - last > _BLOCKED_GAP_S:
+            first = now
+        self._blocked[kind] = first, now
+        if now - first < _BLOCKED_S:
+            return None
+        try:
+            self._connect().close()
+            self._suspect.touch()
+        except (sqlite3.Error, OSError):
+            return None
+        return f"{DAMAGED}: a page that commits need has been unreadable for {_BLOCKED_S:.0f} s"
 
     def _lost(self) -> str | None:
         """Deleted or replaced under a running broker: no start will ever open what goes on in the open file."""
@@ -198,13 +252,17 @@ class Writer:
             return f"{self._directory}: read-only file system"
         if not batch.segment_id:
             return None
+        if self._wal_held > self.wal_bytes_max:
+            self._checkpoint()
+            if self._wal_held > self.wal_bytes_max:
+                return f"write-ahead log full: another program keeps a read transaction open on {self._path}"
         size = len(batch.records) + len(batch.targets)
         least = max(self._min_free_bytes, _ROOM_BYTES)
         if _room(figures) - 2 * size - self._wal_bytes() >= least:
             return None
         self._checkpoint()
         # a fresh log is written over the old one, and free pages of the file are taken first
-        in_log = max(0, size - _file_bytes(self._wal))
+        in_log = max(0, size - file_bytes(self._wal))
         in_file = max(0, size + self._wal_bytes() - self._gauge() * PAGE_BYTES)
         left = self._free_bytes - in_log - in_file
         if left >= least:
@@ -213,6 +271,8 @@ class Writer:
 
     def _distrust(self, error: Exception) -> None:
         """Drop the connection after a failure: what a failed fsync left in its caches cannot be relied on."""
+        if isinstance(error, ReadError):
+            return  # its page cache lets commits continue
         if is_corrupt(error):
             with contextlib.suppress(OSError):
                 self._suspect.touch()
@@ -227,7 +287,8 @@ class Writer:
             self._connection = None
         connection = self._connect()
         try:
-            apply.prepare(connection)
+            with reading():
+                apply.prepare(connection)
         except BaseException:
             connection.close()
             raise
@@ -241,6 +302,23 @@ class Writer:
         grown = self._meter.last - self._gauged_bytes
         if grown >= _GAUGE_BYTES or time.monotonic() - self._gauged_at >= _GAUGE_S:
             self._gauge()
+        self._shrink_under_load()
+
+    def _shrink_under_load(self) -> None:
+        now = time.monotonic()
+        if self._last_error or self._upkeep_error or self._free_pages <= max(_SLACK_PAGES, self._pages_used // 4):
+            self._shrink_at = max(self._shrink_at, now + _SHRINK_AFTER_S)
+        elif now >= self._shrink_at:
+            if self._wal_held:  # vacuuming would only add to the write-ahead log
+                self._checkpoint()
+                self._shrink_at = now + _IDLE_S
+                return
+            # catch up when commits are rare, but take at most a fifth of the writer's time
+            while (worked := self._vacuum()) and self._gauge() > _SLACK_PAGES:
+                if not self._jobs.empty() or self._wal_held:
+                    break
+            pause = max(_SHRINK_PAUSE_S, 4 * (time.monotonic() - now)) if worked else _SHRINK_RETRY_S
+            self._shrink_at = time.monotonic() + pause
 
     def _checkpoint(self) -> None:
         if self._connection is None:
@@ -248,7 +326,9 @@ class Writer:
         try:
             if is_read_only(os.statvfs(self._directory)):
                 return  # what is written back would not be synced, and the log be taken for free
-            self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            with reading():
+                [(_, frames, copied)] = self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            self._wal_held = frames * PAGE_BYTES if copied < frames else 0
             self._wal_mark = self._meter.read()
             self._upkeep_error = ""
         except (sqlite3.Error, OSError) as error:
@@ -264,20 +344,30 @@ class Writer:
 
     def _tidy(self) -> float | None:
         """Give free pages back while nobody writes; the seconds until it wants to go on, None when done."""
+        self._delete_deferred()
         free = self._gauge()
-        if self._upkeep_error and self._connection is not None:
+        if (self._upkeep_error or self._wal_held) and self._connection is not None:
             self._checkpoint()
             return _IDLE_S
-        if self._connection is None or free <= _SLACK_PAGES:
-            return None
+        if free > _SLACK_PAGES and self._vacuum():
+            return _VACUUM_PAUSE_S
+        return _IDLE_S if self._deferred.count or self._gauge_error else None
+
+    def _vacuum(self) -> bool:
+        """Return some free pages to the file system; False if that failed."""
+        if self._connection is None:
+            return False
+        pages = min(_VACUUM_PAGES, self._free_pages - _SLACK_PAGES)
         try:
-            # its rows have no columns, which makes execute() stop after the first page
-            self._connection.executescript(f"PRAGMA incremental_vacuum({min(_VACUUM_PAGES, free - _SLACK_PAGES)})")
+            with reading():  # its rows have no columns, which makes execute() stop after the first page
+                self._connection.executescript(f"PRAGMA incremental_vacuum({pages})")
+        except ReadError:
+            return False  # the free pages are still used for new data
         except sqlite3.Error as error:
             self._upkeep_failed("vacuum", error)
-            return None
+            return False
         self._checkpoint()  # only this shortens the file
-        return _VACUUM_PAUSE_S
+        return True
 
     def _gauge(self) -> int:
         """Refresh the gauges; the number of free pages in the file."""
@@ -288,12 +378,17 @@ class Writer:
             self._free_bytes = _room(os.statvfs(self._directory))
             self._spare.restore(self._free_bytes, max(self._min_free_bytes, _ROOM_BYTES))
             if self._connection is not None:
-                pages, free = self._connection.execute(
-                    "SELECT page_count, freelist_count FROM pragma_page_count, pragma_freelist_count"
-                ).fetchone()
+                with reading():
+                    pages, free = self._connection.execute(
+                        "SELECT page_count, freelist_count FROM pragma_page_count, pragma_freelist_count"
+                    ).fetchone()
                 self._pages_used = pages - free
+            self._gauge_error = ""
         except (sqlite3.Error, OSError) as error:
-            _log.warning("the size of the store cannot be read: %s", one_line(error))
+            if one_line(error) != self._gauge_error:
+                self._gauge_error = one_line(error)
+                _log.warning("the size of the store cannot be read: %s", self._gauge_error)
+        self._free_pages = free
         return free
 
     def _wal_bytes(self) -> int:
@@ -303,13 +398,6 @@ class Writer:
 def _identity(path: Path) -> tuple[int, int]:
     found = path.stat()
     return found.st_dev, found.st_ino
-
-
-def _file_bytes(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except OSError:
-        return 0
 
 
 def _room(figures: os.statvfs_result) -> int:

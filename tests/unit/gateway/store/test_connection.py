@@ -27,9 +27,9 @@ def failure(code: int, text: str = "no\nway") -> sqlite3.Error:
 
 
 def test_damage_is_told_from_trouble() -> None:
-    damage = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT_INDEX, sqlite3.SQLITE_IOERR_READ)
+    damage = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT_INDEX)
     trouble = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY,
-               sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_WRITE)  # fmt: skip
+               sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_READ)  # fmt: skip
     assert all(is_damage(failure(code)) for code in damage)
     assert not any(is_damage(failure(code)) for code in trouble)
     assert is_damage(sqlite3.DatabaseError("check failed"))

@@ -60,7 +60,7 @@ def test_for_what_cannot_be_read_one_session_wants_everything(tmp_path: Path, da
     assert [row[1] for row in snapshot.sessions] == [UNREADABLE]
     assert [row[1] for row in snapshot.subscriptions] == ["#"]
     assert "no message is taken at QoS 1 or 2" in snapshot.damage[1]
-    assert store.read_now([7]) == [(7, b"")]
+    assert store.read_now([7]) == [(7, None)]
     store.close()
 
 
@@ -72,7 +72,7 @@ def test_no_commit_is_said_to_be_kept(tmp_path: Path) -> None:
     store.submit(Batch(3))
     store.read(5, [1, 2])
     assert told.done == [(3, "read-only: /data: Read-only file system")]
-    assert told.read == [(5, [(1, b""), (2, b"")])]
+    assert told.read == [(5, [(1, None), (2, None)])]
     stats = store.stats()
     assert (stats.failed_commits, stats.commits) == (1, 0)
     assert stats.last_error.startswith("read-only")

@@ -32,7 +32,8 @@ def test_a_blob_that_fails_its_checksum_is_left_out_and_named(opened: Open, path
     connection.execute("UPDATE segment SET targets = zeroblob(80) WHERE id = 50")
     connection.commit()
     connection.close()
-    snapshot = opened().snapshot
+    one = opened()
+    snapshot = one.snapshot
     assert snapshot.cursors == {6: b"d"}
     assert snapshot.retained == [("a", b"1")]
     assert snapshot.wills == [("press-5", b"")]
@@ -45,5 +46,10 @@ def test_a_blob_that_fails_its_checksum_is_left_out_and_named(opened: Open, path
         "the will of 'press-4' was damaged and is lost",
         "the Sparkplug record of 'birth 1 t' was damaged and is lost",
         "delayed message 4 was damaged and is lost",
-        "messages 50 to 59 were damaged and are lost",
+        "segment 50 of the message log was damaged: about 1 message(s) are lost",
     ]
+    assert len(list((path.parent / "quarantine").iterdir())) == 6
+    one.close()
+    again = opened().snapshot
+    assert again.damage == []
+    assert again.counters == snapshot.counters == [(0, "dropped.damaged", 4)]

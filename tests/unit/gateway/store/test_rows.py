@@ -27,7 +27,7 @@ def test_large_rows_are_read_each_time_they_are_asked_for() -> None:
     connection = sqlite3.connect(":memory:")
     connection.execute("CREATE TABLE bridge (key TEXT PRIMARY KEY, data BLOB)")
     connection.executemany("INSERT INTO bridge VALUES (?, ?)", [("b", b"2"), ("a", b"1"), ("c", b"3")])
-    rows = BridgeRows(connection, {"b"})
+    rows = BridgeRows(connection, ["a", "c"])
     assert list(rows) == [("a", b"1"), ("c", b"3")]
     one = iter(rows)
     assert next(one) == ("a", b"1")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.batch import Batch, Snapshot
+from gateway.core.batch import DAMAGE_COUNTER, Batch, SessionRow, Snapshot
 from gateway.store.migrations import create
 from gateway.store.salvage import beside
 from tests.unit.gateway.store.opened import Opened
@@ -49,25 +49,36 @@ def asides(path: Path) -> list[str]:
     return sorted(file.name for file in path.parent.glob("forebay.db.damaged-*"))
 
 
+def intact_sessions(snapshot: Snapshot) -> set[SessionRow]:
+    """Leave out those that were recovered from the index."""
+    marked = {sid for sid, name, _ in snapshot.counters if name == DAMAGE_COUNTER}
+    return {row for row in snapshot.sessions if row[0] not in marked or row[3] == 60}
+
+
+def old_counters(snapshot: Snapshot) -> set[tuple[int, str, int]]:
+    return {row for row in snapshot.counters if row[1] not in (DAMAGE_COUNTER, "dropped.damaged")}
+
+
 def total(snapshot: Snapshot) -> int:
     return sum(
         len(list(rows))
         for rows in (
-            snapshot.sessions, snapshot.cursors, snapshot.subscriptions, snapshot.retained, snapshot.wills,
-            snapshot.bridge, snapshot.delayed, snapshot.counters, snapshot.segments,
+            intact_sessions(snapshot), snapshot.cursors, snapshot.subscriptions, snapshot.retained, snapshot.wills,
+            snapshot.bridge, snapshot.delayed, old_counters(snapshot), snapshot.segments,
         )
     )  # fmt: skip
 
 
 def assert_nothing_invented(before: Snapshot, after: Snapshot) -> None:
-    assert set(after.sessions) <= set(before.sessions)
+    assert intact_sessions(after) <= set(before.sessions)
+    assert {row[:3] for row in after.sessions} <= {row[:3] for row in before.sessions}
     assert after.cursors.items() <= before.cursors.items()
     assert set(after.subscriptions) <= set(before.subscriptions)
     assert set(after.retained) <= set(before.retained)
     assert set(after.wills) <= set(before.wills)
     assert set(after.bridge) <= set(before.bridge)
     assert set(after.delayed) <= set(before.delayed)
-    assert set(after.counters) <= set(before.counters)
+    assert old_counters(after) <= set(before.counters)
     assert set(after.segments) <= set(before.segments)
 
 
@@ -200,7 +211,13 @@ def test_a_bad_root_without_a_rowid_costs_the_rows_in_it(opened: Open, path: Pat
     overwrite(path, pages_of(path, table, "interior")[0], bytes(PAGE))
     after = opened().snapshot
     assert_nothing_invented(before, after)
-    assert total(before) - total(after) == leaves - 1  # one row stands between any two leaves
+    lost = total(before) - total(after)
+    if table == "counter":  # some of its rows are the store's own
+        assert 0 < lost < leaves
+    else:
+        assert lost == leaves - 1  # one row stands between any two leaves
+    if table in ("retained", "will"):
+        assert (0, "dropped.damaged", lost) in after.counters
 
 
 def test_first_page_and_roots_at_once(opened: Open, path: Path) -> None:

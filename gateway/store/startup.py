@@ -1,0 +1,132 @@
+"""Opens the database at start-up: waits out read errors, repairs rows, and salvages only confirmed damage."""
+
+import errno
+import logging
+import sqlite3
+import time
+from pathlib import Path
+from typing import Final, final
+
+from gateway.core.batch import Snapshot
+from gateway.store import salvage
+from gateway.store.connection import PAGE_BYTES, SUSPECT, Connect, file_bytes, is_damage, one_line
+from gateway.store.load import load
+from gateway.store.migrations import migrate
+from gateway.store.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
+from gateway.store.repairs import Repairs
+from gateway.store.sectors import BadSectors, find_bad, still_bad
+
+_log: Final = logging.getLogger("forebay.store")
+
+BAD_SECTOR_S: Final = 20.0  # the same sectors must fail for this long before the database is rebuilt without them
+GIVE_UP_S: Final = 60.0
+_CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole after a crash
+_SMALLEST_BYTES: Final = 512  # of a database; SQLite takes a shorter file for a new one and writes over it
+
+
+@final
+class Startup:
+    """One attempt to open the database."""
+
+    def __init__(self, path: Path, connect: Connect) -> None:
+        self._path = path
+        self._connect = connect
+        self._wal = salvage.beside(path, "-wal")
+        self._suspect = salvage.beside(path, SUSPECT)
+        self._crashed = file_bytes(self._wal) > 0  # a clean end leaves no log
+        self._damage: list[str] = []
+        self._bad: BadSectors = {}
+        self._bad_since = 0.0
+
+    def open(self) -> tuple[Snapshot, sqlite3.Connection]:
+        """Raises sqlite3.Error, OSError or StoreError."""
+        failing_since, waited = 0.0, 0.0
+        while True:
+            try:
+                snapshot, connection = self._open_or_salvage(waited >= RETRY_S)
+                break
+            except (ReadError, OSError) as error:
+                if isinstance(error, OSError) and error.errno != errno.EIO:
+                    raise
+                if waited >= GIVE_UP_S:
+                    raise
+                if not failing_since:
+                    failing_since = time.monotonic()
+                    _log.warning("%s: %s; trying again", self._path, one_line(error))
+            time.sleep(min(1.0, PAUSE_S + waited / 10))
+            waited = time.monotonic() - failing_since
+        self._suspect.unlink(missing_ok=True)
+        snapshot.damage[:0] = self._damage
+        return snapshot, connection
+
+    def _open_or_salvage(self, skip_unreadable: bool) -> tuple[Snapshot, sqlite3.Connection]:
+        self._damage += salvage.finish_interrupted(self._path)
+        reason = ""
+        for _ in range(2):  # damage must show twice
+            try:
+                self._damage += salvage.set_aside_unreadable_log(self._path)
+                return self._open_file(self._needs_check(skip_unreadable), skip_unreadable)
+            except ReadError as error:
+                if not skip_unreadable:
+                    raise
+                reason = one_line(error)
+                break
+            except sqlite3.Error as error:
+                if not is_damage(error):
+                    raise
+                reason = one_line(error)
+        if not self._confirm_bad_sectors() and (self._bad or reason.startswith(READ_ERROR)):
+            raise ReadError
+        with reading():
+            self._damage += salvage.salvage(self._path, reason, self._bad)
+        self._bad = {}
+        return self._open_file(False, False)
+
+    def _needs_check(self, skip_unreadable: bool) -> bool:
+        if self._damage or self._suspect.exists():
+            return True
+        return self._crashed and not skip_unreadable and file_bytes(self._path) <= _CHECK_BYTES
+
+    def _confirm_bad_sectors(self) -> bool:
+        """Return whether the same sectors have been unreadable for BAD_SECTOR_S while the rest was readable."""
+        if self._bad and time.monotonic() - self._bad_since < BAD_SECTOR_S and still_bad(self._bad):
+            return False
+        before, self._bad = self._bad, {}
+        self._bad = find_bad(self._path, self._wal)
+        if self._bad and self._bad == before and time.monotonic() - self._bad_since >= BAD_SECTOR_S:
+            return True
+        self._bad_since = time.monotonic()
+        return False
+
+    def _open_file(self, check: bool, skip_unreadable: bool) -> tuple[Snapshot, sqlite3.Connection]:
+        size = file_bytes(self._path)
+        if 0 < size < _SMALLEST_BYTES:
+            raise sqlite3.DatabaseError("too short for a database")
+        if size % PAGE_BYTES and not file_bytes(self._wal):  # SQLite reads zeros there
+            raise sqlite3.DatabaseError("its end is missing")
+        connection = self._connect()
+        try:
+            with reading():
+                migrate(connection, self._path)
+                if check:
+                    verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+                    if verdict != "ok":
+                        raise sqlite3.DatabaseError(f"check failed: {' '.join(verdict.split())}")
+            return self._load(connection, skip_unreadable), connection
+        except BaseException:
+            connection.close()
+            raise
+
+    def _load(self, connection: sqlite3.Connection, skip_unreadable: bool) -> Snapshot:
+        repairs = Repairs()
+        snapshot = load(connection, repairs, skip_unreadable)
+        if first := snapshot.damage:  # a second read must agree
+            del snapshot
+            connection.execute("PRAGMA shrink_memory")
+            repairs = Repairs()
+            snapshot = load(connection, repairs, skip_unreadable)
+            if snapshot.damage != first:
+                raise ReadError
+        with reading():
+            repairs.apply(connection, self._path.parent)
+        return snapshot

@@ -1,0 +1,21 @@
+"""Builds batches with well-formed segments."""
+
+from gateway.core.batch import Batch
+from gateway.core.message import Message
+from gateway.core.record import TargetSet, number, pack_message, pack_segment_records, pack_segment_targets, pack_target
+
+
+def segment(id: int, payloads: list[bytes], step: int = 1) -> Batch:
+    """Queue the payloads for session 1, ``step`` log offsets apart."""
+    batch, targets, records = Batch(id), TargetSet(0, pack_target(1, 1, False, None), []), []
+    first = (id - 1) * len(payloads) * step + 1
+    for at, payload in enumerate(payloads):
+        message = Message(b"t", payload, 1, False, b"", at % 2 * 2**50)
+        message.received = at % 3
+        records += [number(step if at else 0), targets.index, pack_message(message)]
+        targets.messages += 1
+        targets.bytes += message.size
+    batch.segment_id, batch.segment_last = id, first + (len(payloads) - 1) * step
+    batch.targets = pack_segment_targets([targets], first, 0, 0)
+    batch.records = pack_segment_records([targets], first, records)
+    return batch
