@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.batch import PARTIAL
+from gateway.core.gaps import META_KEY
 from gateway.core.message import Message, Segment
 from gateway.core.model import LANE
 from gateway.core.part import Part
@@ -68,6 +69,7 @@ def _waiting(db: sqlite3.Connection, database: Path, client_id: str, show: Calla
     own: int = rows[0][0]
     [(first, last)] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
     states = {sid: _state(crc, state) for sid, crc, state in _query(db, "SELECT sid, crc, state FROM cursor")}
+    gaps = _gaps(db)
     told, segment_id = -1, 0
     select = "SELECT id, targets_crc, targets FROM segment WHERE id > ? AND id <= ? ORDER BY id LIMIT ?"
     while segments := _query(db, select, segment_id, last, _STEP_SEGMENTS):
@@ -81,7 +83,23 @@ def _waiting(db: sqlite3.Connection, database: Path, client_id: str, show: Calla
                     _, since, _, sets = unpack_segment_targets(targets)
                     wanted = any(target.sid % LANE == own for one in sets for target in one.targets)
             if wanted:
-                yield from _of_segment(db, segment_id, own, states, since)
+                yield from _of_segment(
+                    db, segment_id, own, states | gaps[segment_id] if segment_id in gaps else states, since
+                )
+
+
+def _gaps(db: sqlite3.Connection) -> dict[int, dict[int, SessionState]]:
+    """Return, by segment and sid, the position at which a queue passed over an unreadable segment (core/gaps.py)."""
+    found: dict[int, dict[int, SessionState]] = {}
+    for (text,) in _query(db, "SELECT value FROM meta WHERE key = ?", META_KEY):
+        for line in str(text).splitlines():
+            with suppress(ValueError):
+                state = SessionState()
+                head, ids, state.ahead = ([int(word) for word in field.split()] for field in line.split(";"))
+                sid, state.cursor, *_ = head
+                for id in ids:
+                    found.setdefault(id, {})[sid] = state
+    return found
 
 
 def _query(db: sqlite3.Connection, sql: str, *values: object) -> list[Any]:

@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from gateway.core.record import SessionState, pack_state
 from gateway.store.queues import QueueError, waiting
 from tests.harness import Broker
+from tests.unit.gateway.store.segments import segment
 from tests.wire import Wire
 
 DATABASE = "forebay.db"
@@ -48,3 +50,12 @@ def test_no_such_queue_and_no_database(tmp_path: Path) -> None:
     (tmp_path / DATABASE).write_bytes(b"no database at all, but long enough to look at")
     with pytest.raises(QueueError, match="damaged"):
         list(waiting(tmp_path / DATABASE, "x"))
+
+
+def test_messages_that_a_queue_passed_over_are_shown(opened, path: Path) -> None:
+    batch, state = segment(1, [b"1", b"2", b"3", b"4"]), SessionState()
+    state.cursor = 9
+    batch.sessions, batch.cursors = [(1, "c", 0, 60, 0)], {1: pack_state(state)}
+    batch.meta = {"log.gaps": "1 1 4 2;1;3"}
+    assert opened().commit(batch) is None
+    assert [one.message.payload for one in waiting(path, "c")] == [b"2", b"4"]
