@@ -7,7 +7,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core import paths
+from gateway.core import paths, session_state
 from gateway.core.anew import begin_anew
 from gateway.core.delivery import reserve_ids
 from gateway.core.lifecycle import detach, disconnect, go_on
@@ -155,7 +155,7 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
         core.dirty_session(s)
         core.lazy(now)
     s.client = c
-    s.version = c.version
+    session_state.connecting(core, s, c.version)
     c.session = s
     if s.client_id in core.uplinks.careful:
         c.window = 1

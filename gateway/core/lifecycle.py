@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core import backpressure, outer, pacing, probing, shares
+from gateway.core import backpressure, outer, pacing, probing, session_state, shares
 from gateway.core.authorize import connect_refusal
 from gateway.core.backlog import end, unload
 from gateway.core.delayed import OFFERS_DELAYED
@@ -195,7 +195,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         s = new_session(core, core.next_sid, client_id, expiry_s > 0)
         core.next_sid += 1
     s.client = c
-    s.version = p.version
+    session_state.connecting(core, s, p.version)
     s.expiry_s = expiry_s
     s.min_expiry_s = least
     s.deadline = 0
@@ -215,7 +215,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         withdraw_from(core, s, s.rights, now)
     if core.watches:
         probing.admitted(core, c, client_id, p, now)
-    answer = connack(core, c, p, present, assigned, expiry_s)
+    answer = connack(core, c, p, present and not s.incomplete, assigned, expiry_s)
     data = fit(answer, c.version, c.max_packet) or encode(answer, c.version)
     if s.durable or changed or p.will is not None or client_id in core.commit.wills:
         core.wait(CONNACKED, c, s, 0, data)
@@ -316,6 +316,7 @@ def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
         note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
         core.log.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
     core.send(c, data)
+    session_state.connected(core, s, now)
     go_on(core, c, s, now)
 
 

@@ -1,5 +1,7 @@
 """From what the store holds to a running core: sessions, groups, wills, retained messages, and who is owed what."""
 
+from bisect import bisect_left, bisect_right
+
 from mypy_extensions import i64
 
 from gateway.core import feed, full_store, gaps, ranks, session_state
@@ -159,7 +161,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
 
 
 def load_segments(core: Core, snapshot: Snapshot) -> None:
-    sent = [seq for _, _, _, seq in core.sent_loads]
+    sent = sorted([seq for _, _, _, seq in core.sent_loads])
     stored_gaps = gaps.stored(core, snapshot.meta)
     for id, last, data in snapshot.segments:
         part = Segment(id)
@@ -196,9 +198,8 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
                 else:
                     core.half[owed, id] = core.half.get((owed, id), 0) + stored.messages
                     core.needed[id] = segment
-        for seq in sent:
-            if part.first <= seq <= last:
-                core.needed[id] = segment
+        if sent and bisect_left(sent, part.first) < bisect_right(sent, last):
+            core.needed[id] = segment
     count_lost_gaps(core, stored_gaps)
     for segment in core.segments.values():
         if segment.expires:

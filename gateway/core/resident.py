@@ -2,6 +2,7 @@
 
 from mypy_extensions import i64
 
+from gateway.core import session_state
 from gateway.core.lifecycle import new_session
 from gateway.core.limits import NEVER
 from gateway.core.model import Session
@@ -19,7 +20,7 @@ def resident(core: Core, client_id: str) -> Session:
         s = new_session(core, core.next_sid, client_id, True)
         core.next_sid += 1
         s.expiry_s = NEVER
-        s.version = V5
+        session_state.connecting(core, s, V5)
         core.session_row(s, 0)
         core.commit.urgent = True
     return s

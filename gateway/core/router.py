@@ -28,6 +28,7 @@ from gateway.core import (
     reclaim,
     report,
     rules,
+    session_state,
     subscribe,
     upkeep,
 )
@@ -327,6 +328,7 @@ class Router:
         core.stopping = True
         for c in list(core.clients):
             lifecycle.disconnect(core, c, SERVER_SHUTTING_DOWN, now)
+        session_state.save_inflight(core)
         core.commit.lazy_at = now
 
     # out
