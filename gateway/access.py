@@ -67,8 +67,8 @@ class Access:
             damage.append(f"{self.path}: roles: expected a table of users and their roles; none of it holds")
             given_roles = {}
         damage += [f"{self.path}: {name}: unknown key" for name in table.keys() - {"roles", "rules", "bans"}]
-        self.roles = {user: role if isinstance(role, str) else "" for user, role in given_roles.items()}
         rules = list(self._good("rules", rows["rules"], _RULES.one, _RULES.allowed, damage))
+        self.roles = {user: role if isinstance(role, str) else "" for user, role in given_roles.items()}
         self.rules = [rule for rule in rules if rule != _removal(rule.username)]
         self.removed = {rule.username for rule in rules if rule == _removal(rule.username)} - self.roles.keys()
         self.bans = list(self._good("bans", rows["bans"], read_ban, f"a table with one of {', '.join(_KINDS)}", damage))
@@ -124,6 +124,9 @@ class Access:
             try:
                 yield read(row)
             except ValueError:
+                if name == "rules" and isinstance(row, dict) and ("deny" in row or "allow" not in row):
+                    # Skipping a denial would grant access.
+                    raise AccessError(f"{self.path}: rules: row {number}: expected {allowed}") from None
                 damage.append(f"{self.path}: {name}: row {number}: expected {allowed}; it does not hold")
 
     def _text(self) -> str:

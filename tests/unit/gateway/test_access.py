@@ -126,3 +126,11 @@ def test_bans_are_written_in_one_way() -> None:
     assert read_ban({"address": "10.0.0.5/24"}) == Ban("address", "10.0.0.0/24")
     assert read_ban({"address": "10.0.0.5/32"}) == Ban("address", "10.0.0.5")
     assert read_ban({"address": "FE80::1"}) == Ban("address", "fe80::1")
+
+
+@pytest.mark.parametrize("row", ['deny = "raed", topic = "a"', 'denny = "read", topic = "a"'])
+def test_a_mistyped_denial_is_an_error(access, row):
+    access.path.parent.mkdir()
+    access.path.write_text(f"rules = [{{ {row} }}]")
+    with pytest.raises(AccessError, match="row 1"):
+        access.reload()
