@@ -123,7 +123,7 @@ def settle_place(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) -
     segment = m.segment
     if segment is None:  # not written yet, and for this queue it never is
         b.count -= 1
-        b.bytes -= m.size
+        b.bytes = b.bytes - m.size if b.count else 0  # write_off() estimates
         done(core, m, b.sid)
         return
     if not in_order:
@@ -311,6 +311,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     for messages in (list(core.hold), core.commit.messages):
         for m in messages:
             if m.missing and b.sid not in (m.gone or ()) and any(backlog_of(t) is b for t in m.targets):
+                m.dropped = True
                 done(core, m, b.sid)
     b.owed = {}
     b.held.clear()

@@ -103,6 +103,11 @@ def done(core: Core, m: Message, sid: int) -> None:
 def answer(core: Core, m: Message) -> None:
     """Nothing is missing: its publisher may hear so, at the end of the turn with all that are done by then."""
     if m.answers and not m.done:
+        if m.dropped:
+            core.commit.acks.append(m)
+            core.commit.urgent = True
+            core.commit.counts_drops = True
+            return
         m.done = True
         c = m.client
         if not c.answering:

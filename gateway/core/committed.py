@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core import acks, earliest, lifecycle, subscribe
+from gateway.core import acks, earliest, feed, lifecycle, read_errors, subscribe
 from gateway.core.answers import release_acks
 from gateway.core.message import Message, PendingAck
 from gateway.core.model import Client, Group, Session
@@ -11,7 +11,7 @@ from gateway.core.pump import staged as sent_on
 from gateway.core.segments import written
 from gateway.core.shared import pump_group, pump_groups
 from gateway.core.stall import worked
-from gateway.core.state import CONNACKED, HISTORY, IDS, RELEASE, RETAINED, SEND, STAGED_SEND, Core, Waiter
+from gateway.core.state import CONNACKED, HISTORY, IDS, RELEASE, REPLAYED, RETAINED, SEND, STAGED_SEND, Core, Waiter
 
 
 def committed(core: Core, number: int, now: i64) -> None:
@@ -22,6 +22,8 @@ def committed(core: Core, number: int, now: i64) -> None:
         core.alarms.append("the disk answers again")
     worked(core, commit.whole)
     written(core, commit, now)
+    if core.read_errors.closing:
+        read_errors.close_recovered(core, now)
     if commit.drained:
         core.engine.recorded = commit.drained
         core.engine.news = True
@@ -79,6 +81,8 @@ def go_on(core: Core, w: Waiter, now: i64) -> None:
             acks.released(core, s, w.value, now)
         elif w.kind == RETAINED:
             subscribe.send_retained(core, s, now)
+        elif w.kind == REPLAYED:
+            feed.replayed(core, s, w.data.decode(), now)
         elif w.kind == HISTORY:
             assert s.backlog is not None
             earliest.count(core, s.backlog, now)

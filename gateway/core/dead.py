@@ -73,5 +73,6 @@ def end(core: Core, one: Dead, now: i64) -> None:
     if b is None or b.ended or not d.held:
         return  # its session has ended, and with it all that was there
     core.ledger.drop(b.sid, one.reason, 1)
+    d.message.dropped = True
     settle(core, b, d, now)
     pump(core, s, now)

@@ -132,6 +132,7 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
     else:
         core.ledger.drop(s.sid if s.ranks is None else drop_sid(core, s, d), reason, 1)
     if b is not None:
+        d.message.dropped = True
         settle(core, b, d, now)
 
 

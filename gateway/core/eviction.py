@@ -92,6 +92,7 @@ def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) ->
         take(b, d)
     if not d.counted:
         forget_inflight(core, s, d)
+    d.message.dropped = True
     settle(core, b, d, now)
     if d.counted:  # it keeps its slot of the window, and may yet be acknowledged
         d.backlog = Backlog(0, 0)

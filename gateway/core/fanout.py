@@ -84,6 +84,7 @@ def turn_away(core: Core, b: Backlog, m: Message, now: i64) -> None:
     if b.live:
         b.loaded = m.seq
     core.ledger.drop(b.sid, QUEUE_FULL, 1)
+    m.dropped = True
     settle_place(core, b, m, False, now)
 
 

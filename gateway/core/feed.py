@@ -17,10 +17,10 @@ from gateway.core.hold import may_hold
 from gateway.core.message import Message
 from gateway.core.model import Feed, Session, Target
 from gateway.core.pump import pump
-from gateway.core.queue import deliver0, offer, waiting
+from gateway.core.queue import deliver0, offer, queue_full, waiting
 from gateway.core.ranks import lane
 from gateway.core.stall import no_room
-from gateway.core.state import Core
+from gateway.core.state import REPLAYED, Core
 from gateway.core.topics import Subscription
 
 PENDING: Final = 0x40  # that flag, in a reserved bit of the options
@@ -116,8 +116,17 @@ def finish(core: Core, s: Session, f: Feed, now: i64) -> bool:
             return False
         store_row(core, s, f.subscription.filter, 0)
         core.lazy(now)
+    elif f.subscription.flagged:
+        core.wait(REPLAYED, None, s, 0, f.subscription.filter.encode())
     s.feeds.popleft()
     return True
+
+
+def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
+    """One batch took all retained messages of a subscription, and is on disk: clear the flag."""
+    if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
+        store_row(core, s, filter, pending_flag(s, filter))
+        core.commit.lazy_at = now
 
 
 def into_queue(core: Core, s: Session, f: Feed, kept: Message, now: i64) -> None:
@@ -151,7 +160,7 @@ def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
     limits = core.limits
     most: i64 = limits.max_mqueue_len
     bytes_max: i64 = limits.max_mqueue_bytes
-    if ahead >= (most // 2 if most else QUEUE_MESSAGES):
+    if ahead >= (most // 2 if most else QUEUE_MESSAGES) or queue_full(core, s, m.topic, m.size):
         return False
     return bytes_max == 0 or s.queue_bytes + m.size <= bytes_max // 2
 

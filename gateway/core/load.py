@@ -128,10 +128,15 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
         core.sent_loads.append((s, packet_id, owner, seq))
         core.next_seq = max(core.next_seq, seq + 1)
     for packet_id in state.released:
-        d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
-        d.state = RELEASED
-        d.packet_id = packet_id
-        s.inflight[packet_id] = d
+        restore_released(s, packet_id)
+
+
+def restore_released(s: Session, packet_id: int) -> None:
+    """Schedule a PUBREL. Without it the client would take the next message with this id for a duplicate."""
+    d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
+    d.state = RELEASED
+    d.packet_id = packet_id
+    s.inflight[packet_id] = d
 
 
 def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
@@ -304,6 +309,8 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         gaps.save(core, now)
     for owner_session, packet_id, owner, seq in core.sent_loads:
         restore_sent(core, owner_session, packet_id, owner, seq, read)
+        if packet_id > 0 and packet_id not in owner_session.inflight:  # QoS 2, with a corrupt or unreadable record
+            restore_released(owner_session, packet_id)
     for b in all_backlogs(core):
         b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
         b.loaded = b.cursor

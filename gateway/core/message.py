@@ -86,6 +86,7 @@ class Message(PendingAck):
         self.missing: i64 = 0  # of them, how many have neither acknowledged nor ended
         self.gone: list[int] | None = None  # sids of the others
         self.answers: bool = False  # its publisher waits: it is its own pending PUBACK, ``client`` is set
+        self.dropped: bool = False  # by a queue, so its PUBACK waits until that count is on disk
         self.until: i64 = 0  # gateway ms to which its insert is held back
         self.waits: bool = False  # it may not leave before its commit
         self.promised: bool = False  # a will or a delayed one: nobody is there to be told that it cannot be kept

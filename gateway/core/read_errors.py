@@ -10,7 +10,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core import earliest, gaps
-from gateway.core.backlog import owner_name
+from gateway.core.backlog import online, owner_name
 from gateway.core.batch import ReadRow
 from gateway.core.fanout import one_kept
 from gateway.core.ledger import DAMAGED
@@ -18,7 +18,7 @@ from gateway.core.model import Backlog, Gap, Target
 from gateway.core.part import Part
 from gateway.core.readahead import RETRY_MS_MAX, owed_target, placed, request
 from gateway.core.shared import pump_owner
-from gateway.core.stall import disk_behind
+from gateway.core.stall import disk_behind, must_wait
 from gateway.core.state import Core, Reading
 
 LASTING_MS: Final = 5000  # after which a queue may pass over what it cannot read
@@ -64,13 +64,22 @@ def probed(core: Core, b: Backlog, rows: list[ReadRow]) -> None:
         retry.local = all(data is not None for _, data in rows)
 
 
-def check(core: Core, now: i64) -> None:
-    """Once a second: close what was recovered, retry one gap, and end the alarm."""
-    errors = core.read_errors
-    for b in list(errors.gapped):
+def close_recovered(core: Core, now: i64) -> None:
+    """Close the gaps whose copies are on disk, with the next commit: until then a restart would copy them again."""
+    core.read_errors.closing = False
+    for b in list(core.read_errors.gapped):
         for gap in gaps.of(b):
             if gap.recovered and _copies_stored(gap):
                 _close(core, b, gap, now)
+                core.commit.lazy_at = now
+            elif gap.recovered:
+                core.read_errors.closing = True
+
+
+def check(core: Core, now: i64) -> None:
+    """Once a second: close what was recovered, retry one gap, and end the alarm."""
+    errors = core.read_errors
+    close_recovered(core, now)
     if errors.gapped:
         _retry_gap(core)
     elif errors.failed_at and now - errors.failed_at > QUIET_MS:
@@ -95,8 +104,10 @@ def _retry_gap(core: Core) -> None:
 def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
     """Append what a gap has yielded to its queue."""
     core.read_errors.recovering = False
-    if disk_behind(core):
+    if disk_behind(core) or core.stopping:
         return
+    if must_wait(core) and (b.count or not online(b)):
+        return  # a full store takes copies only when they are delivered next
     progress = False
     for _, parts in placed(core, reading, rows, None):
         for id, part in parts.items():
@@ -106,6 +117,7 @@ def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
                 _requeue(core, b, gap, part)
                 progress = True
     if progress:
+        core.read_errors.closing = True
         pump_owner(core, b, now)
         _retry_gap(core)
 

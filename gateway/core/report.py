@@ -97,7 +97,7 @@ def queued_bytes(s: Session) -> int:
     own = s.backlogs()
     size: int = s.queue_bytes
     if own:
-        size += sum([b.bytes for b in own]) - sum([d.message.size for d in in_flight(s, own)])
+        size += waiting_bytes(own, in_flight(s, own))
     return size
 
 
@@ -107,8 +107,12 @@ def in_flight(s: Session, of: list[Backlog]) -> list[Delivery]:
 
 
 def group_bytes(b: Backlog) -> int:
-    size: int = b.bytes - sum([d.message.size for d in b.held])
-    return size
+    return waiting_bytes([b], list(b.held))
+
+
+def waiting_bytes(queues: list[Backlog], sent: list[Delivery]) -> int:
+    """A queue's bytes are an estimate once it has lost records of unknown size, and may be too low."""
+    return max(0, sum([int(b.bytes) for b in queues]) - sum([int(d.message.size) for d in sent]))
 
 
 def rank_rows(core: Core, s: Session) -> list[Row]:
@@ -124,7 +128,7 @@ def rank_rows(core: Core, s: Session) -> list[Row]:
             if b is not None:
                 sent = in_flight(s, [b])
                 n += b.count - len(sent)
-                size += b.bytes - sum([d.message.size for d in sent])
+                size += waiting_bytes([b], sent)
         rows.append({"priority": r.priority, "queue_messages": n, "queue_bytes": size, "dropped": lost})
     return rows
 

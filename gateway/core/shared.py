@@ -62,6 +62,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             if d.message.deadline and d.message.deadline < now:
                 pop(b)
                 core.ledger.drop(g.sid, EXPIRED, 1)
+                d.message.dropped = True
                 settle(core, b, d, now)
                 continue
             if d.message.waits:

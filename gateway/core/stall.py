@@ -8,11 +8,11 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.batch import Batch
-from gateway.core.commits import answer, backlog_of, close, pack, position, prune, rows, sid_of, state_of
+from gateway.core.commits import answer, backlog_of, close, pack, position, prune, rows, sid_of
 from gateway.core.message import Message
 from gateway.core.model import LANE, STAGED, Session
 from gateway.core.record import pack_state, unpack_state
-from gateway.core.state import HISTORY, STAGED_SEND, Commit, Core, Waiter
+from gateway.core.state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
 
 RETRY_MS: Final = 500
 
@@ -67,7 +67,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
         hand_on(core, open, fresh)
     else:
         close(core, open, now)
-        if open.idle() and not lazy:
+        if open.idle() and not lazy and not open.counts_drops:
             open.urgent = False  # all that it was for has been acknowledged meanwhile
             open.acks.clear()
             return None
@@ -85,18 +85,24 @@ def take_batch(core: Core, now: i64) -> Batch | None:
 def put_off(core: Core, open: Commit, now: i64) -> None:
     """The store did not take this commit with its messages: now it goes without them."""
     core.stall_at = now + RETRY_MS
+    unwritten = {int(m.seq) for m in open.messages}
     take_back(core, open)
     hand_on(core, open, core.commit)
     for sid, row in open.cursors.items():
-        s = core.by_sid.get(sid)
-        if s is not None:
-            open.cursors[sid] = state_of(core, s)
-        elif sid < LANE and sid not in core.group_by_sid:
-            state = unpack_state(row)  # it has ended meanwhile; until that is on disk it must not count on them
-            state.awaiting = []
-            state.sent = []
-            open.cursors[sid] = pack_state(state)
+        if sid < LANE and sid not in core.group_by_sid:
+            open.cursors[sid] = without_messages(core, core.by_sid.get(sid), row, unwritten)
     left_out(core)
+
+
+def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[int]) -> bytes:
+    """Remove the QoS 2 state of postponed messages from a session's row. ``s`` is None if it has ended since.
+
+    The cursor stays as it was: the drop counts and gaps that explain a later one are in the next commit.
+    """
+    state = unpack_state(row)
+    state.sent = [sent for sent in state.sent if sent[2] not in unwritten]
+    state.awaiting = [id for id in state.awaiting if s is not None and s.awaiting.get(id) != core.commit.number]
+    return pack_state(state)
 
 
 def carries(open: Commit) -> bool:
@@ -143,6 +149,7 @@ def still_owed(core: Core, m: Message) -> None:
             gone.append(sid_of(t))
     m.gone = gone
     m.missing = len(m.targets) - len(gone)
+    m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())  # perhaps with its whole queue
     if m.missing == 0:
         answer(core, m)
 
@@ -157,6 +164,7 @@ def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
     if open.waits_since and (not fresh.waits_since or open.waits_since < fresh.waits_since):
         fresh.waits_since = open.waits_since
     fresh.urgent = True
+    fresh.counts_drops = fresh.counts_drops or open.counts_drops
     hand_on_rows(open.retained, fresh.retained)
     hand_on_rows(open.bridge, fresh.bridge)
     # published with a message that waits now: that and the end of its own waiting are one transaction
@@ -198,7 +206,7 @@ def hand_on_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) 
 def needs_message(w: Waiter) -> bool:
     """The first sending of a QoS 2 delivery whose message is not on its way to the disk; what reads all that is."""
     s = w.session
-    if w.kind == HISTORY:
+    if w.kind == HISTORY or w.kind == REPLAYED:
         return True
     if w.kind != STAGED_SEND or s is None:
         return False

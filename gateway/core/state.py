@@ -33,6 +33,7 @@ RELEASE: Final = 3  # PUBREL of a QoS 2 delivery
 IDS: Final = 4  # packet ids up to ``value`` may be used
 RETAINED: Final = 5  # retained messages for the new subscriptions of a session
 HISTORY: Final = 6  # all of the time before a session that begins with the earliest is on disk
+REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
 
 # a crash sends over an uplink again what its row does not say: that is written after so many messages, or in a second
 LOOSE_MAX: Final = 16
@@ -85,6 +86,7 @@ class Commit:
         self.dead: list[int] = []
         self.compacted: list[tuple[int, int, bytes, bytes]] = []
         self.freed: i64 = 0  # bytes of the log that those two give up
+        self.counts_drops: bool = False  # a PUBACK waits for its drop counts
         self.measure: bool = False
         self.counters: list[tuple[int, str, int]] = []
         self.meta: dict[str, int | str] = {}
@@ -139,6 +141,7 @@ class ReadErrors:
     def __init__(self) -> None:
         self.retries: dict[Backlog, ReadRetry] = {}
         self.gapped: dict[Backlog, bool] = {}  # queues with gaps, the next to be retried first
+        self.closing: bool = False  # a recovered gap waits for the commit of its copies
         self.recovering: bool = False  # a gap is being read
         self.failed_at: i64 = 0  # gateway ms of the last error, 0 = the alarm is off
 

@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.acl import Rights
 from gateway.core.backlog import end
 from gateway.core.earliest import begin
-from gateway.core.feed import add, pending_flag
+from gateway.core.feed import PENDING, add, pending_flag
 from gateway.core.ledger import SESSION_END
 from gateway.core.model import Backlog, Client, Group, Session
 from gateway.core.outer import asked
@@ -99,13 +99,15 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
             if known:  # asked for once more before it was answered: retained messages come once for both
                 s.fresh = [other for other in s.fresh if other.filter != f.filter]
             s.fresh.append(sub)
+            if s.durable and qos:
+                sub.flagged = core.retained.peek(core.retained.scan(f.filter)) is not None
     if s.durable:
         key = (s.sid, f.filter)
         core.commit.unsubscribed.pop(key, False)
         core.commit.subscriptions[key] = (
             s.sid,
             f.filter,
-            sub.options | (pending_flag(s, f.filter) if known else 0),
+            sub.options | (PENDING if sub.flagged else 0) | (pending_flag(s, f.filter) if known else 0),
             identifier,
         )
         core.commit.urgent = True

@@ -29,6 +29,7 @@ class Subscription:
         self.retain_as_published = retain_as_published
         self.retain_handling = retain_handling
         self.identifier = identifier
+        self.flagged: bool = False  # it was stored with retained messages still to come (feed.py)
 
     @property
     def options(self) -> int:

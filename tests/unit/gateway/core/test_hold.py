@@ -138,7 +138,9 @@ def test_a_refusal_is_an_acknowledgement(broker: MemoryBroker, code: int) -> Non
     pid = sender.publish("t/a")
     station.puback(*station.pids(mqtt.PUBLISH), code=code)
     assert acknowledged(sender) == [pid]
-    assert batches(broker) == before
+    assert batches(broker) == before + 1  # for the count alone
+    assert broker.store.counters[0, "dropped.refused"] == 1
+    assert not broker.store.segments
 
 
 def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: MemoryBroker) -> None:
@@ -275,10 +277,11 @@ def test_the_end_of_a_session_is_a_counted_drop_and_an_answer(
     assert acknowledged(sender) == sent[:1]
     broker.hold()
     way(broker, station)
-    assert acknowledged(sender) == sent[1:]
+    assert acknowledged(sender) == []  # until the count is on disk
     drops = broker.router.status(broker.now)["drops"]
     assert drops == {"session_end": 2}
     broker.release()
+    assert acknowledged(sender) == sent[1:]
     broker.advance(2000)
     assert not broker.store.segments
 

@@ -1,0 +1,114 @@
+"""Faults that the simulation found, each reduced to a few steps."""
+
+import pytest
+
+from tests import wire_format as mqtt
+from tests.core_rig import broker, connect, pretend_usage
+from tests.pressure_rig import break_reads, collect, drops, numbers, offline, payload, send, status
+
+
+def test_a_retried_commit_stores_no_cursor_without_its_drop_count():
+    b = broker()
+    offline(b, "collector", "t")
+    send(b, "t", range(3))
+    publisher = connect(b, "p", clean=True, expiry=0)
+    b.hold()
+    b.router.core.dirty_session(b.router.core.sessions["collector"])
+    publisher.publish("t", b"3", 1)
+    b.router.discard("collector", b.now)
+    b.fail()
+    b.release_one()
+    b.crash()
+    assert collect(b, "collector") == [0, 1, 2]
+
+
+def test_the_puback_of_a_dropped_message_waits_for_its_count():
+    b = broker()
+    offline(b, "collector", "t")
+    publisher = connect(b, "p", clean=True, expiry=0)
+    b.hold()
+    publisher.publish("t", b"0", 1)
+    publisher.publish("t", b"1", 1)
+    b.router.discard("collector", b.now)
+    b.release_one()
+    publisher.expect("PUBACK")
+    publisher.expect_nothing()
+    b.release()
+    publisher.expect("PUBACK")
+    b.crash()
+    assert drops(b, "collector") == {"discarded": 2}
+
+
+@pytest.mark.parametrize("commits", [1, 3])
+def test_retained_messages_survive_a_crash_after_the_suback(commits):
+    b = broker()
+    connect(b, "p").put("t", b"7", 1, retain=True)
+    client = connect(b, "collector")
+    b.hold()
+    client.link.send(mqtt.subscribe([("t", 1)], 1, 5))
+    for _ in range(commits):
+        b.release_one()
+    client.expect("SUBACK")
+    b.crash()
+    assert collect(b, "collector") == [7]
+
+
+def test_retained_messages_wait_for_room_under_the_memory_limit():
+    b = broker(waiting_bytes_max=20_000, max_inflight=1)
+    publisher = connect(b, "p")
+    for number in range(20):
+        publisher.put(f"t/{number}", payload(number, 10_000), 1, retain=True)
+    client = connect(b, "panel", clean=True, expiry=0)
+    client.subscribe("t/#", qos=1)
+    assert numbers(client) == list(range(20))
+
+
+def test_a_qos_2_id_is_released_when_its_record_is_corrupt_at_the_start():
+    b = broker()
+    connect(b, "collector").subscribe("t", qos=2)
+    connect(b, "p").put("t", b"0", 2)
+    b.store.segments[1] = (*b.store.segments[1][:2], b"")
+    b.crash()
+    connect(b, "collector").expect("PUBREL")
+
+
+def test_queued_bytes_are_not_negative_after_corruption():
+    b = broker()
+    offline(b, "collector", "t")
+    send(b, "t", [0], 10_000)
+    send(b, "t", [1], 10)
+    b.store.segments[2] = (*b.store.segments[2][:2], b"")
+    connect(b, "collector")
+    assert drops(b, "collector") == {"damaged": 1}
+    assert status(b)["queue"]["bytes"] == 0
+
+
+def with_readable_gap():
+    b = broker()
+    offline(b, "collector", "t")
+    send(b, "t", range(2))
+    bad = break_reads(b)
+    bad.add(1)
+    client = connect(b, "collector")
+    b.advance(12_000)
+    assert numbers(client) == [1]
+    client.drop()
+    b.advance(2000)
+    bad.clear()
+    return b
+
+
+def test_a_recovered_range_is_not_queued_again_after_a_restart():
+    b = with_readable_gap()
+    b.advance(1000)
+    b.crash()
+    b.advance(3000)
+    assert collect(b, "collector") == [0]
+
+
+def test_a_full_store_takes_no_recovered_copies_for_an_offline_session():
+    b = with_readable_gap()
+    pretend_usage(b, b.limits.store_bytes_max)
+    b.hold()
+    b.advance(2000)
+    assert status(b)["store"]["unreadable_messages"] == 1
