@@ -1,0 +1,80 @@
+"""Undo one fix in this process, then print the first seed that fails in the expected way.
+
+    python -m tests.property.simulation.reverts NAME
+
+It rewrites functions in memory, so it needs the interpreted tree.
+"""
+
+import inspect
+import re
+import sys
+from collections.abc import Callable
+from typing import NamedTuple
+
+from gateway.core.backpressure import _gate
+from gateway.core.discard import discard
+from gateway.core.load import finish
+from gateway.core.readahead import placed
+from gateway.core.reclaim import arrived
+from gateway.core.retention import drop_oldest
+from gateway.core.shares import admits_retained
+from gateway.core.wills import ingest_will
+from tests.property.simulation.run import Simulation
+
+
+class Revert(NamedTuple):
+    features: str  # that a seed needs to show the fault
+    symptom: str  # a pattern for the failure
+    function: Callable
+    fixed: str
+    faulty: str
+
+
+REVERTS = {
+    "read_error_deletes_messages": Revert(
+        "failing_reads", "dropped: damaged", placed, 'data.get(id, b"")', 'data.get(id) or b""'
+    ),
+    "repeated_will_corrupts_a_record": Revert(
+        "wills sparkplug", "dropped: damaged|index out of range", ingest_will, "late == REPEATED", "False"
+    ),
+    "backpressure_pauses_acknowledgements": Revert("quota", "stuck:", _gate, "paused.goodbye is None", "False"),
+    "purge_strands_shared_messages": Revert("purge shared", "stuck:", discard, " and d.group is None", ""),
+    "retained_messages_have_no_limit": Revert(
+        "quota retained", "quota:|stuck:", admits_retained, "old is not None and size <= old.size", "True"
+    ),
+    "sparse_session_pins_the_log": Revert(
+        "quota", "stuck:|dropped: evicted", arrived, "compaction.compact(core, found)", "pass"
+    ),
+    "retention_skips_inflight_qos_2": Revert(
+        "retention crashes", "stuck:|negative:", drop_oldest, "not b.restored and ", ""
+    ),
+    "qos_2_id_is_never_released": Revert(
+        "crashes failing_reads", "missing PUBRELs", finish, "restore_released(owner_session, packet_id)", "pass"
+    ),
+}
+
+
+def main(name: str) -> None:
+    revert = REVERTS[name]
+    function = revert.function
+    source = inspect.getsource(function)
+    assert source.count(revert.fixed) == 1, f"{function.__name__} has changed: update the revert {name}"
+    compiled: dict[str, Callable] = {}
+    exec(source.replace(revert.fixed, revert.faulty), function.__globals__, compiled)
+    original, function.__code__ = function.__code__, compiled[function.__name__].__code__
+    for seed in range(3000):
+        simulation = Simulation(seed)
+        try:
+            if all(map(simulation.scenario.has, revert.features.split())):
+                simulation.run()
+        except Exception as error:
+            if re.search(revert.symptom, str(error)):
+                function.__code__ = original
+                Simulation(seed).run()  # with the fix, the same seed must pass
+                print(f"caught by seed {seed}: {error}")
+                return
+    sys.exit(f"no seed catches {name}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

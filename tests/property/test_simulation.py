@@ -1,0 +1,24 @@
+"""Fixed seeds of the simulation. FOREBAY_SIMULATION_SEEDS=START:STOP selects others."""
+
+import os
+
+import pytest
+
+from tests.property.simulation.run import Simulation, seed_range
+
+SEEDS = seed_range(os.environ.get("FOREBAY_SIMULATION_SEEDS", "0:300"))
+CHUNKS = [SEEDS[at : at + 50] for at in range(0, len(SEEDS), 50)]
+
+
+@pytest.mark.parametrize("seeds", CHUNKS, ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
+def test_acknowledged_messages_are_delivered_or_counted(seeds: range) -> None:
+    for seed in seeds:
+        Simulation(seed).run()
+
+
+def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) -> None:
+    Simulation(1, tracing=True).run()
+    trace = capsys.readouterr().out
+    Simulation(1, tracing=True).run()
+    assert "collector <- PUBLISH" in trace
+    assert capsys.readouterr().out == trace
