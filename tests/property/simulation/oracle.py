@@ -36,6 +36,8 @@ class Oracle:
                 assert self._may_drop(self.roles[name], reason), f"dropped: {reason} is not allowed for {name}"
         quota, peak = self.scenario.quota, self.broker.peak_bytes
         limit = quota + quota // 8 + self.broker.largest_commit_bytes
+        if DEAD_LETTERS in self.roles:  # a full store takes them, even while another session holds the original
+            limit += sum([len(m.payload) + RECORD_BYTES for m in self.history.messages if m.refused])
         assert not quota or peak <= limit, f"quota: the store grew to {peak} bytes of {quota}"
 
     def _may_drop(self, role: Role, reason: str) -> bool:
