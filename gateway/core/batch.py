@@ -34,6 +34,7 @@ class Batch:
         self.records: bytes = b""
         self.dead_segments: list[int] = []  # settled by all: delete
         self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
+        self.freed: int = 0  # bytes that the dead and compacted segments give up, roughly
         self.measure: bool = False  # the store's size must be up to date when this commit is reported
         self.sessions: list[SessionRow] = []  # insert or replace
         self.gone: list[int] = []  # sids: delete session, cursor and subscriptions (before the inserts of this batch)

@@ -365,6 +365,7 @@ def pack(open: Commit) -> Batch:
     if open.compacted:
         dead = set(open.dead)
         batch.compacted = [row for row in open.compacted if row[0] not in dead]
+    batch.freed = open.freed
     batch.measure = open.measure
     batch.sessions = list(open.sessions.values())
     batch.gone = open.gone

@@ -19,13 +19,15 @@ class DeferredDeletes:
 
     def __init__(self) -> None:
         self.count = 0
+        self.bytes = 0  # that they will free, roughly
         self._groups: deque[list[int]] = deque()
         self._pause_s = _PAUSE_S_MIN
         self._due = 0.0
 
-    def add(self, ids: list[int]) -> None:
+    def add(self, ids: list[int], size: int) -> None:
         if ids := ids[: _IDS_MAX - self.count]:
             self.count += len(ids)
+            self.bytes += size
             self._groups.appendleft(ids)
             self._pause_s, self._due = _PAUSE_S_MIN, 0.0
 
@@ -39,6 +41,7 @@ class DeferredDeletes:
             ids = self._groups.popleft()
             try:
                 delete_segments(connection, ids)
+                self.bytes -= self.bytes * len(ids) // self.count
                 self.count -= len(ids)
                 self._pause_s = _PAUSE_S_MIN
             except sqlite3.Error:

@@ -112,8 +112,11 @@ class Writer:
             self._connection = None
 
     def used_bytes(self) -> int:
-        """Of the pages in use, with those that are still in the log."""
-        return self._pages_used * PAGE_BYTES
+        """Of the pages in use, with those that are still in the log.
+
+        Deferred deletes count as done, or a full store would evict again and again to make the same room.
+        """
+        return max(0, self._pages_used * PAGE_BYTES - self._deferred.bytes)
 
     def report(self, stats: StoreStats) -> None:
         """Fill in the writer's figures."""
@@ -190,7 +193,7 @@ class Writer:
             if not batch.dead_segments or batch.compacted:  # a compaction and its deletes belong together
                 raise
             self._apply(batch, deletes=False)
-            self._deferred.add(batch.dead_segments)
+            self._deferred.add(batch.dead_segments, batch.freed)
         except sqlite3.Error as error:
             if not is_corrupt(error):
                 raise

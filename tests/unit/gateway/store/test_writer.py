@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 from gateway.core.batch import Batch
+from gateway.store import apply, deletes
 from gateway.store.connection import connect
+from gateway.store.read_errors import ReadError
 from gateway.store.spare import Spare
 from gateway.store.writer import Writer
 from tests.forced import force_read_only, give_back, needs_root
@@ -202,3 +204,31 @@ def test_compaction_frees_pages_and_is_measured_before_it_is_reported(opened: Ca
     assert one.commit(batch) is None
     assert before - one.store.used_bytes() > 90 * 4096
     assert one.read(1, 2) == [(1, b"small"), (2, b"")]
+
+
+def test_deferred_deletes_do_not_count_against_the_quota(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    one = opened(durability="os")
+    for number in (1, 2):
+        batch = Batch(number)
+        batch.segment_id = batch.segment_last = number
+        batch.records, batch.measure = bytes(100_000), True
+        assert one.commit(batch) is None
+    before, commit = one.store.used_bytes(), apply.commit
+
+    def unreadable(*_: object) -> None:
+        raise ReadError
+
+    monkeypatch.setattr(deletes, "delete_segments", unreadable)
+    monkeypatch.setattr(apply, "commit", lambda to, batch, delete: unreadable() if delete else commit(to, batch, False))
+    batch = Batch(3)
+    batch.dead_segments, batch.freed, batch.measure = [1], 100_000, True
+    assert one.commit(batch) is None
+    assert one.store.used_bytes() == before - 100_000
+    monkeypatch.undo()
+    deadline = time.monotonic() + WAIT_S
+    while one.read(1) != [(1, b"")] and time.monotonic() < deadline:
+        time.sleep(0.05)
+    batch = Batch(4)
+    batch.measure = True
+    assert one.commit(batch) is None
+    assert 90_000 < before - one.store.used_bytes() < 110_000
