@@ -21,6 +21,7 @@ from gateway.core.state import Core
 from gateway.core.uplink import DEAD_PREFIX, SESSION_PREFIX
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
+TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
 ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledged
 
 
@@ -56,6 +57,8 @@ def victims(core: Core) -> list[Holder]:
     if not holders:
         return []
     room = core.quota.log_bytes
+    least: i64 = room // len(holders) // TINY
+    holders = [h for h in holders if h.bytes >= least] or holders
     total: i64 = sum([h.bytes for h in holders])
     # Queues add up to less than the log where it has overhead. Then somebody must still be above the share, but not
     # when they are all small and something else takes the room.

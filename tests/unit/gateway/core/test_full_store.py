@@ -115,3 +115,15 @@ def test_deletes_and_due_delayed_messages_enter_a_full_store():
     assert client.put("recipe", b"", 1, retain=True).reason == 0
     b.advance(21_000)
     assert status(b)["store"]["full"] and numbers(display) == [7]
+
+
+def test_tiny_queues_do_not_shrink_the_fair_share():
+    b = small(collectors=["historian"])
+    offline(b, "historian", "t")
+    offline(b, "alarms", "alarm")
+    for number in range(100):
+        offline(b, f"device{number}", "command")
+    send(b, "command", [0], 10)
+    send(b, "alarm", range(50), 1000)
+    assert len(send(b, "t", range(120), wait_ms=10_000)) == 120
+    assert collect(b, "alarms") == list(range(50))
