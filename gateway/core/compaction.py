@@ -70,10 +70,17 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
         if core.segments.get(segment.id) is not segment:
             continue
         readers = {b.sid: b for b in queues if segment.id in b.owed}
+        messages = segment.messages
+        whole = segment.upto in parts
+        left: i64 = 0
         for id, part in parts.items():
             entries = part.all()
-            if entries and not any(id in b.gaps for b in core.read_errors.gapped):
-                _compact_row(core, segment, id, entries, _needed(entries, readers))
+            if entries is None or any(id in b.gaps for b in core.read_errors.gapped):
+                whole = False
+            elif entries:
+                left += _compact_row(core, segment, id, entries, _needed(entries, readers))
+        if whole and segment.messages < messages and left < segment.bytes:
+            _free(core, segment, segment.bytes - left)  # the removed records were larger than estimated
 
 
 def _needed(entries: list[Entry], readers: dict[int, Backlog]) -> list[Entry]:
@@ -99,11 +106,12 @@ def _size(entries: list[Entry]) -> i64:
     return sum([e.message.size + RECORD_BYTES for e in entries])
 
 
-def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], needed: list[Entry]) -> None:
+def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], needed: list[Entry]) -> i64:
+    """Return the estimated size of what remains."""
     before = _size(entries)
     freed = before - _size(needed)
     if freed * WASTE < before:
-        return
+        return before + ROW_BYTES
     seal(core, segment)
     core.unpacked.forget(id)
     if needed:
@@ -112,8 +120,12 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
         core.commit.dead.append(id)
         segment.holes |= 1 << (id - segment.id)
         freed += ROW_BYTES
-    freed = min(freed, segment.bytes)
     segment.messages -= len(entries) - len(needed)
+    _free(core, segment, min(freed, segment.bytes))
+    return before + ROW_BYTES - freed
+
+
+def _free(core: Core, segment: Segment, freed: i64) -> None:
     segment.bytes -= freed
     core.quota.log_bytes -= freed
     core.commit.freed += freed

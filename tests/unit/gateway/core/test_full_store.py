@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.core_rig import backlog_of, broker, connect
+from tests.core_rig import backlog_of, broker, connect, core_of
 from tests.pressure_rig import MIB, break_reads, collect, drops, numbers, offline, payload, send, status
 
 
@@ -127,3 +127,19 @@ def test_tiny_queues_do_not_shrink_the_fair_share():
     send(b, "alarm", range(50), 1000)
     assert len(send(b, "t", range(120), wait_ms=10_000)) == 120
     assert collect(b, "alarms") == list(range(50))
+
+
+def test_compaction_keeps_the_log_size_accurate():
+    b = small(message_expiry_s=900_000)
+    offline(b, "alarms", "alarm")
+    offline(b, "historian", "plant")
+    send(b, "alarm", range(60))
+    for _ in range(5):
+        publisher = connect(b, "p", clean=True, expiry=0)
+        for number in range(200):
+            publisher.buffer_publish("plant" if number else "alarm", payload(number, 50), 1)
+        publisher.flush()
+        b.router.discard("historian", b.now)
+        b.advance(1100)
+    assert b.store.used_bytes() < 610_000
+    assert abs(core_of(b).quota.log_bytes - b.store.used_bytes()) < 500
