@@ -358,6 +358,7 @@ def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> N
     if c.version == V5 and c.connected:
         core.send(c, encode(Disconnect(reason if c.remote is None else to_server(reason)), V5))
     c.closing = True
+    c.aborted = core.memory.tight and c.congested and c.unsent > 0  # flushing would copy the payloads that it shares
     c.set_quick()
     core.touch(c)
     s = c.session

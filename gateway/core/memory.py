@@ -145,5 +145,4 @@ def _shed(core: Core, stalled: list[Session], most: i64, now: i64) -> None:
             total -= size
             line = f"{s.client_id} is not taking its messages, and mqtt.max_waiting_bytes is reached: disconnected"
             core.alarms.append(line)
-            c.aborted = c.unsent > 0
             disconnect(core, c, QUOTA_EXCEEDED, now)

@@ -119,7 +119,8 @@ def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
     if progress:
         core.read_errors.closing = True
         pump_owner(core, b, now)
-        _retry_gap(core)
+        if not must_wait(core):  # the originals are freed only in the next second
+            _retry_gap(core)
 
 
 def _requeue(core: Core, b: Backlog, gap: Gap, part: Part) -> None:

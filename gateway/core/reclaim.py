@@ -25,6 +25,7 @@ ROUND_BYTES: Final = 1_048_576  # read in one round
 ROUND_DROPS: Final = 20_000  # after so many, a round takes no further segment
 COMPACT_PERCENT: Final = 50  # of the quota; below it rewriting is not worth the flash wear
 MARGIN: Final = 50  # eviction aims at one part in so many below the quota
+NAMES_MAX: Final = 5  # in one alarm
 RETRY_MS: Final = 500  # after a round that could not make progress
 
 
@@ -72,7 +73,7 @@ def _evict(core: Core, size: i64, now: i64) -> None:
         before = core.ledger.dropped(0)
         eviction.drop_head(core, first, size, now)
         if core.ledger.dropped(0) > before:
-            _announce(core, first.name)
+            _announce(core, [first.name])
             for h in alike:
                 if h is not first and h.bytes == first.bytes:
                     eviction.drop_head(core, h, size, now)
@@ -131,9 +132,9 @@ def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None
             q.sparse[segment.id] = segment
     compaction.compact(core, found)
     dropped = core.ledger.dropped(0) > before
+    if dropped and goals:
+        _announce(core, [owner_name(b) for b in goals])
     for b in goals:
-        if dropped:
-            _announce(core, owner_name(b))
         pump_owner(core, b, now)
     if core.commit.freed > freed:
         _await_commit(core, now)
@@ -151,5 +152,7 @@ def _await_commit(core: Core, now: i64) -> None:
     core.commit.lazy_at = now
 
 
-def _announce(core: Core, name: str) -> None:
-    core.alarm_once("evicting " + name, f"the store is full: evicting the oldest messages of {name}")
+def _announce(core: Core, names: list[str]) -> None:
+    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    line = f"the store is full: evicting the oldest messages of {', '.join(names[:NAMES_MAX])}{more}"
+    core.alarm_once("evicting " + min(names), line)

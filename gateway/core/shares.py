@@ -57,13 +57,14 @@ def _delayed_bytes(core: Core) -> i64:
 
 
 def admits_connect(core: Core, p: Connect, persistent: bool) -> bool:
-    """Check the will and the session that this CONNECT would store. An existing session can always be resumed."""
+    """Check the will and the session that this CONNECT would store. Existing sessions have a reserve for wills."""
+    s = core.sessions.get(p.client_id)
+    exists = s is not None and s.durable
     if p.will is not None:
         growth = row_cost(len(p.client_id) + len(pack_will(p.will, 0))) - core.stored_wills.get(p.client_id, 0)
-        if not core.quota.wills.allows(limit(core, quota.WILLS), growth, False):
+        if not core.quota.wills.allows(limit(core, 2 * quota.WILLS if exists else quota.WILLS), growth, False):
             return refuse(core, "wills", quota.WILLS)
-    s = core.sessions.get(p.client_id)
-    return not persistent or (s is not None and s.durable) or _reserve(core, _session_cost(p.client_id))
+    return not persistent or exists or _reserve(core, _session_cost(p.client_id))
 
 
 def admits_subscription(core: Core, filter: str) -> bool:

@@ -90,6 +90,8 @@ def test_wills():
     second = Client(b.open(), 5)
     second.send_connect("second", will=will)
     second.expect("CONNACK", reason=0x97)
+    offline(b, "collector", "t")
+    connect(b, "collector", will=will)
 
 
 def test_births():
