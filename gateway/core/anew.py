@@ -18,7 +18,7 @@ def begin_anew(core: Core, s: Session) -> None:
         if d.state > SENT:
             s.settled += 1
         elif b is not None and d.held:
-            give_back(b, d)
+            give_back(core, b, d)
         elif b is not None:
             forget_id(s, d)
     s.inflight = {}

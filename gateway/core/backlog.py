@@ -4,7 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core import gaps
 from gateway.core.commits import backlog_of, done, thin
-from gateway.core.ledger import DAMAGED
+from gateway.core.ledger import DAMAGED, DISK
 from gateway.core.message import Message, Segment
 from gateway.core.model import AHEAD_MAX, LANE, RELEASED, SENT, STAGED, Backlog, Delivery, Session, Target
 from gateway.core.segments import settle as settle_segment
@@ -153,12 +153,16 @@ def release(core: Core, b: Backlog, segment: Segment, n: int, size: i64, now: i6
     core.lazy(now)
 
 
-def give_back(b: Backlog, d: Delivery) -> None:
+def give_back(core: Core, b: Backlog, d: Delivery) -> None:
     """A group's delivery returns from a member that is gone; it stands where it stood."""
     b.held.give_back(d)
     b.ordered = False
     d.state = 0
     d.packet_id = 0
+    if d.message.abandoned:  # the window may hold only messages that can be read again
+        core.ledger.drop(b.sid, DISK, 1)
+        settle_place(core, b, d.message, False, 0)
+        return
     if d.message.seq > b.loaded:
         return  # the window was given up meanwhile: it is read again
     put_back(b, d)

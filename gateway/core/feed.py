@@ -107,6 +107,9 @@ def batch_bytes(core: Core, s: Session) -> i64:
     """Return what a persistent session may take now: nothing until the last batch was sent."""
     if no_room(core) or any(b.count > 0 and b.unsent(core.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
         return 0
+    quota: i64 = core.limits.store_bytes_max
+    if 0 < quota < 16 * BATCH_BYTES:
+        return quota // 16 + 1  # a full batch would overrun a small store
     return BATCH_BYTES
 
 

@@ -87,6 +87,7 @@ class Message(PendingAck):
         self.gone: list[int] | None = None  # sids of the others
         self.answers: bool = False  # its publisher waits: it is its own pending PUBACK, ``client`` is set
         self.dropped: bool = False  # by a queue, so its PUBACK waits until that count is on disk
+        self.abandoned: bool = False  # its publisher was refused after write errors: it never enters the log
         self.until: i64 = 0  # gateway ms to which its insert is held back
         self.waits: bool = False  # it may not leave before its commit
         self.promised: bool = False  # a will or a delayed one: nobody is there to be told that it cannot be kept

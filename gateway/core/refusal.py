@@ -45,7 +45,7 @@ def refused(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
     core.uplinks.count(s, reason)
     remote = c.remote if c is not None else None
     if reason in NOT_NOW:
-        give_back(b, d)
+        give_back(core, b, d)
         if c is not None and remote is not None:
             pause(core, s, c, remote, reason, now)
         return

@@ -136,7 +136,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
         assert g is not None
         d.counted = False
         if d.backlog is not None:
-            give_back(d.backlog, d)
+            give_back(core, d.backlog, d)
         else:
             d.state = 0
             other = pick(core, g, d.message, False) if g.members else None

@@ -227,6 +227,7 @@ def abandon(core: Core, commit: Commit, now: i64) -> None:
         if not m.missing or m.promised:
             continue
         refused.add(m.seq)
+        m.abandoned = True
         m.answers = False  # it is refused below, not done
         for t in left(m):
             b = backlog_of(t)

@@ -83,6 +83,36 @@ def test_queued_bytes_are_not_negative_after_corruption():
     assert status(b)["queue"]["bytes"] == 0
 
 
+def test_a_returned_message_that_was_never_stored_does_not_hide_later_ones():
+    b = broker(error_hold_ms=1000, max_inflight=1)
+    offline(b, "second", "$share/g/t")
+    connect(b, "first").subscribe("$share/g/t", qos=1)
+    publisher = connect(b, "p", clean=True, expiry=0)
+    b.hold()
+    publisher.publish("t", b"0", 1)
+    for _ in range(6):
+        if b.submitted is not None:
+            b.fail()
+        b.advance(500)
+    publisher.expect("PUBACK", reason=0x97)
+    b.release()
+    b.advance(2000)
+    publisher.put("t", b"1", 1)
+    b.router.remove_session("first", b.now)
+    assert collect(b, "second") == [1]
+    assert status(b)["queue"]["messages"] == 0
+
+
+def test_a_batch_of_retained_messages_fits_a_small_store():
+    b = broker(store_bytes_max=65_536)
+    publisher = connect(b, "p")
+    for number in range(40):
+        publisher.put(f"t/{number}", payload(number, 900), 1, retain=True)
+    offline(b, "collector", "t/#")
+    assert status(b)["queue"]["bytes"] < 65_536 // 8
+    assert status(b)["inflight"] < 20
+
+
 def with_readable_gap():
     b = broker()
     offline(b, "collector", "t")

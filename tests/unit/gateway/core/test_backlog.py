@@ -15,6 +15,7 @@ def entry(seq: int, segment: Segment | None = None) -> Delivery:
 
 
 def test_what_comes_back_stands_where_it_stood() -> None:
+    core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     first, third = entry(1), entry(3)
     backlog.push(b, entry(2))
@@ -22,8 +23,8 @@ def test_what_comes_back_stands_where_it_stood() -> None:
     backlog.hold(b, third)
     backlog.hold(b, first)
     b.loaded = 4
-    backlog.give_back(b, third)
-    backlog.give_back(b, first)
+    backlog.give_back(core, b, third)
+    backlog.give_back(core, b, first)
     assert [d.message.seq for d in b.ram] == [1, 2, 3, 4]
     assert not b.held
 
@@ -38,7 +39,7 @@ def test_acknowledged_before_an_older_one_that_came_back() -> None:
     for d in (first, second):
         backlog.hold(b, d)
         b.count += 1
-    backlog.give_back(b, first)
+    backlog.give_back(core, b, first)
     backlog.hold(b, backlog.pop(b))
     assert [d.message.seq for d in b.held] == [2, 1]
     backlog.settle(core, b, second, 0)
@@ -47,11 +48,12 @@ def test_acknowledged_before_an_older_one_that_came_back() -> None:
 
 
 def test_what_comes_back_to_a_queue_that_was_unloaded_is_read_again() -> None:
+    core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     d = entry(5)
     backlog.hold(b, d)
     b.live, b.loaded = False, 2
-    backlog.give_back(b, d)
+    backlog.give_back(core, b, d)
     assert not b.ram
     assert not b.held
 

@@ -191,5 +191,5 @@ def test_what_is_in_flight_is_passed_and_may_still_come_back(seq: int) -> None:
     backlog.hold(b, flying)
     assert readahead.take_in(core, b, 0)
     assert [d.message.seq for d in b.ram] == [n for n in (2, 3, 4) if n != seq]
-    backlog.give_back(b, flying)
+    backlog.give_back(core, b, flying)
     assert [d.message.seq for d in b.ram] == [2, 3, 4]
