@@ -204,6 +204,13 @@ def fill_cursor(core: Core, b: Backlog, row: SessionState) -> None:
     row.ahead = list(b.ahead)
 
 
+def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -> None:
+    """Leave out the targets that are done. Most messages of a commit give the same result, so it is remembered."""
+    alike = m if m.missing == 0 else narrowed.setdefault((m.key, tuple(m.gone or [])), m)
+    m.targets = left(m) if alike is m else alike.targets
+    m.key = pack_targets(m.targets) if alike is m else alike.key
+
+
 def close(core: Core, open: Commit, now: i64) -> None:
     """Make the segment of the messages that somebody still needs."""
     if core.hold and open.messages:
@@ -230,10 +237,10 @@ def close(core: Core, open: Commit, now: i64) -> None:
     open.segment = segment
     last: i64 = segment.first
     expires: i64 = 0
+    narrowed: dict[tuple[bytes, tuple[int, ...]], Message] = {}
     for m in messages:
         if m.gone is not None or m.missing == 0:
-            m.targets = left(m)
-            m.key = pack_targets(m.targets)
+            narrow(m, narrowed)
         packed = open.sets.get(m.key)
         if packed is None:
             packed = TargetSet(len(open.sets), m.key, m.targets)

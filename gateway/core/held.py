@@ -62,6 +62,8 @@ class Held:
                 items.popleft()
 
     def has(self, seq: i64) -> bool:
+        if seq > self.highest:
+            return False
         for d in self._items:
             if d.held and d.message.seq == seq:
                 return True

@@ -45,7 +45,7 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
         return False
     if b.live or not (has_room(core, b) if always else wants(core, b)):
         return False
-    if core.memory.tight and not b.ram and b.session is not None and b.session.lags():
+    if (core.memory.tight or core.quota.evicting) and not b.ram and b.session is not None and b.session.lags():
         return False
     while current(core, b) is not None:
         first = b.read_to + 1
@@ -257,7 +257,15 @@ def entries_for(b: Backlog, id: int, part: Part) -> list[Entry]:
     """Return the records of a row that are addressed to this queue, settled ones included."""
     if id in b.gaps or part.segment.id not in b.owed:
         return []
-    return [e for e in part.intact() if owed_target(b, e) is not None]
+    found: list[Entry] = []
+    named: list[StoredTarget] | None = None  # most records share one target set: it is searched once
+    for e in part.intact():
+        if e.targets is named or target_of(e.targets, b.sid) is not None:
+            named = e.targets
+            found.append(e)
+        elif b.history is not None and b.history.target(e.message, b.sid) is not None:
+            found.append(e)
+    return found
 
 
 def has_unreadable(parts: dict[int, Part]) -> bool:
