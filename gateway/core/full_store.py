@@ -13,6 +13,7 @@ META_KEY: Final = "store.evicting"  # so that a restart does not apply backpress
 TIGHT_PERCENT: Final = 90
 CALM_MS: Final = 60_000  # below that for so long, and the next full store gets its backpressure period anew
 TREND_MS: Final = 60_000  # over which the growth is measured
+RECENT_SAMPLES: Final = 6
 WARN_PERCENT: Final = (50, 75, 90)
 
 
@@ -79,24 +80,25 @@ def _report(core: Core, was_full: bool, percent: i64) -> None:
         core.alarms.append("the store is below its quota again")
     elif reached > q.warned and not q.full:
         left = _full_in_s(core)
-        if left is None:
+        if left is None or not _at_risk(core):
             return
         core.alarms.append(f"the store is {percent}% full and reaches its quota in about {left} s{_outlook(core)}")
     q.warned = 0 if percent < WARN_PERCENT[0] // 2 else max(q.warned, reached)
 
 
 def _outlook(core: Core) -> str:
-    name = _first_victim(core)
-    if name is None:
+    name = ", then ".join(_at_risk(core))
+    if not name:
         return ""
     if core.limits.when_full == BLOCK:
         return f"; the queue of {name} has to drain, since store.when_full is block"
     return f"; in about {_evict_in_s(core)} s the oldest messages of {name} will be evicted"
 
 
-def _first_victim(core: Core) -> str | None:
+def _at_risk(core: Core) -> list[str]:
+    """Name the sessions above their fair share: the first to lose messages, and the declared ones behind it."""
     victims = eviction.victims(core)
-    return victims[0].name if victims else None
+    return [h.name for h in victims if h is victims[0] or h.declared][: reclaim.NAMES_MAX]
 
 
 def _evicts(core: Core) -> bool:
@@ -105,17 +107,17 @@ def _evicts(core: Core) -> bool:
 
 
 def _full_in_s(core: Core) -> int | None:
-    """Extrapolate the last minute; None when the store does not grow."""
+    """Extrapolate the last minute, or the last seconds where that gives less time; None when the store does not grow."""
     q = core.quota
     if q.full or _evicts(core):
         return 0
     if len(q.samples) < 2:
         return None
-    since, before = q.samples[0]
     until, fill = q.samples[-1]
-    if fill <= before:
-        return None
-    return max(0, core.limits.store_bytes_max - fill) * (until - since) // (fill - before) // 1000
+    room = max(0, core.limits.store_bytes_max - fill)
+    starts = [q.samples[0], q.samples[-RECENT_SAMPLES:][0]]
+    times = [room * (until - since) // (fill - before) // 1000 for since, before in starts if fill > before]
+    return min(times) if times else None
 
 
 def _evict_in_s(core: Core) -> int | None:
@@ -136,6 +138,6 @@ def status(core: Core) -> dict[str, object]:
         "evicting": _evicts(core),
         "full_in_s": _full_in_s(core),
         "evict_in_s": _evict_in_s(core),
-        "evict_from": _first_victim(core),
+        "evict_from": _at_risk(core),
         "shares": shares.status(core),
     }

@@ -37,7 +37,7 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:
-    name = store["evict_from"] or "the largest queue"
+    name = ", then ".join(store["evict_from"]) or "the largest queue"
     remedy = f"connect {name}, or forebay sessions remove if it is not needed, or raise store.max_bytes"
     why = f'store.when_full is "{store["when_full"]}"'
     if store["when_full"] == "block":
@@ -48,6 +48,6 @@ def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:
         outcome = f"the oldest messages of {name} will be evicted in {span((store['evict_in_s'] or 0) * 1000)}"
     if store["full"] or store["evicting"]:
         yield Finding("store_full", ERROR, f"the store is full: {outcome}", why, remedy, GATEWAY, HERE)
-    elif store["full_in_s"] and store["used_bytes"] >= FILLING * store["max_bytes"]:
+    elif store["evict_from"] and store["full_in_s"] and store["used_bytes"] >= FILLING * store["max_bytes"]:
         what = f"at the current rate the store is full in {span(store['full_in_s'] * 1000)}: {outcome}"
         yield Finding("store_filling", WARNING, what, why, remedy, GATEWAY, HERE)

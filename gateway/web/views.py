@@ -60,7 +60,8 @@ def state(report: Report | None, error: str) -> Values:
     if store.get("read_errors"):
         return {"level": "bad", "text": "The disk returns read errors: messages are kept and retried"}
     if store.get("evicting"):
-        return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {store['evict_from']}"}
+        names = ", ".join(store["evict_from"])
+        return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {names}"}
     if store["full"]:
         return {"level": "bad", "text": "Disk budget used up: publishers are held back"}
     if status.get("safe_mode"):

@@ -41,6 +41,7 @@ def test_an_undeclared_session_loses_before_a_larger_collector_and_a_small_one_n
     send(b, "historian", range(55))
     assert len(send(b, "laptop", range(200), wait_ms=10_000)) == 200
     assert drops(b, "historian") == {}
+    assert status(b)["store"]["evict_from"] == ["laptop", "historian"]
     assert len(send(b, "historian", range(55, 200), wait_ms=10_000)) == 145
     assert drops(b, "historian")["evicted"] > 100
     assert len(collect(b, "laptop")) >= 30, "it keeps about a third"
@@ -54,7 +55,7 @@ def test_log_and_status_name_the_session_and_the_time_left():
         send(b, "t", [number])
         b.advance(1000)
     store = status(b)["store"]
-    assert store["evict_from"] == "laptop"
+    assert store["evict_from"] == ["laptop"]
     assert 40 <= store["full_in_s"] <= 48 and store["evict_in_s"] == store["full_in_s"] + 3
     assert any("oldest messages of laptop will be evicted" in line for line in b.router.take_alarms())
 
