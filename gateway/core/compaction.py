@@ -22,7 +22,7 @@ from gateway.core.record import (
     pack_target,
 )
 from gateway.core.segments import RECORD_BYTES, ROW_BYTES, seal
-from gateway.core.state import Core
+from gateway.core.state import Commit, Core
 
 WASTE: Final = 8  # a row is rewritten when one part in so many is settled
 LONGEST: Final = 4  # queues that are asked whether they need a whole segment
@@ -83,6 +83,20 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
             _free(core, segment, segment.bytes - left)  # the removed records were larger than estimated
 
 
+def undo(core: Core, commit: Commit) -> None:
+    """Take the rewrites out of a failed commit, so that its deletes get a chance. A later round makes them again."""
+    for segment, messages, size in commit.shrunk:
+        if core.segments.get(segment.id) is segment:
+            segment.messages += messages
+            segment.bytes += size
+            core.quota.log_bytes += size
+            core.quota.sparse[segment.id] = segment
+            commit.freed -= size
+    commit.compacted = []
+    commit.shrunk = []
+    core.quota.compacted = False
+
+
 def _needed(entries: list[Entry], readers: dict[int, Backlog]) -> list[Entry]:
     replays = [b for b in readers.values() if b.history is not None]
     needed: list[Entry] = []
@@ -116,6 +130,7 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     core.unpacked.forget(id)
     if needed:
         core.commit.compacted.append(_pack(segment, id, needed))
+        core.commit.shrunk.append((segment, len(entries) - len(needed), int(min(freed, segment.bytes))))
     else:
         core.commit.dead.append(id)
         segment.holes |= 1 << (id - segment.id)

@@ -107,7 +107,7 @@ def _evicts(core: Core) -> bool:
 
 
 def _full_in_s(core: Core) -> int | None:
-    """Extrapolate the last minute, or the last seconds where that gives less time; None when the store does not grow."""
+    """Extrapolate the last minute, or the last seconds if that gives less time; None without growth."""
     q = core.quota
     if q.full or _evicts(core):
         return 0

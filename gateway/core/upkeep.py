@@ -7,6 +7,7 @@ from mypy_extensions import i64
 
 from gateway.core import (
     calls,
+    compaction,
     delayed,
     drain,
     feed,
@@ -180,7 +181,9 @@ def failed(core: Core, text: str, now: i64) -> None:
         core.error_since = now
         core.alarms.append(f"the store fails: {text}")
     core.store_error = text
-    flying.compacted = []  # the rows on disk remain valid, and a full disk must get a chance to delete
+    if flying.compacted:
+        compaction.undo(core, flying)
+        core.quota.retry_at = now + CHECK_MS
     flying.submitted = False
     flying.hangs = False
     if not flying.waits_since:

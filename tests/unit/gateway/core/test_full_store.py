@@ -144,3 +144,22 @@ def test_compaction_keeps_the_log_size_accurate():
         b.advance(1100)
     assert b.store.used_bytes() < 610_000
     assert abs(core_of(b).quota.log_bytes - b.store.used_bytes()) < 500
+
+
+def test_a_compaction_whose_commit_failed_is_repeated():
+    b = small()
+    offline(b, "alarms", "alarm")
+    offline(b, "historian", "plant")
+    publisher = connect(b, "p", clean=True, expiry=0)
+    publisher.buffer_publish("plant", payload(0, 700_000), 1)
+    publisher.buffer_publish("alarm", payload(1, 1), 1)
+    publisher.flush()
+    b.hold()
+    b.router.remove_session("historian", b.now)
+    b.advance(1000)
+    assert b.submitted.compacted
+    b.fail()
+    b.release()
+    b.advance(5000)
+    assert b.store.used_bytes() < 1000
+    assert collect(b, "alarms") == [1]
