@@ -11,27 +11,15 @@ from mypy_extensions import i64
 from gateway.core.batch import ReadRow
 from gateway.core.commits import commit, in_order
 from gateway.core.history import History
-from gateway.core.limits import UNSET
 from gateway.core.message import Segment
 from gateway.core.model import Backlog, Session
 from gateway.core.part import Part
 from gateway.core.readahead import READ_BYTES, has_unreadable, placed, request, retry_later, target_of
-from gateway.core.rules import of_session
 from gateway.core.segments import unpin
 from gateway.core.state import HISTORY, Core, Reading
 from gateway.core.topics import Subscription
 
 COUNT: Final = "count"  # the reason of such a read
-
-
-def expect(core: Core, s: Session) -> None:
-    """A session is new: whether its first SUBSCRIBE reaches back."""
-    rule = of_session(core, s)
-    b = s.backlog
-    if rule is None or b is None:
-        return
-    if core.limits.app_start if rule.earliest == UNSET else rule.earliest:
-        b.history = History(0, [])
 
 
 def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> None:

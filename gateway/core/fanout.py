@@ -5,7 +5,7 @@ from mypy_extensions import i64
 from gateway.core.backlog import add, delivery, settle_place
 from gateway.core.commits import commit, enter, pack_targets, sid_of
 from gateway.core.delivery import drop, straight
-from gateway.core.hold import keep
+from gateway.core.hold import keep, one_kept
 from gateway.core.ledger import DISK, QUEUE_FULL, RETAINED_FULL
 from gateway.core.message import Message
 from gateway.core.model import Backlog, Route, Session, Target
@@ -167,24 +167,6 @@ def held_up(s: Session) -> bool:
     """QoS 0 cannot leave now."""
     c = s.client
     return c is None or not c.connected or c.congested or c.behind0
-
-
-def one_kept(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
-    """Append a copy to the log for this target alone. With a time in ``defer_from`` its write is deferred."""
-    copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
-    copy.single = True
-    copy.received = m.received
-    copy.tail = m.tail
-    targets = [t]
-    enter(core, copy, targets, pack_targets(targets))
-    b = t.backlog
-    assert b is not None
-    if defer_from:
-        keep(core, copy, defer_from)
-    else:
-        commit(core, copy)
-    add(core, b, copy, t)
-    return copy
 
 
 def retain(core: Core, route: Route, m: Message) -> None:

@@ -11,9 +11,8 @@ from mypy_extensions import i64
 
 from gateway.core.backlog import delivery
 from gateway.core.batch import SubscriptionRow
-from gateway.core.fanout import one_kept
 from gateway.core.fifo import Fifo
-from gateway.core.hold import may_hold
+from gateway.core.hold import may_hold, one_kept
 from gateway.core.message import Message
 from gateway.core.model import Feed, Session, Target
 from gateway.core.pump import pump

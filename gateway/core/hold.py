@@ -8,7 +8,8 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.commits import commit, in_order, left, sid_of
+from gateway.core.backlog import add
+from gateway.core.commits import commit, enter, in_order, left, pack_targets, sid_of
 from gateway.core.fifo import Fifo
 from gateway.core.message import Message
 from gateway.core.model import Delivery, Session, Target
@@ -132,3 +133,21 @@ def answered(core: Core, s: Session, d: Delivery, now: i64) -> None:
         s.rate = s.rate_n * 1000 // passed
         s.rate_n = 0
         s.rate_at = now
+
+
+def one_kept(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
+    """Append a copy to the log for this target alone. With a time in ``defer_from`` its write is deferred."""
+    copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
+    copy.single = True
+    copy.received = m.received
+    copy.tail = m.tail
+    targets = [t]
+    enter(core, copy, targets, pack_targets(targets))
+    b = t.backlog
+    assert b is not None
+    if defer_from:
+        keep(core, copy, defer_from)
+    else:
+        commit(core, copy)
+    add(core, b, copy, t)
+    return copy

@@ -7,7 +7,6 @@ from gateway.core.authorize import connect_refusal
 from gateway.core.backlog import end, unload
 from gateway.core.delayed import OFFERS_DELAYED
 from gateway.core.delivery import reserve_ids
-from gateway.core.earliest import expect
 from gateway.core.feed import feed
 from gateway.core.hold import harvest
 from gateway.core.identity import UNVERIFIED, describe, quoted
@@ -21,7 +20,7 @@ from gateway.core.patterns import matches
 from gateway.core.pump import pump
 from gateway.core.ranks import enable, in_memory, overtake, sids, zero_waits
 from gateway.core.routes import is_closed
-from gateway.core.rules import is_internal
+from gateway.core.rules import expect, is_internal
 from gateway.core.seen import Seen, remember
 from gateway.core.shared import hand_over, pump_groups, regroup
 from gateway.core.state import CONNACKED, Core

@@ -18,6 +18,7 @@ LEAST_INFLIGHT: Final = 1
 HASH_TOPIC: Final = 2
 STICKY: Final = 3
 
+SHARE: Final = 24  # messages that an application gets in a turn of the loop: all that comes meanwhile waits so long
 UNSET: Final = -1  # in a rule: what holds for all clients of the type holds for this one
 
 

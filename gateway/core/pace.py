@@ -4,12 +4,12 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.limits import SHARE
 from gateway.core.model import Session
 from gateway.core.state import Core
 
 MESSAGE: Final = 1000  # credit is counted in thousandths, so that it grows by the rate each millisecond
 BURST_MS: Final = 20  # credit of so much time is kept at most: what was missed is not made up at the cost of others
-SHARE: Final = 24  # messages that an application gets in a turn of the loop: all that comes meanwhile waits so long
 
 
 def held_back(core: Core, s: Session, now: i64) -> bool:

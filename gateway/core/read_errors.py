@@ -12,7 +12,7 @@ from mypy_extensions import i64
 from gateway.core import earliest, gaps
 from gateway.core.backlog import online, owner_name
 from gateway.core.batch import ReadRow
-from gateway.core.fanout import one_kept
+from gateway.core.hold import one_kept
 from gateway.core.ledger import DAMAGED
 from gateway.core.model import Backlog, Gap, Target
 from gateway.core.part import Part

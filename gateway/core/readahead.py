@@ -22,9 +22,9 @@ from gateway.core.backlog import (
 )
 from gateway.core.batch import ReadRow
 from gateway.core.commits import backlog_of, left, position
+from gateway.core.limits import SHARE
 from gateway.core.message import Message, Segment
 from gateway.core.model import Backlog
-from gateway.core.pace import SHARE
 from gateway.core.part import Part
 from gateway.core.record import Entry, StoredTarget
 from gateway.core.segments import part_of, unread

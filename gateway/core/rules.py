@@ -2,6 +2,7 @@
 
 from gateway.core.acl import Rights
 from gateway.core.engine import ENGINE_ID
+from gateway.core.history import History
 from gateway.core.identity import UNVERIFIED
 from gateway.core.limits import UNSET, ClientRule, Limits
 from gateway.core.model import Session
@@ -103,3 +104,13 @@ def set_user(core: Core, s: Session, user: str, proof: int) -> None:
     s.user = user
     s.proof = proof
     apply(core, s)
+
+
+def expect(core: Core, s: Session) -> None:
+    """A session is new: whether its first SUBSCRIBE reaches back."""
+    rule = of_session(core, s)
+    b = s.backlog
+    if rule is None or b is None:
+        return
+    if core.limits.app_start if rule.earliest == UNSET else rule.earliest:
+        b.history = History(0, [])
