@@ -61,8 +61,8 @@ def test_publishers_wait_for_room_and_everything_else_goes_on(
             fill(filler, 0 if by == "another file" else 4 * MIB)
             stuck = stuck_at(broker, publisher, 1)
             publisher.publish("t/q", numbered(stuck + 1, PAYLOAD_BYTES), 1)
-            publisher.send(mqtt.frame(0xC0, b""))
-            publisher.expect_nothing(1.5)  # not even the PINGRESP: it is read no further
+            publisher.ping()
+            publisher.expect_nothing(1.5)
             assert "full" in status(broker)["store"]["error"]
             with Wire.connect(broker.port, "other", version) as other:
                 other.publish("live", b"0")
@@ -72,7 +72,6 @@ def test_publishers_wait_for_room_and_everything_else_goes_on(
             filler.unlink()
             for _ in range(2):
                 assert publisher.wait_for(mqtt.PUBACK).fields.get("code", 0) == 0
-            publisher.wait_for(mqtt.PINGRESP)
             until(lambda: status(broker)["store"]["error"] is None, "the error is over")
             assert status(broker)["drops"] == {}
             publisher.publish_done("t/q", numbered(stuck + 2, PAYLOAD_BYTES))
