@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from gateway.core.model import Backlog, Session
-from gateway.core.state import Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Backlog, Session
 from tests.conformance.client import Client
 from tests.memory import MemoryBroker
 

@@ -7,14 +7,14 @@ router away and makes a new one of what was committed.
 from collections.abc import Iterable, Mapping
 from typing import TypeVar, final
 
-from gateway.core import probing
-from gateway.core.batch import Batch, SessionRow, Snapshot
-from gateway.core.message import Segment
-from gateway.core.model import Client
-from gateway.core.part import Part
-from gateway.core.record import Entry
+from gateway.core.base.store_batch import Batch, SessionRow, Snapshot
+from gateway.core.base.uplink_config import Login
+from gateway.core.model.log_row import Part
+from gateway.core.model.message import Segment
+from gateway.core.model.record_format import Entry
+from gateway.core.model.session import Client
 from gateway.core.router import Router
-from gateway.core.uplink import Login
+from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
 from gateway.settings.table import Sources, load
 
@@ -236,7 +236,7 @@ class MemoryBroker:
                 if packet is None:
                     return
                 if client.watch is not None:
-                    probing.packet(client, packet, self.now)
+                    probe.packet(client, packet, self.now)
                 self.router.on_packet(client, packet, self.now)
         except PacketError as error:
             self.router.on_bad_packet(client, error.reason, error.text, self.now)

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gateway.core.nodes import Node
+from gateway.core.model.sparkplug_nodes import Node
 from tests.conformance.client import Client, Got
 from tests.core_rig import broker, connect, core_of
 from tests.spb_bytes import nbirth, ndeath

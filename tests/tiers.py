@@ -14,8 +14,9 @@ SLOW: Final = (
     "fuzz/*",
     "property/test_sessions.py*",
     "system/*",
-    "unit/gateway/store/test_nats*",
-    "unit/gateway/test_client_brokers.py*",
+    "unit/gateway/engine/nats/test_engine.py*",
+    "unit/gateway/engine/nats/test_consumer.py*",
+    "unit/gateway/client/test_client_brokers.py*",
     "unit/tools/test_bench.py*",
 )
 # Exceptions to SLOW: they keep real sockets, crashes, clients and a browser in the fast tier.

@@ -15,7 +15,7 @@ from typing import Final, final
 from gateway.appliance.blocks import Bmap, Extent
 from gateway.appliance.disks import device_bytes
 from gateway.appliance.unpack import ImageError, Unpacked
-from gateway.figures import size
+from gateway.util.units import size
 
 CHUNK_BYTES: Final = 4 << 20
 # What a boot begins with is written last: a disk whose writing was cut short boots nothing, rather than half of it.

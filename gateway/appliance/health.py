@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Final, final
 
-from gateway.access import HEALTH_ID, HEALTH_TOPIC
+from gateway.auth.policy import HEALTH_ID, HEALTH_TOPIC
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_ack, encode_publish
 from gateway.mqtt.errors import PacketError

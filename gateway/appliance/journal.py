@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.replacing import locked, replace
+from gateway.util.files import locked, replace
 
 FILE: Final = "state.json"
 HISTORY_MAX: Final = 20

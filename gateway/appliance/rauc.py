@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.appliance.bundle import BundleError
 from gateway.appliance.slots import SLOTS, Appliance
-from gateway.replacing import locked, replace
+from gateway.util.files import locked, replace
 
 MOUNTS: Final = "run/rauc"
 BUNDLE: Final = f"{MOUNTS}/bundle"  # where a bundle is mounted while it is installed

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from gateway.appliance.disks import DiskError, ask_lsblk
-from gateway.figures import size
+from gateway.util.units import size
 
 SUFFIX: Final = ".raucb"
 _TIMEOUT_S: Final = 30.0

@@ -9,9 +9,9 @@ from gateway.bridge.host_state import KEY as HOST_KEY
 from gateway.bridge.host_state import HostState
 from gateway.bridge.observer import KEY, Observer
 from gateway.bridge.rebirths import Asking, can_rebirth
-from gateway.core.births import KEY as BIRTH
-from gateway.core.nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
-from gateway.core.port import BridgePort
+from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
+from gateway.core.sparkplug.births import KEY as BIRTH
+from gateway.core.sparkplug.port import BridgePort
 from gateway.settings.table import Settings
 
 COUNTERS_MS: Final = 30_000  # between two rounds in which counters are stored

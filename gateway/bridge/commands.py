@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from gateway.core.nodes import NBIRTH, Node
+from gateway.core.model.sparkplug_nodes import NBIRTH, Node
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode, encode

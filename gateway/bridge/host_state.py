@@ -7,7 +7,7 @@ is replaced before the first client comes in.
 
 from typing import Final, final
 
-from gateway.core.port import BridgePort
+from gateway.core.sparkplug.port import BridgePort
 from gateway.settings.bridge import state_topics
 from sparkplug.state import State, encode
 

@@ -11,7 +11,7 @@ import enum
 from typing import Final, final
 
 from gateway.bridge.facts import NodeFacts
-from gateway.profiles import Ncmd, Profile
+from gateway.bridge.profiles import Ncmd, Profile
 
 RESENT: Final = ("qos1_persistent", "qos1_ram")
 VERDICTS: Final = (*RESENT, "qos1_no_retry", "qos0_native_sf", "qos0_lossy", "unknown")

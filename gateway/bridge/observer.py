@@ -1,6 +1,7 @@
 """What each Sparkplug node really does, from its traffic; kept over restarts.
 
-The core counts (``core/nodes.py``) and tells what happens; here that becomes facts: who it is, how it connects, what it
+The core counts (``core/model/sparkplug_nodes.py``) and tells what happens; here that becomes facts:
+who it is, how it connects, what it
 may have lost and when. Times are UTC ms.
 """
 
@@ -9,8 +10,8 @@ from collections.abc import Iterable
 from typing import Any, Final, final
 
 from gateway.bridge.facts import LossWindow, NodeFacts
-from gateway.core.model import Client
-from gateway.core.nodes import BORN, COMMAND, LEFT, NBIRTH, TYPES, Event, Node, Source
+from gateway.core.model.session import Client
+from gateway.core.model.sparkplug_nodes import BORN, COMMAND, LEFT, NBIRTH, TYPES, Event, Node, Source
 from sparkplug.model import PayloadError
 from sparkplug.payload import decode
 from sparkplug.scan import Scan

@@ -6,8 +6,8 @@ A rebirth restores current values, not history; so what stayed missing is record
 from typing import Final, final
 
 from gateway.bridge.observer import Observer
-from gateway.core.nodes import BORN, DIED, EARLY, FILLED, FORGOTTEN, GAP, LEFT, NBIRTH, Event, Node
-from gateway.core.port import BridgePort
+from gateway.core.model.sparkplug_nodes import BORN, DIED, EARLY, FILLED, FORGOTTEN, GAP, LEFT, NBIRTH, Event, Node
+from gateway.core.sparkplug.port import BridgePort
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode

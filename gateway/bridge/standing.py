@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from gateway.bridge.facts import NodeFacts
 from gateway.bridge.ladder import Probed, Standing, stand
-from gateway.profiles import Profile, match
+from gateway.bridge.profiles import Profile, match
 
 
 def known(profiles: Iterable[Profile], facts: NodeFacts) -> tuple[Profile | None, Probed | None]:

@@ -8,13 +8,13 @@ import time
 import typer
 
 from gateway import __version__
-from gateway.access import Access, AccessError
 from gateway.appliance.facts import Facts, about, read
-from gateway.auth import Passwords
-from gateway.cli.changing import stamp
-from gateway.cli.control import RefusedError
-from gateway.cli.telling import tell_broker
-from gateway.cli.terminal import confirm
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access, AccessError
+from gateway.cli.common.control import RefusedError
+from gateway.cli.common.notify import tell_broker
+from gateway.cli.common.terminal import confirm
+from gateway.cli.config.edit import stamp
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import setup_code
 from gateway.provisioning.applying import ERRORS
@@ -22,7 +22,7 @@ from gateway.provisioning.console import Actions, View, addresses, answer, scree
 from gateway.provisioning.effects import add_user, hostname
 from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, give_all, reboot, start
 from gateway.settings.table import SettingsError, Sources, load
-from gateway.store.clock import read_clocks
+from gateway.system.clock import read_clocks
 
 app = typer.Typer(
     help="The gateway as an appliance: first start, console, factory reset.",

@@ -10,15 +10,15 @@ from typing import Annotated
 import typer
 
 from gateway import __version__
-from gateway.cli.options import ConfigOption, DataDirOption, settings_from
+from gateway.auth.tokens import FILE as TOKENS
+from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.terminal import bar, shown, time_of
 from gateway.cli.status import JsonOption, size
-from gateway.cli.terminal import bar, shown, time_of
 from gateway.settings.kinds import lasting
 from gateway.settings.table import Settings
-from gateway.store.backup import check, take
-from gateway.store.clock import read_clocks
-from gateway.store.restore import restore
-from gateway.tokens import FILE as TOKENS
+from gateway.store.admin.backup import check, take
+from gateway.store.admin.restore import restore
+from gateway.system.clock import read_clocks
 from gateway.uplink.remembered import FILE as UPLINKS
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", show_default=False)]

@@ -7,15 +7,15 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.boards import CLASSES, NONE, Board, board, names
-from gateway.cli.control import RefusedError
-from gateway.cli.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
+from gateway.cli.common.control import RefusedError
+from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
+from gateway.cli.common.terminal import stdout
 from gateway.cli.status import JsonOption, say, size
-from gateway.cli.terminal import stdout
-from gateway.machine import disk_of, model
 from gateway.settings.board import defaults_of, found
 from gateway.settings.table import TABLE, Settings
-from gateway.wear import SMART_DISKS, ask_smart
+from gateway.system.boards import CLASSES, NONE, Board, board, names
+from gateway.system.disk_info import disk_of, model
+from gateway.system.flash_wear import SMART_DISKS, ask_smart
 
 _RTC = {
     "none": "none: the clock stands still without power",

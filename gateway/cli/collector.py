@@ -11,18 +11,18 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.access import Access
-from gateway.auth import AuthError, Passwords, check_user
-from gateway.cli.changing import stamp
-from gateway.cli.control import NoBrokerError, ask
+from gateway.auth.passwords import AuthError, Passwords, check_user
+from gateway.auth.policy import Access
+from gateway.cli.common.control import NoBrokerError, ask
+from gateway.cli.common.notify import tell_broker
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
+from gateway.cli.common.terminal import stdout
+from gateway.cli.config.edit import stamp
 from gateway.cli.doctor import OutageOption, seconds_of
-from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, say
-from gateway.cli.telling import tell_broker
-from gateway.cli.terminal import stdout
-from gateway.core.acl import READ, Rule
-from gateway.core.rules import rule_of
-from gateway.core.topics import check_filter, split_share
+from gateway.core.base.acl import READ, Rule
+from gateway.core.base.topics import check_filter, split_share
+from gateway.core.outbound.client_policy import rule_of
 from gateway.doctor.presets import Wanted, is_ours, limits, rows, typed_in
 from gateway.settings.collector import PRODUCTS
 from gateway.settings.file import check, planned, read, write

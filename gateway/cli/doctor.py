@@ -5,10 +5,10 @@ from typing import Annotated, Any, Final
 import typer
 from rich.table import Table
 
-from gateway.cli.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.remote import broker_at
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.remote import broker_at
+from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.status import JsonOption, span
-from gateway.cli.terminal import json_text, shown, stdout
 from gateway.doctor.snapshot import Ask
 from gateway.settings.kinds import Duration
 

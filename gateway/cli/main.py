@@ -8,51 +8,35 @@ import typer
 from typer.core import TyperGroup
 
 from gateway import __version__
-from gateway.access import AccessError
-from gateway.auth import AuthError, UserError
-from gateway.certificates import CertificateError, SubjectError
-from gateway.cli import (
-    acl,
-    appliance,
-    backup,
-    board,
-    cert,
-    collect,
-    collector,
-    config,
-    image,
-    ladder,
-    probe,
-    profile,
-    pubsub,
-    queue,
-    safe_mode,
-    service,
-    sessions,
-    sparkplug,
-    token,
-    update,
-    uplink,
-    user,
-)
-from gateway.cli.consume import consume
-from gateway.cli.control import NoBrokerError, RefusedError
+from gateway.appliance.service_install import ServiceError
+from gateway.auth.ca import CertificateError, SubjectError
+from gateway.auth.passwords import AuthError, UserError
+from gateway.auth.policy import AccessError
+from gateway.auth.tokens import HolderError, TokenError
+from gateway.cli import appliance, backup, board, collector, queue, safe_mode, service, sessions, update
+from gateway.cli.clients import collect, pubsub
+from gateway.cli.clients.consume import consume
+from gateway.cli.common.control import NoBrokerError, RefusedError
+from gateway.cli.common.options import UsageError
+from gateway.cli.common.remote import Remote, check_command, choose
+from gateway.cli.common.terminal import complain
+from gateway.cli.config import commands as config
 from gateway.cli.doctor import doctor
-from gateway.cli.image_bundle import bundle_command
-from gateway.cli.image_flash import flash_command
-from gateway.cli.options import UsageError
-from gateway.cli.remote import Remote, check_command, choose
+from gateway.cli.image import commands as image
+from gateway.cli.image.bundle import bundle_command
+from gateway.cli.image.flash import flash_command
 from gateway.cli.run import run
+from gateway.cli.security import acl, cert, token, user
 from gateway.cli.size import size_command
+from gateway.cli.sparkplug import commands as sparkplug
+from gateway.cli.sparkplug import ladder, probe, profile
 from gateway.cli.status import status
-from gateway.cli.terminal import complain
+from gateway.cli.uplink import commands as uplink
 from gateway.cli.web import web
-from gateway.service import ServiceError
 from gateway.settings.table import SettingsError
-from gateway.store.backup import BackupError, VersionError
-from gateway.store.errors import StoreError
-from gateway.store.queues import QueueError
-from gateway.tokens import HolderError, TokenError
+from gateway.store.admin.backup import BackupError, VersionError
+from gateway.store.admin.queue_reader import QueueError
+from gateway.store.db.connection import StoreError
 
 
 @final

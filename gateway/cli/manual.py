@@ -60,7 +60,7 @@ def lines() -> Iterator[str]:
 
 def _date() -> str:
     said = os.environ.get("SOURCE_DATE_EPOCH")
-    newest = int(said) if said else max(int(path.stat().st_mtime) for path in Path(__file__).parent.glob("*.py"))
+    newest = int(said) if said else max(int(path.stat().st_mtime) for path in Path(__file__).parent.rglob("*.py"))
     return datetime.fromtimestamp(newest, UTC).strftime("%Y-%m-%d")
 
 

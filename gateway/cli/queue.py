@@ -16,8 +16,8 @@ from rich.console import Console
 from rich.progress import Progress
 from rich.table import Table
 
-from gateway.cli import completing
-from gateway.cli.connecting import (
+from gateway.cli.common import completion
+from gateway.cli.common.mqtt_options import (
     HostOption,
     PortOption,
     RetryOption,
@@ -28,16 +28,16 @@ from gateway.cli.connecting import (
     tls_with,
     while_open,
 )
-from gateway.cli.options import ConfigOption, DataDirOption, settings_from
-from gateway.cli.remote import broker_at
+from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.remote import broker_at
+from gateway.cli.common.terminal import bar, confirm, json_text, shown, stdout
+from gateway.cli.security.user import PasswordFileOption
 from gateway.cli.status import JsonOption, say, size
-from gateway.cli.terminal import bar, confirm, json_text, shown, stdout
-from gateway.cli.user import PasswordFileOption
 from gateway.client import Client, RefusedError
-from gateway.core.envelope import PREFIX
+from gateway.core.base.ingest_properties import PREFIX
 from gateway.mqtt.packets import PUBLISH, Properties
 from gateway.mqtt.properties import decode_properties
-from gateway.store.queues import QueueError, Waiting, waiting
+from gateway.store.admin.queue_reader import QueueError, Waiting, waiting
 
 _OURS: Final = PREFIX.decode()
 
@@ -60,7 +60,7 @@ ClientArgument = Annotated[
         metavar="CLIENT",
         help="Its client id, or $share/GROUP/FILTER.",
         show_default=False,
-        autocompletion=completing.sessions,
+        autocompletion=completion.sessions,
     ),
 ]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]

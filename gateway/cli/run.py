@@ -6,9 +6,9 @@ import sys
 from typing import Final
 
 from gateway.appliance.facts import why_forgotten
-from gateway.cli.options import ConfigOption, DataDirOption, ListenOption, SetOption, settings_from
-from gateway.store.backup import DATABASE
-from gateway.store.migrations import create
+from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, settings_from
+from gateway.store.admin.backup import DATABASE
+from gateway.store.db.migrations import create
 
 # glibc's own limits grow with the largest block that was freed: after a burst of large messages their memory would stay
 GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_": "1048576"}
@@ -25,4 +25,6 @@ def run(
     # the broker runs for months: it starts anew without what only a command line or a new database needs (16 MB)
     told = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it
-    os.execve(sys.executable, [sys.executable, *path, "-m", "gateway.broker", told], {**GIVES_BACK, **os.environ})
+    os.execve(
+        sys.executable, [sys.executable, *path, "-m", "gateway.server.broker", told], {**GIVES_BACK, **os.environ}
+    )

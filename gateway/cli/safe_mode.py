@@ -5,8 +5,8 @@ from typing import Any
 
 import typer
 
-from gateway.cli.control import ask
-from gateway.cli.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.control import ask
+from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.status import JsonOption, say, span
 
 app = typer.Typer(

@@ -8,8 +8,19 @@ from typing import Annotated, Any
 
 import typer
 
+from gateway.appliance.service_install import (
+    CONFIG,
+    SERVICE,
+    SOCKET,
+    Machine,
+    ServiceError,
+    Step,
+    do,
+    held,
+    install,
+    uninstall,
+)
 from gateway.cli.status import JsonOption, say
-from gateway.service import CONFIG, SERVICE, SOCKET, Machine, ServiceError, Step, do, held, install, uninstall
 from gateway.settings.table import Sources, load
 
 app = typer.Typer(
@@ -101,7 +112,7 @@ def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
     rows = [{"address": address, "held": True} for address in kept]
     if config.exists():
         settings = load(Sources(config), {})
-        from gateway.service import listening
+        from gateway.appliance.service_install import listening
 
         wanted = [line.partition("=")[2] for line in listening(settings).splitlines() if line[-1] != "="]
         rows += [{"address": address, "held": False} for address in wanted[1:] if address not in kept]

@@ -5,17 +5,18 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.cli import completing, watching
-from gateway.cli.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.remote import broker_at
+from gateway.cli.common import completion
+from gateway.cli.common import watch as watching
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.remote import broker_at
+from gateway.cli.common.terminal import json_text, shown, stdout
+from gateway.cli.common.watch import WatchOption
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.terminal import json_text, shown, stdout
-from gateway.cli.watching import WatchOption
 
 app = typer.Typer(help="Sessions and shared groups, and what waits for them.", no_args_is_help=True)
 
 SessionArgument = Annotated[
-    str, typer.Argument(metavar="CLIENT_ID", show_default=False, autocompletion=completing.sessions)
+    str, typer.Argument(metavar="CLIENT_ID", show_default=False, autocompletion=completion.sessions)
 ]
 
 
@@ -111,7 +112,7 @@ def remove(
 def reassign(
     client_id: SessionArgument,
     user: Annotated[
-        str, typer.Argument(help="The new owner.", show_default=False, autocompletion=completing.users)
+        str, typer.Argument(help="The new owner.", show_default=False, autocompletion=completion.users)
     ] = "",
     anonymous: Annotated[bool, typer.Option("--anonymous", help="Leave the session without an owner.")] = False,
     config: ConfigOption = None,

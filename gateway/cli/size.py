@@ -11,19 +11,19 @@ import typer
 from rich.progress import Progress, TimeRemainingColumn
 from rich.table import Table
 
-from gateway.boards import CLASSES, NONE, Board
-from gateway.boards import board as board_of
-from gateway.boards import names as board_names
-from gateway.cli.changing import stamp, tell
-from gateway.cli.control import ask
+from gateway.cli.common.control import ask
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
+from gateway.cli.common.terminal import stdout
+from gateway.cli.config.edit import stamp, tell
 from gateway.cli.doctor import OutageOption, seconds_of
-from gateway.cli.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
-from gateway.cli.terminal import stdout
 from gateway.doctor.size import Load, Sized, size
 from gateway.settings.file import planned, write
 from gateway.settings.kinds import Size
+from gateway.system.boards import CLASSES, NONE, Board
+from gateway.system.boards import board as board_of
+from gateway.system.boards import names as board_names
 
 MEASURE_S: Final = 60
 _SIZE: Final = Size(1)

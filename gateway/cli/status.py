@@ -5,13 +5,13 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.cli.options import ConfigOption, DataDirOption
-from gateway.cli.remote import broker_at
-from gateway.cli.terminal import json_text, shown
-from gateway.cli.watching import WatchOption, show
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.remote import broker_at
+from gateway.cli.common.terminal import json_text, shown
+from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.store import check as store_findings
-from gateway.figures import size as size
-from gateway.figures import span as span
+from gateway.util.units import size as size
+from gateway.util.units import span as span
 
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
 

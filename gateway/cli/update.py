@@ -18,12 +18,12 @@ from gateway.appliance.loader import LoaderError
 from gateway.appliance.slots import TRIAL, NoApplianceError, appliance
 from gateway.appliance.sources import SourceError
 from gateway.appliance.updating import LEAVE, UNHEALTHY, Updates, Verdict, download_path, forget_download
-from gateway.cli.control import RefusedError
-from gateway.cli.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.control import RefusedError
+from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.terminal import bar, shown, time_of
 from gateway.cli.status import JsonOption, say
-from gateway.cli.terminal import bar, shown, time_of
-from gateway.store.clock import read_clocks
-from gateway.store.migrations import MIGRATIONS, SCHEMA, min_reader_of
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
+from gateway.system.clock import read_clocks
 
 app = typer.Typer(help="Updates of the appliance, and the way back.", no_args_is_help=True)
 

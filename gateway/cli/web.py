@@ -2,7 +2,7 @@
 
 import typer
 
-from gateway.cli.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
+from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 
 
 def web(config: ConfigOption = None, data_dir: DataDirOption = None, sets: SetOption = None) -> None:

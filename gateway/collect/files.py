@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol, final
 
-from gateway.synced import synced
+from gateway.util.files import synced
 
 _TAIL_BYTES: Final = 8 * 1024 * 1024  # of a file of lines, where what may come again is looked for
 _REMEMBERED: Final = 100_000  # ingest ids

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple, final
 from urllib.parse import unquote, urlsplit
 
 from gateway.consumer.source import DeclarationError
-from gateway.hosts import is_host
+from gateway.util.hostname import is_host
 
 _PORTS: Final = {"mqtt": 1883, "mqtts": 8883}
 

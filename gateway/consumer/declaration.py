@@ -10,7 +10,7 @@ from gateway.consumer.decoding import Decode, decoder
 from gateway.consumer.outcome import Kind, OnDecodeError, OnError, Outcome
 from gateway.consumer.settlement import Declared
 from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, Source, check_topic, overlap
-from gateway.core.topics import matches
+from gateway.core.base.topics import matches
 
 _HASH_MAX: Final = 2_000_000  # a small identifier takes fewer bytes with each delivery
 

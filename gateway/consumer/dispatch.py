@@ -12,7 +12,7 @@ from gateway.consumer.handling import Handling
 from gateway.consumer.message import Delivery, Joint, Outgoing
 from gateway.consumer.settling import Settler
 from gateway.consumer.stats import WARN_SHARE, HandlerStats, Stats
-from gateway.core.topics import matches
+from gateway.core.base.topics import matches
 
 _ROUTES_MAX: Final = 4096
 _FLUSH_MIN_S: Final = 1.0

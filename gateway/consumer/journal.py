@@ -18,7 +18,7 @@ from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import V5, Properties, Publish
 from gateway.mqtt.properties import decode_properties, encode_properties
-from gateway.synced import synced
+from gateway.util.files import synced
 
 _BUSY_S: Final = 2.0
 _SCHEMA: Final = """

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias, final
 
 from gateway.consumer.message import Message
-from gateway.core.topics import check_filter, matches
+from gateway.core.base.topics import check_filter, matches
 
 TOPIC_BYTES_MAX: Final = 65_535
 

@@ -19,7 +19,7 @@ from gateway.consumer.declaration import Subscription, subscriptions
 from gateway.consumer.dispatch import Dispatcher
 from gateway.consumer.message import Delivery, Outgoing
 from gateway.consumer.stats import Stats
-from gateway.core.topics import matches
+from gateway.core.base.topics import matches
 from gateway.mqtt.packets import Properties
 from gateway.mqtt.reasons import NO_MATCHING_SUBSCRIBERS
 

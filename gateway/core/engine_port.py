@@ -4,15 +4,16 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core import outer, report
-from gateway.core.acks import on_puback
-from gateway.core.engine import ENGINE_ID, Arrived, EngineEvent
-from gateway.core.lifecycle import detach, disconnect, end_session, go_on
-from gateway.core.model import Client, Session
-from gateway.core.pump import pump
-from gateway.core.resident import resident, subscribed
-from gateway.core.rules import apply
-from gateway.core.state import Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
+from gateway.core.model.session import Client, Session
+from gateway.core.outbound.client_policy import apply
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.subscriber_acks import on_puback
+from gateway.core.session import engine_reader
+from gateway.core.session.internal import resident, subscribed
+from gateway.core.session.lifecycle import detach, disconnect, end_session, go_on
+from gateway.core.status import report
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.packets import PUBACK, V5, Ack, Filter, Publish
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
@@ -46,7 +47,7 @@ class EnginePort:
             else:
                 end_session(core, s, now)
         for one in list(core.by_sid.values()):
-            outer.known(core, one)
+            engine_reader.known(core, one)
         core.trie.generation += 1
 
     def _write(self, now: i64) -> None:
@@ -175,13 +176,13 @@ class EnginePort:
         s = self._core.sessions.get(client_id)
         if s is None:
             return 0
-        return outer.room(self._core, s, most)
+        return engine_reader.room(self._core, s, most)
 
     def bring(self, client_id: str, arrived: list[Arrived], now: int) -> None:
         """The next messages of its cursor."""
         s = self._core.sessions.get(client_id)
         if s is not None:
-            outer.bring(self._core, s, arrived, now)
+            engine_reader.bring(self._core, s, arrived, now)
 
     def taken(self, client_id: str, now: int) -> None:
         """It reads at another gateway now."""
@@ -199,7 +200,7 @@ class EnginePort:
     def earliest(self, client_id: str) -> bool:
         """Whether it begins with what the log still has, when it is new."""
         s = self._core.sessions.get(client_id)
-        return s is not None and outer.earliest(self._core, s)
+        return s is not None and engine_reader.earliest(self._core, s)
 
     def take_settled(self) -> list[tuple[str, int]]:
         """Client id and position of what is over and done with: acknowledged, dropped, or not asked for."""

@@ -8,45 +8,31 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core import (
-    acks,
-    backpressure,
-    births,
-    calls,
-    dead,
-    full_store,
-    lifecycle,
-    load,
-    memory,
-    owners,
-    pacing,
-    paths,
-    probing,
-    publish,
-    ranks,
-    reads,
-    reclaim,
-    report,
-    rules,
-    session_state,
-    subscribe,
-    upkeep,
-)
-from gateway.core.answers import pong, release_acks
-from gateway.core.batch import Batch, ReadRow, Snapshot
-from gateway.core.committed import committed
-from gateway.core.discard import NO_QUEUE, PRESENT, discard
+from gateway.core import startup, timers
+from gateway.core import store_events as reads
+from gateway.core.base.limits import Limits
+from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.core.engine_port import EnginePort
-from gateway.core.facts import facts
-from gateway.core.feed import feed
-from gateway.core.limits import Limits
-from gateway.core.model import Client, Session
-from gateway.core.port import BridgePort
-from gateway.core.pump import pump
-from gateway.core.shared import pump_groups, regroup
-from gateway.core.stall import take_batch
-from gateway.core.state import Core
-from gateway.core.uplinks import UplinkPort
+from gateway.core.inbound import backpressure, publish, rate_limit
+from gateway.core.inbound.publisher_acks import pong, release_acks
+from gateway.core.log import priority_queues
+from gateway.core.log.write_stall import take_batch
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Client, Session
+from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
+from gateway.core.outbound.retained_delivery import feed
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
+from gateway.core.pressure import full_store, memory_limit, reclaim
+from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
+from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
+from gateway.core.sparkplug import births
+from gateway.core.sparkplug.port import BridgePort
+from gateway.core.status import report
+from gateway.core.status.diagnostics import facts
+from gateway.core.store_events import committed
+from gateway.core.uplink import dead_letter, handshake
+from gateway.core.uplink.port import UplinkPort
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import (
@@ -92,11 +78,11 @@ class Router:
         self.uplinks = UplinkPort(self.core)
         self.engine = EnginePort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
-        self.core.flush = paths.flush_cache(limits)
-        self.core.door.meter = pacing.shared_meter(self.core, now)
+        self.core.flush = flush_policy.flush_cache(limits)
+        self.core.door.meter = rate_limit.shared_meter(self.core, now)
         self.version = version
         if snapshot is not None:
-            load.load(self.core, snapshot, now)
+            startup.load(self.core, snapshot, now)
 
     # at the start
 
@@ -105,7 +91,7 @@ class Router:
         return list(self.core.needed)
 
     def finish_load(self, rows: list[ReadRow], now: int) -> None:
-        load.finish(self.core, rows, now)
+        startup.finish(self.core, rows, now)
 
     # in: connections
 
@@ -136,7 +122,7 @@ class Router:
             elif s is not None:
                 self._on_other(c, s, p, now)
             elif c.remote is not None:
-                calls.on_first(core, c, c.remote, p, now)
+                handshake.on_first(core, c, c.remote, p, now)
             else:
                 raise PacketError(PROTOCOL_ERROR, "CONNECT must come first")  # [MQTT-3.1.0-1]
         except PacketError as e:
@@ -147,10 +133,10 @@ class Router:
         type = p.type
         if type == PUBACK:
             assert isinstance(p, Ack)
-            acks.on_puback(core, s, p, now)
+            subscriber_acks.on_puback(core, s, p, now)
         elif type == PUBREC:
             assert isinstance(p, Ack)
-            acks.on_pubrec(core, c, s, p, now)
+            subscriber_acks.on_pubrec(core, c, s, p, now)
         elif type == PUBREL:
             assert isinstance(p, Ack)
             if c.paused is not None:
@@ -158,9 +144,9 @@ class Router:
             publish.on_pubrel(core, c, s, p)
         elif type == PUBCOMP:
             assert isinstance(p, Ack)
-            acks.on_pubcomp(core, s, p, now)
+            subscriber_acks.on_pubcomp(core, s, p, now)
         elif c.remote is not None:
-            calls.on_other(core, c, s, c.remote, p, now)
+            handshake.on_other(core, c, s, c.remote, p, now)
         elif type == PINGREQ:
             pong(core, c)
         elif type == SUBSCRIBE:
@@ -212,9 +198,9 @@ class Router:
         c.acks.clear()
         c.recs.clear()
         if c.watch is not None:
-            probing.closed(c, now)
+            probe.closed(c, now)
         if c.remote is not None:
-            calls.closed(core, c, c.remote)
+            handshake.closed(core, c, c.remote)
 
     def on_unread(self, c: Client, data: bytes) -> None:
         """Bytes that arrive after a connection has ended under backpressure."""
@@ -267,10 +253,10 @@ class Router:
     def on_committed(self, number: int, now: int) -> None:
         committed(self.core, number, now)
         if self.core.uplinks.buried:
-            dead.kept(self.core, now)
+            dead_letter.kept(self.core, now)
 
     def on_commit_failed(self, number: int, text: str, now: int) -> None:
-        upkeep.failed(self.core, text, now)
+        timers.failed(self.core, text, now)
 
     def on_segments(self, token: int, rows: list[ReadRow], now: int) -> None:
         reads.arrived(self.core, token, rows, now)
@@ -287,7 +273,7 @@ class Router:
     def on_tick(self, now: int) -> int:
         core = self.core
         core.told = 0
-        due = upkeep.tick(core, now)
+        due = timers.tick(core, now)
         core.told = due
         if core.limits.sys_interval_ms and now >= core.sys_at:
             core.sys_at = now + core.limits.sys_interval_ms
@@ -311,10 +297,10 @@ class Router:
         if self.core.limits.bridge and not limits.bridge:
             births.forget_births(self.core, now)
         self.core.limits = limits
-        paths.reload(self.core)
-        pacing.reload(self.core, now)
-        rules.apply_all(self.core)
-        ranks.reload(self.core, now)
+        flush_policy.reload(self.core)
+        rate_limit.reload(self.core, now)
+        client_policy.apply_all(self.core)
+        priority_queues.reload(self.core, now)
         owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
         full_store.configure(self.core, now)
@@ -328,7 +314,7 @@ class Router:
         core.stopping = True
         for c in list(core.clients):
             lifecycle.disconnect(core, c, SERVER_SHUTTING_DOWN, now)
-        session_state.save_inflight(core)
+        stored_state.save_inflight(core)
         core.commit.lazy_at = now
 
     # out
@@ -357,7 +343,7 @@ class Router:
 
     def take_batch(self, now: int) -> Batch | None:
         if self.core.uplinks.dead:
-            dead.publish(self.core, now)
+            dead_letter.publish(self.core, now)
         return take_batch(self.core, now)
 
     def take_reads(self) -> list[tuple[int, list[int]]]:
@@ -373,8 +359,8 @@ class Router:
     def take_resumed(self, now: int) -> list[Client]:
         """Clients that may go on; those that waited for room are tried again here."""
         core = self.core
-        if memory.audit_due(core):
-            memory.audit(core, now)
+        if memory_limit.audit_due(core):
+            memory_limit.audit(core, now)
         if core.retry:
             core.retry = False
             self._retry_parked(now)

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, final
 
-from gateway.core.patterns import matches
-from gateway.core.topics import matches as filter_matches
-from gateway.core.topics import split_share
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.topics import matches as filter_matches
+from gateway.core.base.topics import split_share
 from gateway.doctor.products import Product, is_made_up, product_of, stem
 from gateway.doctor.snapshot import Ask, Client, Keeper, Lead, Snapshot
 from gateway.settings.collector import CollectorRule

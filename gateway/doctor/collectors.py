@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Any, Final
 
-from gateway.core.topics import check_filter, matches, split_share
+from gateway.core.base.topics import check_filter, matches, split_share
 from gateway.doctor.case import REFUSED, Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,

@@ -1,6 +1,7 @@
 """How much disk, RAM and flash an outage takes: a model of the store, held against runs of the real one.
 
-The store writes a segment for each commit (``core/record.py``) as one row of SQLite: what fits stays in a leaf of its
+The store writes a segment for each commit (``core/model/record_format.py``) as one row of SQLite:
+what fits stays in a leaf of its
 b-tree, the rest goes to overflow pages. In WAL mode each page that a commit touches is written to the log at once, and
 once more to the file when the log is written back.
 """
@@ -9,7 +10,7 @@ import math
 from dataclasses import dataclass
 from typing import Final, final
 
-from gateway.boards import Board
+from gateway.system.boards import Board
 
 PAGE: Final = 4096
 FRAME: Final = PAGE + 24  # a page in the write-ahead log

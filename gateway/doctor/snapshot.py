@@ -1,4 +1,5 @@
-"""What the doctor looks at, typed: the rows of ``gateway.core.facts`` and what the settings and the store say."""
+"""What the doctor looks at, typed: the rows of ``gateway.core.status.diagnostics`` and what the
+settings and the store say."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from gateway.doctor.finding import ERROR, GATEWAY, WARNING, Finding
-from gateway.figures import size, span
+from gateway.util.units import size, span
 
 HERE: Final = "this gateway"
 FILLING: Final = 0.5  # of the quota; the trend of an emptier store is mostly that of a burst

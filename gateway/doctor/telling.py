@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import fields
 from typing import Any
 
-from gateway.core.limits import NEVER
+from gateway.core.base.limits import NEVER
 from gateway.doctor.snapshot import Gateway
 from gateway.settings.table import Settings
 

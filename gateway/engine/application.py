@@ -5,11 +5,11 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any, Final, final
 
-from gateway.core.engine import CLOSED, ENDED, OPENED, Arrived, EngineEvent
-from gateway.log import Log
+from gateway.core.model.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
+from gateway.engine.base.protocol import Cursor, CursorTaken, Engine, EngineDown, EngineError, Entry
 from gateway.net.connection import Turn
-from gateway.store.clock import read_clocks
-from gateway.store.engine import Cursor, CursorTaken, Engine, EngineDown, EngineError, Entry
+from gateway.system.clock import read_clocks
+from gateway.util.log import Log
 
 UNSETTLED_MAX: Final = 1000  # messages of one application in memory here
 READ_S: Final = 1.0

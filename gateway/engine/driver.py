@@ -9,15 +9,15 @@ import random
 from collections import deque
 from typing import Any, Final, final
 
-from gateway.core.engine import EngineEvent
+from gateway.core.model.engine_state import EngineEvent
 from gateway.engine.application import Application
+from gateway.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Record
 from gateway.engine.making import make
-from gateway.log import Log
 from gateway.mqtt.packets import Publish
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
-from gateway.store.clock import read_clocks
-from gateway.store.engine import CursorTaken, EngineDown, EngineRefused, Record
+from gateway.system.clock import read_clocks
+from gateway.util.log import Log
 
 WINDOW: Final = 16_384  # messages that the engine may have to acknowledge
 BATCH: Final = 2048

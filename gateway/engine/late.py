@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING, Any, Final, final
 
-from gateway.log import Log
+from gateway.engine.base.protocol import EngineRefused
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
-from gateway.store.engine import EngineRefused
+from gateway.util.log import Log
 
 if TYPE_CHECKING:
     from gateway.engine.driver import Driver

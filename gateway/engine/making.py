@@ -7,10 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from gateway.replacing import replace
+from gateway.engine.base.credentials import Files
+from gateway.engine.base.protocol import Engine, EngineRefused
 from gateway.settings.table import Settings
-from gateway.store.engine import Engine, EngineRefused
-from gateway.store.login import Files
+from gateway.util.files import replace
 
 IDENTITY: Final = "engine-identity"  # in the data folder
 
@@ -28,7 +28,7 @@ def make(settings: Settings, lost: Callable[[], None]) -> Engine:
 
 
 def _nats(settings: Settings, lost: Callable[[], None]) -> Engine:
-    from gateway.store.nats import NatsEngine, NatsOptions
+    from gateway.engine.nats.engine import NatsEngine, NatsOptions
 
     servers = settings.application_log_nats_servers
     options = NatsOptions(
@@ -45,8 +45,8 @@ def _nats(settings: Settings, lost: Callable[[], None]) -> Engine:
 
 
 def _kafka(settings: Settings) -> Engine:
-    from gateway.store.kafka import KafkaEngine
-    from gateway.store.kafka_options import KafkaOptions
+    from gateway.engine.kafka.engine import KafkaEngine
+    from gateway.engine.kafka.options import KafkaOptions
 
     options = KafkaOptions(
         servers=settings.application_log_kafka_servers,

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
-from gateway.core.identity import CERTIFICATE, PASSWORD, UNVERIFIED
-from gateway.core.lifecycle import disconnect, turn_away
-from gateway.core.model import Client
+from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
+from gateway.core.model.session import Client
+from gateway.core.session.lifecycle import disconnect, turn_away
 from gateway.mqtt.packets import Connect
 from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZED
 from gateway.net.connection import Connection, Turn

@@ -7,11 +7,11 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core import probing
-from gateway.core.fifo import Fifo
-from gateway.core.model import Client
+from gateway.core.base.fifo import Fifo
+from gateway.core.base.uplink_config import Login
+from gateway.core.model.session import Client
 from gateway.core.router import Router
-from gateway.core.uplink import Login
+from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
 
 CLOSE_MS: Final = 5_000  # how long a peer may take to read its last bytes
@@ -340,7 +340,7 @@ class Connection:
                 if packet is None:
                     break
                 if client.watch is not None:
-                    probing.packet(client, packet, now)
+                    probe.packet(client, packet, now)
                 router.on_packet(client, packet, now)
                 if router.must_flush():
                     self.turn.flush(now)

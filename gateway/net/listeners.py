@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
-from gateway.core.meter import Bucket
-from gateway.log import Log
+from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import ShortPath
 from gateway.net.tls import HANDSHAKE_TIMEOUT_S
-from gateway.systemd import Handed
+from gateway.system.sd_daemon import Handed
+from gateway.util.log import Log
 
 BACKLOG: Final = 4096  # the kernel cuts it to net.core.somaxconn
 ACCEPTS_PER_TURN: Final = 16  # so that a crowd at the door does not hold up those who are in

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.meter import Bucket
-from gateway.log import Log
+from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Turn
 from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix
 from gateway.net.throttle import Throttle, network_of
 from gateway.net.tls import Files, Stamp, TlsError
 from gateway.settings.table import Settings
-from gateway.systemd import Handed
+from gateway.system.sd_daemon import Handed
+from gateway.util.log import Log
 
 POLL_MS: Final = 1000  # between two looks at the certificate files
 

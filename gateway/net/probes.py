@@ -8,8 +8,8 @@ import asyncio
 import base64
 from typing import Any, Final, final
 
-from gateway.core import probing
-from gateway.core.watch import CLOSED, CONNECTED, PUBLISHED, REFUSED, Seen, Watch
+from gateway.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, Seen, Watch
+from gateway.core.session import probe as probing
 from gateway.mqtt.packets import Connect
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol

@@ -3,7 +3,7 @@
 import ipaddress
 from typing import Final, final
 
-from gateway.core.meter import Bucket
+from gateway.core.base.token_bucket import Bucket
 
 KEYS_MAX: Final = 10_000
 

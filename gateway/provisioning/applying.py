@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.access import Access
-from gateway.auth import Passwords
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
 from gateway.provisioning import card as cards
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import Card
@@ -30,7 +30,7 @@ from gateway.provisioning.effects import (
     name_machine,
     set_key,
 )
-from gateway.replacing import replace
+from gateway.util.files import replace
 
 ERRORS: Final = "forebay-errors.txt"
 ODD: Final = ("forebay.toml.txt", "forebay.txt")  # how the file is called where Windows hides endings

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeGuard, TypeVar, final
 import tomlkit
 import tomlkit.exceptions
 
-from gateway.auth import is_name
+from gateway.auth.passwords import is_name
 from gateway.provisioning import setup_code
 from gateway.provisioning.network import CardError, Network, Wifi, is_host, parse_network, parse_wifi
 from gateway.settings import sources

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from gateway.auth import AuthError
+from gateway.auth.passwords import AuthError
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import PASSWORD_CHARS_MIN
 

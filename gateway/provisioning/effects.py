@@ -8,19 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.access import Access
-from gateway.auth import Passwords, check_user
-from gateway.certificates import Authority
-from gateway.core.acl import READ, Rule
-from gateway.core.topics import split_share
+from gateway.appliance.service_install import listening
+from gateway.auth.ca import Authority
+from gateway.auth.passwords import Passwords, check_user
+from gateway.auth.policy import Access
+from gateway.core.base.acl import READ, Rule
+from gateway.core.base.topics import split_share
 from gateway.doctor.presets import Wanted, is_ours, limits, rows
 from gateway.provisioning.card import Preset
 from gateway.provisioning.network import Network, Wifi, network_file, wifi_file
-from gateway.replacing import replace
-from gateway.service import listening
 from gateway.settings.file import check, edited, read, write
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import SettingsError, Sources, load
+from gateway.util.files import replace
 
 PORT: Final = 1883
 OUTAGE_S: Final = 8 * 3600  # that a collector of the card is to outlast at least

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.facts import Facts, about
+from gateway.appliance.service_install import SOCKET
 from gateway.provisioning.applying import Outcome, apply, remounted
 from gateway.provisioning.effects import Places, give, hold_listeners, hostname
 from gateway.provisioning.growth import GrowthError, grow
-from gateway.service import SOCKET
 from gateway.settings.table import SettingsError
 
 DATA: Final = Path("/data")

@@ -8,9 +8,9 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from gateway.access import Access
-from gateway.auth import Passwords
-from gateway.replacing import replace
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.util.files import replace
 
 USER: Final = "setup"
 ROLE: Final = "operator"

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from gateway.boards import AUTO, NONE, board, detect, names
-from gateway.machine import compatible, disk_of
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
+from gateway.system.boards import AUTO, NONE, board, detect, names
+from gateway.system.disk_info import compatible, disk_of
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)

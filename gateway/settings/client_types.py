@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from gateway.core.limits import UNSET, ClientRule
+from gateway.core.base.limits import UNSET, ClientRule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Duration, Integer, Size, one_of, quoted
 

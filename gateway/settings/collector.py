@@ -4,7 +4,7 @@ import dataclasses
 import tomllib
 from typing import Final, NamedTuple, final
 
-from gateway.core.topics import check_filter, split_share
+from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.entry import setting
 from gateway.settings.http import HttpSettings
 from gateway.settings.kinds import quoted

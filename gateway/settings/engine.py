@@ -6,12 +6,12 @@ import re
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.topics import check_filter, split_share
-from gateway.hosts import is_host
+from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.application import ApplicationSettings
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size
 from gateway.settings.uplink_kinds import Text
+from gateway.util.hostname import is_host
 
 
 @final

@@ -13,9 +13,9 @@ import tomlkit.exceptions
 from tomlkit.container import Container
 from tomlkit.items import Table
 
-from gateway.replacing import hand_over
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.util.files import hand_over
 
 HISTORY_MAX: Final = 20
 

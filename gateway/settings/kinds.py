@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Protocol, final
 
-from gateway.core.limits import NEVER
-from gateway.core.topics import check_filter
-from gateway.hosts import is_host
+from gateway.core.base.limits import NEVER
+from gateway.core.base.topics import check_filter
+from gateway.util.hostname import is_host
 
 _SIZES = {"": 1, "b": 1, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}
 _DURATIONS_MS = {"": 1000, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}

@@ -3,8 +3,8 @@
 import re
 from typing import Final, final
 
-from gateway.core.acl import READ, WRITE, Rule
-from gateway.core.topics import check_filter
+from gateway.core.base.acl import READ, WRITE, Rule
+from gateway.core.base.topics import check_filter
 from gateway.settings.kinds import quoted
 
 ACCESS: Final = {"read": READ, "write": WRITE, "readwrite": READ | WRITE}

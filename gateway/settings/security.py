@@ -3,7 +3,7 @@
 import dataclasses
 from pathlib import Path
 
-from gateway.core.acl import Rule
+from gateway.core.base.acl import Rule
 from gateway.settings.board import BoardSettings
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, FilePath, Integer

@@ -13,9 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, final
 
-from gateway.boards import NONE
-from gateway.core.acl import Acl
-from gateway.core.limits import (
+from gateway.core.base.acl import Acl
+from gateway.core.base.limits import (
     DROP_NEWEST,
     DROP_OLDEST,
     HASH_TOPIC,
@@ -49,6 +48,7 @@ from gateway.settings.kinds import (
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
 from gateway.settings.sources import read
+from gateway.system.boards import NONE
 
 POLICIES = {"drop_oldest": DROP_OLDEST, "drop_newest": DROP_NEWEST, "push_back": PUSH_BACK}
 STRATEGIES = {

@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.core.limits import NEVER
-from gateway.core.uplink import Rule, looping
+from gateway.core.base.limits import NEVER
+from gateway.core.base.uplink_config import Rule, looping
 from gateway.settings.bridge import BridgeSettings
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size

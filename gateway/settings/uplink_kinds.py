@@ -5,11 +5,11 @@ import re
 from typing import Final, NamedTuple, final
 from urllib.parse import urlsplit
 
-from gateway.core.topics import check_filter
-from gateway.core.uplink import BOTH, IN, OUT, Rule
-from gateway.hosts import is_host
+from gateway.core.base.topics import check_filter
+from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Boolean, Choice, Integer, Kind, quoted
+from gateway.util.hostname import is_host
 
 PORTS: Final = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443}
 VERSIONS: Final = {"3.1.1": 4, "5": 5}

@@ -10,12 +10,12 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final, final
 
-from gateway.core.batch import PARTIAL, ReadRow
-from gateway.process import COURTESY, give_way
-from gateway.store.connection import Connect, one_line
-from gateway.store.quarantine import quarantine
-from gateway.store.read_errors import PAUSE_S, RETRY_S, retrying
-from gateway.store.records import Stored, intact, read_records
+from gateway.core.base.store_batch import PARTIAL, ReadRow
+from gateway.store.db.connection import Connect, one_line
+from gateway.store.db.quarantine import quarantine
+from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
+from gateway.store.db.records import Stored, intact, read_records
+from gateway.system.process import COURTESY, give_way
 
 _log: Final = logging.getLogger("forebay.store")
 

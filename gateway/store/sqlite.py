@@ -8,13 +8,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.batch import Batch, ReadRow, Snapshot
-from gateway.store import salvage
-from gateway.store.connection import connect, file_bytes, one_line
-from gateway.store.errors import StoreError
-from gateway.store.lock import DirectoryLock
+from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
+from gateway.store.db.connection import StoreError, connect, file_bytes, one_line
+from gateway.store.db.lock import DirectoryLock
 from gateway.store.reader import OnRead, SegmentReader
-from gateway.store.spare import Spare, is_full
+from gateway.store.reserve_file import Spare, is_full
+from gateway.store.salvage import rebuild
 from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
 from gateway.store.writer import WAL_BYTES_LEAST, OnDone, Writer
@@ -42,7 +41,7 @@ class Store:
         """
         assert durability in ("fsync", "os")
         self._path = path
-        self._wal = salvage.beside(path, "-wal")
+        self._wal = rebuild.beside(path, "-wal")
         self._durability = durability
         self._cache_bytes = cache_bytes
         self._min_free_bytes = min_free_bytes
@@ -65,7 +64,7 @@ class Store:
         self._lock = DirectoryLock(self._path.parent / "forebay.lock")
         try:
             startup = Startup(self._path, self._connect)
-            spare = Spare(salvage.beside(self._path, ".spare"))
+            spare = Spare(rebuild.beside(self._path, ".spare"))
             try:
                 snapshot, connection = startup.open()
             except sqlite3.Error as error:

@@ -7,14 +7,14 @@ import time
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.batch import Snapshot
-from gateway.store import salvage
-from gateway.store.connection import PAGE_BYTES, SUSPECT, Connect, file_bytes, is_damage, one_line
-from gateway.store.load import load
-from gateway.store.migrations import migrate
-from gateway.store.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
-from gateway.store.repairs import Repairs
-from gateway.store.sectors import BadSectors, find_bad, still_bad
+from gateway.core.base.store_batch import Snapshot
+from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, file_bytes, is_damage, one_line
+from gateway.store.db.migrations import migrate
+from gateway.store.db.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
+from gateway.store.db.repairs import Repairs
+from gateway.store.db.sectors import BadSectors, find_bad, still_bad
+from gateway.store.db.snapshot import load
+from gateway.store.salvage import rebuild
 
 _log: Final = logging.getLogger("forebay.store")
 
@@ -31,8 +31,8 @@ class Startup:
     def __init__(self, path: Path, connect: Connect) -> None:
         self._path = path
         self._connect = connect
-        self._wal = salvage.beside(path, "-wal")
-        self._suspect = salvage.beside(path, SUSPECT)
+        self._wal = rebuild.beside(path, "-wal")
+        self._suspect = rebuild.beside(path, SUSPECT)
         self._crashed = file_bytes(self._wal) > 0  # a clean end leaves no log
         self._damage: list[str] = []
         self._bad: BadSectors = {}
@@ -60,11 +60,11 @@ class Startup:
         return snapshot, connection
 
     def _open_or_salvage(self, skip_unreadable: bool) -> tuple[Snapshot, sqlite3.Connection]:
-        self._damage += salvage.finish_interrupted(self._path)
+        self._damage += rebuild.finish_interrupted(self._path)
         reason = ""
         for _ in range(2):  # damage must show twice
             try:
-                self._damage += salvage.set_aside_unreadable_log(self._path)
+                self._damage += rebuild.set_aside_unreadable_log(self._path)
                 return self._open_file(self._needs_check(skip_unreadable), skip_unreadable)
             except ReadError as error:
                 if not skip_unreadable:
@@ -78,7 +78,7 @@ class Startup:
         if not self._confirm_bad_sectors() and (self._bad or reason.startswith(READ_ERROR)):
             raise ReadError
         with reading():
-            self._damage += salvage.salvage(self._path, reason, self._bad)
+            self._damage += rebuild.salvage(self._path, reason, self._bad)
         self._bad = {}
         return self._open_file(False, False)
 

@@ -11,15 +11,15 @@ from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Final, final
 
-from gateway.core.batch import Batch
-from gateway.process import COURTESY, give_way
-from gateway.store import apply
-from gateway.store.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
-from gateway.store.deletes import DeferredDeletes
-from gateway.store.read_errors import ReadError, reading, retrying
-from gateway.store.spare import Spare, is_full
+from gateway.core.base.store_batch import Batch
+from gateway.store.db import write_batch
+from gateway.store.db.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
+from gateway.store.db.read_errors import ReadError, reading, retrying
+from gateway.store.deferred_deletes import DeferredDeletes
+from gateway.store.reserve_file import Spare, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
-from gateway.synced import is_read_only
+from gateway.system.process import COURTESY, give_way
+from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
 
@@ -83,7 +83,7 @@ class Writer:
         self._blocked: dict[bool, tuple[float, float]] = {}  # batch has messages -> first and last read error in a row
         self._wal_held = 0  # bytes of the write-ahead log, if a reader kept the last checkpoint from finishing
         self.wal_bytes_max = WAL_BYTES_LEAST
-        retrying(lambda: apply.prepare(connection))
+        retrying(lambda: write_batch.prepare(connection))
         self._path = path
         self._file = _identity(path)
         self._gauge()
@@ -206,7 +206,7 @@ class Writer:
         assert self._connection is not None
         COURTESY.step_aside()
         with reading():
-            apply.commit(self._connection, batch, deletes)
+            write_batch.commit(self._connection, batch, deletes)
 
     def _delete_deferred(self) -> None:
         if self._connection is not None:
@@ -291,7 +291,7 @@ class Writer:
         connection = self._connect()
         try:
             with reading():
-                apply.prepare(connection)
+                write_batch.prepare(connection)
         except BaseException:
             connection.close()
             raise

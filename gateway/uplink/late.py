@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, final
 
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.net.control import CommandError
 from gateway.settings.uplink import UplinkRow
+from gateway.util.log import Log
 
 if TYPE_CHECKING:
     from gateway.uplink.uplinks import Uplinks

@@ -1,6 +1,6 @@
 """The connection of an uplink: like that of a client, but that it was dialled from here."""
 
-from gateway.core.uplink import Login
+from gateway.core.base.uplink_config import Login
 from gateway.net.connection import Connection, Turn
 
 

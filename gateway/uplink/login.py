@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from gateway.core.uplink import Login, Uplink
+from gateway.core.base.uplink_config import Login, Uplink
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import reason_name
 from gateway.settings.uplink import UplinkRow

@@ -5,8 +5,7 @@ import random
 import secrets
 from typing import Any, Final, NamedTuple, cast, final
 
-from gateway.core.uplink import BEAT, CONNECTED, DENIED, FORGOTTEN, LOST, OUT, REFUSED, Event, Login
-from gateway.log import Log
+from gateway.core.base.uplink_config import BEAT, CONNECTED, DENIED, FORGOTTEN, LOST, OUT, REFUSED, Event, Login
 from gateway.mqtt.reasons import reason_name
 from gateway.net.connection import Turn
 from gateway.settings.uplink import UplinkRow
@@ -18,6 +17,7 @@ from gateway.uplink.files import Files
 from gateway.uplink.link import attach
 from gateway.uplink.login import client_id_of, login_of, refusal, status_topic_of
 from gateway.uplink.remembered import Remembered
+from gateway.util.log import Log
 
 LOOK_MS: Final = 5_000  # between two looks at files and counters
 

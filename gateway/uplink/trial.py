@@ -5,7 +5,7 @@ import secrets
 import time
 from typing import Final, TypeVar, cast, final
 
-from gateway.core.uplink import Login
+from gateway.core.base.uplink_config import Login
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.errors import PacketError

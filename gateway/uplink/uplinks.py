@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.net.control import CommandError
 from gateway.settings.uplink import UplinkRow
 from gateway.uplink.login import uplink_of
 from gateway.uplink.remembered import Remembered
 from gateway.uplink.supervisor import Site, Supervisor
+from gateway.util.log import Log
 
 HOPS_MAX: Final = 8  # gateways that a message may come through
 

@@ -20,7 +20,7 @@ from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.auth import AuthError, Passwords
+from gateway.auth.passwords import AuthError, Passwords
 from gateway.net.listeners import is_loopback
 from gateway.web.guesses import BusyError, Guesses
 from gateway.web.roles import Roles

@@ -7,7 +7,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from gateway.tokens import FILE, Tokens
+from gateway.auth.tokens import FILE, Tokens
 from gateway.web.edit import Editing
 from gateway.web.headers import Headers
 from gateway.web.health import Health

@@ -14,12 +14,12 @@ from gateway.settings.entry import Entry, discreet
 from gateway.settings.file import check, planned, read, write
 from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.table import TABLE, Settings, SettingsError
-from gateway.store.clock import read_clocks
+from gateway.system.clock import read_clocks
 from gateway.web.access import Visitor
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.pages import Form, PagesOf, who
 from gateway.web.site import Site
-from gateway.web.times import stamp_of
+from gateway.web.views.times import stamp_of
 
 PREFIX: Final = "set."  # of a field's name in the form
 HIDDEN: Final = '"***"'  # in place of a password: saved, it would become one

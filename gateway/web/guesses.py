@@ -5,7 +5,7 @@ from collections.abc import Callable
 from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Final, final
 
-from gateway.auth import NAME_CHARS_MAX
+from gateway.auth.passwords import NAME_CHARS_MAX
 
 FAILURES_MAX: Final = 5  # of an address, before it is refused unheard
 FAILURES_S: Final = 300.0  # for so long

@@ -13,14 +13,14 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway import process
-from gateway.access import Access as AccessFile
-from gateway.access import AccessError
-from gateway.auth import AuthError, Passwords
-from gateway.log import Log, LogHandler
+from gateway.auth.passwords import AuthError, Passwords
+from gateway.auth.policy import Access as AccessFile
+from gateway.auth.policy import AccessError
+from gateway.auth.tokens import TokenError
 from gateway.net.tls import TlsError
 from gateway.settings.table import Settings, SettingsError, Sources, load
-from gateway.tokens import TokenError
+from gateway.system import process
+from gateway.util.log import Log, LogHandler
 from gateway.web.access import Access, KeyFileError, read_key
 from gateway.web.app import application
 from gateway.web.control import Control

@@ -19,7 +19,7 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
-from gateway.web.views import REASONS
+from gateway.web.views.status import REASONS
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")

@@ -3,9 +3,9 @@
 import asyncio
 from typing import Any, Final, final
 
-from gateway.log import RECENT_LINES
+from gateway.util.log import RECENT_LINES
 from gateway.web.control import Control, NoBrokerError, RefusedError
-from gateway.web.history import History
+from gateway.web.views.history import History
 
 BUSY_S: Final = 1.0  # between two questions while somebody looks
 IDLE_S: Final = 5.0  # else: the charts go on

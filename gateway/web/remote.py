@@ -13,15 +13,15 @@ from typing import Any, Final, final
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 
+from gateway.auth.tokens import OPERATOR, Holder, Tokens
 from gateway.settings.file import changed_lines, check, planned, read, write
 from gateway.settings.table import SettingsError
-from gateway.store.clock import read_clocks
-from gateway.tokens import OPERATOR, Holder, Tokens
+from gateway.system.clock import read_clocks
 from gateway.web.access import address_of
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.guesses import BusyError, Guesses
 from gateway.web.site import Site
-from gateway.web.times import stamp_of
+from gateway.web.views.times import stamp_of
 
 QUESTIONS: Final = frozenset(
     {"status", "sessions", "session", "uplinks", "doctor", "settings", "sparkplug_nodes", "bans"}

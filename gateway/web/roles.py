@@ -3,8 +3,8 @@
 import contextlib
 from typing import Final, final
 
-from gateway.access import Access, AccessError
-from gateway.core.acl import APPLICATION, OPERATOR
+from gateway.auth.policy import Access, AccessError
+from gateway.core.base.acl import APPLICATION, OPERATOR
 
 READERS: Final = (APPLICATION, OPERATOR)  # an application may read every topic: metrics tell it nothing more
 

@@ -7,18 +7,18 @@ from typing import Any, Final, final
 
 from markupsafe import Markup
 
-from gateway import profiles
+from gateway.bridge import profiles
+from gateway.bridge.profiles import Profile
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
-from gateway.log import Log
-from gateway.profiles import Profile
 from gateway.settings.table import Settings
-from gateway.web import flows, nodes, views
+from gateway.util.log import Log
 from gateway.web.access import Access
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.poll import Poll
 from gateway.web.render import Pages
-from gateway.web.values import NodeValues
+from gateway.web.views import flows, nodes, status
+from gateway.web.views.values import NodeValues
 
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
@@ -64,7 +64,7 @@ class Site:
 
     def state(self) -> Markup:
         """The line at the top of each page."""
-        return self.pages.fragment("live/state", views.state(self.poll.report, self.poll.error))
+        return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error))
 
     async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
         """An answer that may be large, not asked for more often than the broker can bear; or what is made of it."""
@@ -100,16 +100,16 @@ class Site:
 
 
 async def _overview(site: Site, _: str) -> tuple[str, Values]:
-    return "overview", views.overview(await site.poll.fresh(), site.poll.history)
+    return "overview", status.overview(await site.poll.fresh(), site.poll.history)
 
 
 async def _sessions(site: Site, _: str) -> tuple[str, Values]:
-    return "sessions", views.sessions(await site.poll.fresh(), site.poll.history)
+    return "sessions", status.sessions(await site.poll.fresh(), site.poll.history)
 
 
 async def _session(site: Site, client_id: str) -> tuple[str, Values]:
     row = await site.ask({"cmd": "session", "client_id": client_id})
-    return "session", views.session(row, site.poll.history)
+    return "session", status.session(row, site.poll.history)
 
 
 async def _flows(site: Site, _: str) -> tuple[str, Values]:
@@ -121,7 +121,7 @@ def _judged(told: Any) -> Any:
 
 
 async def _uplinks(site: Site, _: str) -> tuple[str, Values]:
-    return "uplinks", views.uplinks(await site.poll.fresh())
+    return "uplinks", status.uplinks(await site.poll.fresh())
 
 
 async def _sparkplug(site: Site, _: str) -> tuple[str, Values]:
@@ -140,7 +140,7 @@ async def _node(site: Site, key: str) -> tuple[str, Values]:
 
 async def _log(site: Site, _: str) -> tuple[str, Values]:
     await site.poll.fresh()
-    return "log", views.log(site.poll.log)
+    return "log", status.log(site.poll.log)
 
 
 VIEWS: Final[dict[str, Callable[[Site, str], Awaitable[tuple[str, Values]]]]] = {

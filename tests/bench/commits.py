@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from gateway import process
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
+from gateway.system import process
 from tests.bench.core_rig import Rig
 from tests.harness import beside_env
 

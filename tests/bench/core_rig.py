@@ -2,9 +2,9 @@
 
 from typing import final
 
-from gateway.core.batch import Batch
-from gateway.core.limits import Limits
-from gateway.core.model import Client
+from gateway.core.base.limits import Limits
+from gateway.core.base.store_batch import Batch
+from gateway.core.model.session import Client
 from gateway.core.router import Router
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.packets import V311, Connect, Disconnect, Filter, Subscribe

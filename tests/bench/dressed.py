@@ -20,9 +20,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.certificates import Authority
-from gateway.cli.control import RefusedError, ask
-from gateway.store.clock import read_clocks
+from gateway.auth.ca import Authority
+from gateway.cli.common.control import RefusedError, ask
+from gateway.system.clock import read_clocks
 from tests.bench.measuring import Bench, Figures
 from tests.bench.pages import events_of, opened, page_of
 from tests.bench.workloads import FOREBAY, Row, selected

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.auth import Passwords
+from gateway.auth.passwords import Passwords
 from tests import wire_format as mqtt
 from tests.bench.applications import live
 from tests.bench.measuring import Bench, Figures, cores, pinned

@@ -4,8 +4,8 @@ import json
 from time import perf_counter_ns
 from typing import Final
 
-from gateway.core.limits import Limits
-from gateway.core.nodes import BORN
+from gateway.core.base.limits import Limits
+from gateway.core.model.sparkplug_nodes import BORN
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import V311
 from sparkplug.actions import Data

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from gateway.access import Access
-from gateway.auth import Passwords
-from gateway.core.acl import OPERATOR
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.core.base.acl import OPERATOR
 from tests.browser import chromium
 from tests.browser.plant import Plant
 from tests.harness import Broker, free_port

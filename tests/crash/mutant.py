@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 import gateway.broker
+
 from gateway.cli.main import main
 
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gateway.core.batch import Batch
+from gateway.core.base.store_batch import Batch
 from gateway.store.sqlite import Store
 from tests.crash.mutant import serve
 

@@ -1,7 +1,7 @@
 """The broker that answers for a held-back message as soon as it has delivered it: the crash tests must catch it."""
 
-from gateway.core.answers import release_acks
-from gateway.store.pump import StorePump
+from gateway.core.inbound.publisher_acks import release_acks
+from gateway.store.driver import StorePump
 from tests.crash.mutant import serve
 
 real_run = StorePump.run

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.cli.control import NoBrokerError, ask
+from gateway.cli.common.control import NoBrokerError, ask
 from tests.drill.node import Node, utc_ms
 from tests.drill.record import RECORD, first, read
 from tests.drill.verdict import Told

@@ -16,7 +16,7 @@ from gateway.image.booting import loader_entry
 from gateway.image.bundling import ROOT, manifest, pack
 from gateway.image.plan import read_plan
 from gateway.image.signing import Signing, open_signing
-from gateway.store.migrations import MIGRATIONS, SCHEMA
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.image.agent import HANDOVER, with_agent
 
 REPO: Final = Path(__file__).parents[2]

@@ -1,12 +1,12 @@
 """What must hold of the core's books at any moment, recounted from the store and the open commits."""
 
-from gateway.core.backlog import all_backlogs
-from gateway.core.commits import left, sid_of
-from gateway.core.model import RELEASING, STAGED, Backlog, Delivery
-from gateway.core.ranks import drops, in_memory
-from gateway.core.readahead import target_of
-from gateway.core.record import Entry
-from gateway.core.state import Core
+from gateway.core.log.durable_queue import all_backlogs
+from gateway.core.log.group_commit import left, sid_of
+from gateway.core.log.priority_queues import drops, in_memory
+from gateway.core.log.readahead import target_of
+from gateway.core.model.broker_state import Core
+from gateway.core.model.record_format import Entry
+from gateway.core.model.session import RELEASING, STAGED, Backlog, Delivery
 from tests.memory import DictStore, entries
 
 Place = tuple[int, int, int]  # position, segment, size

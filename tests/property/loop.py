@@ -2,10 +2,10 @@
 
 import random
 
-from gateway.core.batch import Batch
-from gateway.core.limits import Limits
-from gateway.core.model import Client
-from gateway.core.record import Reader, read_message
+from gateway.core.base.limits import Limits
+from gateway.core.base.store_batch import Batch
+from gateway.core.model.record_format import Reader, read_message
+from gateway.core.model.session import Client
 from gateway.core.router import Router
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Packet, Publish

@@ -3,7 +3,7 @@
 import random
 from typing import final
 
-from gateway.core.model import Client
+from gateway.core.model.session import Client
 from tests import wire_format as mqtt
 
 PERSISTENT_S = 1000

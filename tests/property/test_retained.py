@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.message import Message
-from gateway.core.retained import Retained
-from gateway.core.topics import check_filter, matches
+from gateway.core.base.topics import check_filter, matches
+from gateway.core.model.message import Message
+from gateway.core.model.retained import Retained
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=4).map("/".join).filter(bool)

@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from gateway.core.message import Message, PendingAck
-from gateway.core.model import Delivery
+from gateway.core.model.message import Message, PendingAck
+from gateway.core.model.session import Delivery
 from gateway.mqtt.packets import Ack, Publish
 from tests.property.walk import Walk
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.topics import Subscription, Trie, check_filter, matches, split_share
+from gateway.core.base.topics import Subscription, Trie, check_filter, matches, split_share
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS", "ä"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=5).map("/".join).filter(bool)

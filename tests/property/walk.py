@@ -8,10 +8,10 @@ import random
 from collections.abc import Callable
 from typing import final
 
-from gateway.core.limits import ClientRule, Limits
+from gateway.core.base.limits import ClientRule, Limits
+from gateway.core.base.topics import matches, split_share
+from gateway.core.base.uplink_config import OUT, Login, Rule, Uplink
 from gateway.core.router import Router
-from gateway.core.topics import matches, split_share
-from gateway.core.uplink import OUT, Login, Rule, Uplink
 from tests import wire_format as mqtt
 from tests.property.audit import audit, audit_idle
 from tests.property.peers import PERSISTENT_S, Life, Link, Post, Receiver, Sender

@@ -1,9 +1,9 @@
 """What the clients of the walk do with what they get, and what they find wrong in it."""
 
-from gateway.core.limits import Limits
-from gateway.core.model import Session
-from gateway.core.ranks import drops
-from gateway.core.record import unpack_state
+from gateway.core.base.limits import Limits
+from gateway.core.log.priority_queues import drops
+from gateway.core.model.record_format import unpack_state
+from gateway.core.model.session import Session
 from tests import wire_format as mqtt
 from tests.property.loop import Loop
 from tests.property.peers import Life, Link, Post, Receiver, Sender

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.batch import Batch
-from gateway.store import read_errors, reader, startup, writer
-from gateway.store.backup import BackupError, take
-from gateway.store.errors import StoreError
-from gateway.store.frozen import FrozenStore
-from gateway.store.queues import QueueError, waiting
+from gateway.core.base.store_batch import Batch
+from gateway.store import reader, startup, writer
+from gateway.store.admin.backup import BackupError, take
+from gateway.store.admin.queue_reader import QueueError, waiting
+from gateway.store.db import read_errors
+from gateway.store.db.connection import StoreError
+from gateway.store.read_only import FrozenStore
 from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.segments import segment

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.auth import Passwords
-from gateway.cli.control import RefusedError, ask
+from gateway.auth.passwords import Passwords
+from gateway.cli.common.control import RefusedError, ask
 from gateway.cli.main import app
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.auth import Passwords
-from gateway.cli.control import RefusedError, ask
+from gateway.auth.passwords import Passwords
+from gateway.cli.common.control import RefusedError, ask
 from tests import wire_format as mqtt
 from tests.crash.shimlog import build_shim, shim_env
 from tests.harness import Broker, free_port

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
-from gateway.certificates import Authority
+from gateway.auth.ca import Authority
 from gateway.net.listening import POLL_MS
-from gateway.store.clock import read_clocks
+from gateway.system.clock import read_clocks
 from gateway.web.serving import CERTIFICATE_S
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.client import Client
 from tests.harness import Broker
-from tests.unit.gateway.cli.test_collect import WAIT_S, payloads, started, until, until_somebody_listens
+from tests.unit.gateway.cli.clients.test_collect import WAIT_S, payloads, started, until, until_somebody_listens
 
 COUNT = 1500
 KILLS = 3

@@ -11,9 +11,9 @@ import pytest
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, RecordsToDelete
 
-from gateway.store.engine import Cursor, EngineDown, EngineRefused, Record
-from gateway.store.kafka import KafkaEngine
-from gateway.store.kafka_options import KafkaOptions
+from gateway.engine.base.protocol import Cursor, EngineDown, EngineRefused, Record
+from gateway.engine.kafka.engine import KafkaEngine
+from gateway.engine.kafka.options import KafkaOptions
 from tests.kafka import Kafka, missing, shared
 
 WHY: Final = missing()

@@ -20,9 +20,9 @@ import paho.mqtt.client as paho
 import pytest
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 
-from gateway.certificates import Authority
-from gateway.cli.control import NoBrokerError, ask
-from gateway.store.clock import read_clocks
+from gateway.auth.ca import Authority
+from gateway.cli.common.control import NoBrokerError, ask
+from gateway.system.clock import read_clocks
 from tests.harness import Mosquitto, Server, beside_env, free_port
 from tests.system.doctor.drivers import wait_until
 

@@ -6,7 +6,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from gateway.web.views import REASONS
+from gateway.web.views.status import REASONS
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.disks import MIB, leave_behind, status, until

@@ -14,8 +14,8 @@ from typing import Any, final
 
 import pytest
 
-from gateway.cli.control import ask
-from gateway.profiles import Profile, read
+from gateway.bridge.profiles import Profile, read
+from gateway.cli.common.control import ask
 from tests.harness import REPO, Broker, gateway_root
 from tests.system.drivers import missing
 

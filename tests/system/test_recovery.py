@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from gateway.appliance.facts import PATH
-from gateway.cli.control import RefusedError, ask
+from gateway.cli.common.control import RefusedError, ask
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
 from tests import wire_format as mqtt

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.control import ask
+from gateway.cli.common.control import ask
 from gateway.client import Client, Delivery, Subscription
 from sparkplug.check.checker import Checker
 from sparkplug.check.verdicts import Outcome

@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 import pytest
 
-from gateway.auth import Passwords
-from gateway.certificates import Authority
-from gateway.store.clock import read_clocks
-from gateway.tokens import OPERATOR, Tokens
+from gateway.auth.ca import Authority
+from gateway.auth.passwords import Passwords
+from gateway.auth.tokens import OPERATOR, Tokens
+from gateway.system.clock import read_clocks
 from gateway.web import app
 from tests import wire_format as mqtt
 from tests.harness import Broker, beside_env, free_port

@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from gateway.access import Access
-from gateway.auth import Passwords
-from gateway.certificates import Authority
+from gateway.auth.ca import Authority
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
 from gateway.cli.main import app
-from gateway.store.clock import read_clocks
+from gateway.system.clock import read_clocks
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port
 from tests.security_table import ROLES, ROWS

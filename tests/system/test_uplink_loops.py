@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.control import NoBrokerError, ask
+from gateway.cli.common.control import NoBrokerError, ask
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port
 from tests.system.disks import until

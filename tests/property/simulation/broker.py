@@ -4,9 +4,9 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from gateway.core.batch import Batch
+from gateway.core.base.store_batch import Batch
+from gateway.core.base.uplink_config import Login
 from gateway.core.router import Router
-from gateway.core.uplink import Login
 from gateway.net.connection import Connection, Turn
 from tests.memory import UTC_OFFSET_MS
 from tests.property.simulation.disk import Disk

@@ -2,7 +2,7 @@
 
 import random
 
-from gateway.core.uplink import Login
+from gateway.core.base.uplink_config import Login
 from tests import spb_bytes
 from tests import wire_format as mqtt
 from tests.property.simulation.broker import Broker, Socket

@@ -11,14 +11,14 @@ import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gateway.core.backpressure import _gate
-from gateway.core.discard import discard
-from gateway.core.load import finish
-from gateway.core.readahead import placed
-from gateway.core.reclaim import arrived
-from gateway.core.retention import drop_oldest
-from gateway.core.shares import admits_retained
-from gateway.core.wills import ingest_will
+from gateway.core.inbound.backpressure import _gate
+from gateway.core.log.quota_shares import admits_retained
+from gateway.core.log.readahead import placed
+from gateway.core.log.retention import drop_oldest
+from gateway.core.pressure.reclaim import arrived
+from gateway.core.session.purge import discard
+from gateway.core.session.wills import ingest_will
+from gateway.core.startup import finish
 from tests.property.simulation.run import Simulation
 
 

@@ -6,8 +6,8 @@ Each seed enables a random subset. With everything enabled, almost any loss woul
 import random
 from dataclasses import dataclass, field
 
-from gateway.core.limits import ClientRule, Limits
-from gateway.core.uplink import IN, OUT, Rule, Uplink
+from gateway.core.base.limits import ClientRule, Limits
+from gateway.core.base.uplink_config import IN, OUT, Rule, Uplink
 
 GROUP = "$share/g/t/#"
 UPLINK = "$uplink/up"

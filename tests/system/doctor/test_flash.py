@@ -16,9 +16,9 @@ from typing import Any, final
 
 import pytest
 
-from gateway.boards import board
-from gateway.cli.control import ask
+from gateway.cli.common.control import ask
 from gateway.doctor.size import Load, size
+from gateway.system.boards import board
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.doctor.drivers import wait_until

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.auth import Passwords
-from gateway.cli.control import ask
+from gateway.auth.passwords import Passwords
+from gateway.cli.common.control import ask
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
 from tests.harness import Broker

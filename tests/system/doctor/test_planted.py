@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.control import ask
+from gateway.cli.common.control import ask
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
 from tests.harness import Broker

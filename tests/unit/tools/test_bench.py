@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from tests.bench import applications, commits, dressed, logins, micro_core, scale, sweep, uplinks
 from tests.bench.core_rig import Rig
 from tests.bench.measuring import Bench

@@ -9,7 +9,7 @@ import pytest
 
 from gateway.appliance.sources import SourceError, download, is_web, newest, on_stick, removable, stick, write_index
 from tests.unit.gateway.appliance.test_disks import part, row
-from tests.unit.gateway.cli.test_image_flash import lsblk_says
+from tests.unit.gateway.cli.image.test_flash import lsblk_says
 
 DATA = b"bundle" * 500_000
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.bridge.bridge import COUNTERS_MS, LOOKING_MS, Bridge, BridgeError
-from gateway.core.nodes import ALIVE_KEY, NODES_MAX
+from gateway.core.model.sparkplug_nodes import ALIVE_KEY, NODES_MAX
 from gateway.settings.table import Settings
 from tests.core_rig import connect, core_of
 from tests.plant import TOPIC, Plant, T, late

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.bridge.commands import WriteError, write
-from gateway.core.nodes import NBIRTH, Birth, Node, Source
+from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Node, Source
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
 from sparkplug.payload import decode

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.bridge.facts import LossWindow, NodeFacts
 from gateway.bridge.ladder import VERDICTS, Probed, Standing, Step, outcome, stand
-from gateway.profiles import Ncmd, Profile, load, parse, schema
+from gateway.bridge.profiles import Ncmd, Profile, load, parse, schema
 
 NCMD = {"metric": "Properties/QoS", "datatype": "Int32", "value": 1}
 

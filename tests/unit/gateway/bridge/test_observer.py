@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.bridge.observer import RESTART_MARGIN_MS, Observer
-from gateway.core.nodes import ALIVE_KEY
+from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from tests.core_rig import connect
 from tests.memory import UTC_OFFSET_MS
 from tests.plant import TOPIC, Plant, T

@@ -5,8 +5,8 @@ from typing import Any
 
 from gateway.bridge.facts import NodeFacts
 from gateway.bridge.ladder import Probed, Step
+from gateway.bridge.profiles import Native, Profile, parse
 from gateway.bridge.standing import known, standing
-from gateway.profiles import Native, Profile, parse
 
 
 def profile(name: str, match: dict[str, Any], method: str = "documentation", verdict: str = "unknown") -> Profile:

@@ -8,9 +8,9 @@ import pytest
 
 from gateway.bridge.outage import Outage
 from gateway.bridge.probe import Findings
+from gateway.bridge.profiles import Profile, as_toml, read, schema
 from gateway.bridge.verdict import draft, judge
-from gateway.profiles import Profile, as_toml, read, schema
-from gateway.schema import check
+from gateway.util.json_schema import check
 from tests.unit.gateway.bridge.lab import Lab, Policy
 
 FULL = Outage(away_ms=60_000, made=100, missing=0, late=90)

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from gateway.auth.tokens import Tokens
 from gateway.settings import kinds
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
-from gateway.store import backup as store
-from gateway.store.migrations import SCHEMA, create
-from gateway.tokens import Tokens
+from gateway.store.admin import backup as store
+from gateway.store.db.migrations import SCHEMA, create
 from tests import wire_format as mqtt
 from tests.command import Forebay
 from tests.harness import Broker

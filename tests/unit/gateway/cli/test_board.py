@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.boards import names
+from gateway.system.boards import names
 from tests.command import Forebay
 
 

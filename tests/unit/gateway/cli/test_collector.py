@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from gateway.access import Access
-from gateway.auth import Passwords
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
 from tests.command import Forebay
 from tests.harness import Broker
 from tests.wire import Wire

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.options import UsageError
+from gateway.cli.common.options import UsageError
 from gateway.cli.size import measured
 from gateway.doctor.size import Load
 from tests.command import Forebay

@@ -16,7 +16,7 @@ import pytest
 from gateway.appliance.journal import Version
 from gateway.appliance.slots import TRIAL
 from gateway.appliance.sources import write_index
-from gateway.store.migrations import MIGRATIONS, SCHEMA
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.command import Forebay, Result
 from tests.harness import Broker
 from tests.machine_root import boots, kernel, machine_root

@@ -8,9 +8,9 @@ from threading import Event
 import pytest
 
 from gateway.client import Properties
+from gateway.client.inbound import Incoming
 from gateway.collect.collector import Collector, Identity
 from gateway.collect.files import FileError, Row
-from gateway.link.deliveries import Incoming
 from gateway.mqtt import packets
 from gateway.mqtt.encode import make_publish
 from gateway.mqtt.properties import encode_properties

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, overlap
-from gateway.core.topics import check_filter, matches
+from gateway.core.base.topics import check_filter, matches
 
 
 @pytest.mark.parametrize("topic", ["press/+/temp", "press/#", "#", "a+"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.mqtt.packets import Pingreq
 from tests.conformance.client import Client

@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
-from gateway.core.facts import facts
-from gateway.core.report import status
+from gateway.core.status.diagnostics import facts
+from gateway.core.status.report import status
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
 from gateway.doctor.telling import told

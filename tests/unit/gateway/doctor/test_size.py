@@ -4,7 +4,6 @@ import dataclasses
 
 import pytest
 
-from gateway.boards import board
 from gateway.doctor.size import (
     FRAME,
     JOURNAL,
@@ -19,6 +18,7 @@ from gateway.doctor.size import (
     written_bytes,
 )
 from gateway.settings.table import TABLE
+from gateway.system.boards import board
 
 LOAD = Load(rate=100, payload=100)
 BOARD = board("x86")

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gateway.core.facts import facts
+from gateway.core.status.diagnostics import facts
 from gateway.doctor.snapshot import Client, clients_of, keepers_of, leads_of
 from tests.core_rig import broker, connect, core_of, fill
 

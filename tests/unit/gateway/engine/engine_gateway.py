@@ -8,9 +8,9 @@ import pytest
 
 from gateway.engine import driver
 from gateway.engine.driver import Driver
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.settings.table import Sources, load
+from gateway.util.log import Log
 from tests.memory import MemoryBroker
 from tests.memory_engine import MemoryEngine
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from gateway.engine import application, driver
-from gateway.store.engine import CursorTaken, EngineDown, EngineRefused, Record
+from gateway.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Record
 from tests.conformance.client import Client
 from tests.core_rig import connect, session_of
 from tests.unit.gateway.engine.engine_gateway import EngineGateway

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 import pytest
 
-from gateway.core.engine import ENGINE_ID
+from gateway.core.model.engine_state import ENGINE_ID
 from gateway.engine import driver
-from gateway.store.engine import Record
+from gateway.engine.base.protocol import Record
 from tests import wire_format as mqtt
 from tests.engine_rig import application
 from tests.memory_engine import MemoryCursor

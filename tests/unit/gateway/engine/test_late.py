@@ -7,14 +7,14 @@ import sys
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.engine import driver
+from gateway.engine.base.protocol import EngineRefused
 from gateway.engine.late import LateEngine
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.settings.table import Sources, load
-from gateway.store.engine import EngineRefused
+from gateway.util.log import Log
 from tests.memory import MemoryBroker
 from tests.memory_engine import MemoryEngine
 from tests.station import Station

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from gateway.engine.base.protocol import EngineRefused
 from gateway.engine.making import identity, make
 from gateway.settings.table import Settings, Sources, load
-from gateway.store.engine import EngineRefused
 
 
 def settings(folder: Path, *more: str, engine: str = "nats") -> Settings:

@@ -2,8 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.boards import board, names
 from gateway.image.plan import FIRST_MIB, BuildError, boards, read_plan
+from gateway.system.boards import board, names
 
 IMAGES = Path(__file__).parents[4] / "images"
 

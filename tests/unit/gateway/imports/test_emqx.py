@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.limits import NEVER
+from gateway.core.base.limits import NEVER
 from gateway.imports.convert import convert
 from gateway.imports.emqx import EMQX, MAPS
 from gateway.imports.hocon import read

@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.net.admission import THREADS, Admission
 from gateway.net.connection import Connection, Turn

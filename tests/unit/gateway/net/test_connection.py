@@ -6,8 +6,8 @@ from typing import cast, final
 
 import pytest
 
-from gateway.core.limits import Limits
-from gateway.core.pace import SHARE
+from gateway.core.base.limits import Limits
+from gateway.core.outbound.drain_limit import SHARE
 from gateway.core.router import Router
 from gateway.net.connection import (
     AWAKE_TURNS,
@@ -21,7 +21,7 @@ from gateway.net.connection import (
     Turn,
 )
 from gateway.settings.table import Sources, load
-from gateway.store.clock import boottime_ms
+from gateway.system.clock import boottime_ms
 from tests import wire_format as mqtt
 from tests.memory import DictStore
 

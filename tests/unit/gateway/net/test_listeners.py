@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.limits import Limits
-from gateway.core.meter import Bucket
+from gateway.core.base.limits import Limits
+from gateway.core.base.token_bucket import Bucket
 from gateway.core.router import Router
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.net.listeners import TLS, UNIX, WS, Listener, ListenError, address_text, bind, bind_unix, is_loopback
 from gateway.net.websocket import dial
+from gateway.util.log import Log
 from tests import wire_format as mqtt
 
 

@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
-from gateway.log import Log
 from gateway.net.connection import Turn
 from gateway.net.listening import POLL_MS, Listeners
 from gateway.net.tls import TlsError
 from gateway.settings.table import Settings, Sources, load
-from gateway.systemd import Handed
+from gateway.system.sd_daemon import Handed
+from gateway.util.log import Log
 
 
 class Rig:

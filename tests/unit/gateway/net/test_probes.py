@@ -10,7 +10,7 @@ from typing import Any, cast
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.net.admission import Admission
 from gateway.net.connection import Connection, Turn

@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.access import Access
-from gateway.auth import Passwords
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
 from gateway.provisioning.applying import ERRORS, Outcome, apply, remounted
 from gateway.provisioning.effects import Places, hostname
 from gateway.settings.table import Sources, load

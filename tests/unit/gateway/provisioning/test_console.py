@@ -1,6 +1,6 @@
 import pytest
 
-from gateway.auth import AuthError
+from gateway.auth.passwords import AuthError
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
 
 

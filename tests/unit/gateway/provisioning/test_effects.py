@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.access import Access
-from gateway.auth import AuthError, Passwords
+from gateway.auth.passwords import AuthError, Passwords
+from gateway.auth.policy import Access
 from gateway.provisioning.card import Preset
 from gateway.provisioning.effects import (
     Places,

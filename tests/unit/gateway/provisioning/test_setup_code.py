@@ -2,8 +2,8 @@ import re
 import stat
 from pathlib import Path
 
-from gateway.access import Access
-from gateway.auth import Passwords
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
 from gateway.provisioning.setup_code import USER, make_code, offer, read, withdraw
 
 

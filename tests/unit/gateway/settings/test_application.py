@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from gateway.core.limits import ClientRule
+from gateway.core.base.limits import ClientRule
 from gateway.settings.table import Sources, load
 
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.boards import board, names
 from gateway.settings.board import defaults_of, flat, found
 from gateway.settings.table import TABLE, SettingsError, Sources, load
+from gateway.system.boards import board, names
 
 
 def test_every_default_of_a_board_is_a_setting_that_takes_it() -> None:

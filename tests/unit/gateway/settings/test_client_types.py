@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.limits import NEVER, UNSET, ClientRule
+from gateway.core.base.limits import NEVER, UNSET, ClientRule
 from gateway.settings.client_types import ClientTypes
 from gateway.settings.entry import RowError
 from gateway.settings.table import SettingsError, Sources, load

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.limits import NEVER
-from gateway.core.topics import check_filter
+from gateway.core.base.limits import NEVER
+from gateway.core.base.topics import check_filter
 from gateway.settings import kinds
 from gateway.settings.bridge import TopicLevel
 from gateway.settings.kinds import (

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.limits import ClientRule
+from gateway.core.base.limits import ClientRule
 from gateway.settings.outbound import OutboundSettings
 from gateway.settings.security import SecuritySettings
 from gateway.settings.table import TABLE, SettingsError, Sources, load

@@ -2,7 +2,7 @@ import tomllib
 
 import pytest
 
-from gateway.core.acl import READ, WRITE, Rule
+from gateway.core.base.acl import READ, WRITE, Rule
 from gateway.settings.rule_kinds import AclRules, Origins, Rates
 
 ACL = AclRules()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.acl import READ, Rule
+from gateway.core.base.acl import READ, Rule
 from gateway.settings.table import SettingsError, Sources, as_toml, load
 from tests.harness import REPO
 from tests.security_table import markdown

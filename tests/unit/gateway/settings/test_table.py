@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.limits import DROP_NEWEST, NEVER, PUSH_BACK, Limits
+from gateway.core.base.limits import DROP_NEWEST, NEVER, PUSH_BACK, Limits
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, as_toml, load
 
 

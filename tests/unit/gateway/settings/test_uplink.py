@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from gateway.core.limits import NEVER
+from gateway.core.base.limits import NEVER
 from gateway.settings.table import SettingsError, Sources, as_toml, load
 from gateway.settings.uplink import FIELDS, UplinkRow
 

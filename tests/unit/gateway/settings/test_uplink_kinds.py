@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.uplink import BOTH, IN, OUT, Rule
+from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Integer
 from gateway.settings.uplink_kinds import Names, Remote, Remotes, Rules, Text, Version, checked

@@ -4,7 +4,7 @@ import queue
 from pathlib import Path
 from typing import Any
 
-from gateway.core.batch import Batch, Snapshot
+from gateway.core.base.store_batch import Batch, Snapshot
 from gateway.store.sqlite import Store
 
 WAIT_S = 60.0

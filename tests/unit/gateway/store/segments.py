@@ -1,8 +1,15 @@
 """Builds batches with well-formed segments."""
 
-from gateway.core.batch import Batch
-from gateway.core.message import Message
-from gateway.core.record import TargetSet, number, pack_message, pack_segment_records, pack_segment_targets, pack_target
+from gateway.core.base.store_batch import Batch
+from gateway.core.model.message import Message
+from gateway.core.model.record_format import (
+    TargetSet,
+    number,
+    pack_message,
+    pack_segment_records,
+    pack_segment_targets,
+    pack_target,
+)
 
 
 def segment(id: int, payloads: list[bytes], step: int = 1) -> Batch:

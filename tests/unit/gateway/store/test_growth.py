@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.batch import Batch
-from gateway.store import quarantine, writer
-from gateway.store.copying import copy_database
-from gateway.store.queues import waiting
+from gateway.core.base.store_batch import Batch
+from gateway.store import writer
+from gateway.store.admin.online_copy import copy_database
+from gateway.store.admin.queue_reader import waiting
+from gateway.store.db import quarantine
 from tests.system.disks import MIB, until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.segments import segment

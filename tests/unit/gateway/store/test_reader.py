@@ -5,7 +5,7 @@ import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
-from gateway.core.batch import Batch
+from gateway.core.base.store_batch import Batch
 from gateway.store.sqlite import Store
 from tests.unit.gateway.store.opened import Opened
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.batch import Batch
-from gateway.store.errors import StoreError
+from gateway.core.base.store_batch import Batch
+from gateway.store.db.connection import StoreError
 from gateway.store.sqlite import Store
 from tests.unit.gateway.store.opened import Opened
 
@@ -97,7 +97,7 @@ def test_the_newest_row_wins_within_a_batch(opened: Open) -> None:
 WRITER = """
 import os, sys, threading
 from pathlib import Path
-from gateway.core.batch import Batch
+from gateway.core.base.store_batch import Batch
 from gateway.store.sqlite import Store
 
 def submit(number):

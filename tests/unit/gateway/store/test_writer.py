@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.batch import Batch
-from gateway.store import apply, deletes
-from gateway.store.connection import connect
-from gateway.store.read_errors import ReadError
-from gateway.store.spare import Spare
+from gateway.core.base.store_batch import Batch
+from gateway.store import deferred_deletes
+from gateway.store.db import write_batch
+from gateway.store.db.connection import connect
+from gateway.store.db.read_errors import ReadError
+from gateway.store.reserve_file import Spare
 from gateway.store.writer import Writer
 from tests.forced import force_read_only, give_back, needs_root
 from tests.unit.gateway.store.opened import WAIT_S, Opened
@@ -27,7 +28,7 @@ Open = Callable[..., Opened]
 FULL = """
 import resource, sys, queue
 from pathlib import Path
-from gateway.core.batch import Batch
+from gateway.core.base.store_batch import Batch
 from gateway.store.sqlite import Store
 
 done = queue.Queue()
@@ -213,13 +214,15 @@ def test_deferred_deletes_do_not_count_against_the_quota(opened: Open, monkeypat
         batch.segment_id = batch.segment_last = number
         batch.records, batch.measure = bytes(100_000), True
         assert one.commit(batch) is None
-    before, commit = one.store.used_bytes(), apply.commit
+    before, commit = one.store.used_bytes(), write_batch.commit
 
     def unreadable(*_: object) -> None:
         raise ReadError
 
-    monkeypatch.setattr(deletes, "delete_segments", unreadable)
-    monkeypatch.setattr(apply, "commit", lambda to, batch, delete: unreadable() if delete else commit(to, batch, False))
+    monkeypatch.setattr(deferred_deletes, "delete_segments", unreadable)
+    monkeypatch.setattr(
+        write_batch, "commit", lambda to, batch, delete: unreadable() if delete else commit(to, batch, False)
+    )
     batch = Batch(3)
     batch.dead_segments, batch.freed, batch.measure = [1], 100_000, True
     assert one.commit(batch) is None

@@ -39,6 +39,6 @@ async def test_once_there_is_one(tmp_path: Path) -> None:
 
 
 def test_the_import_is_late() -> None:
-    code = "import sys, gateway.broker; print([name for name in sys.modules if name in ('tenacity', 'wsproto')])"
+    code = "import sys, gateway.server.broker; print([name for name in sys.modules if name in ('tenacity', 'wsproto')])"
     shown = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
     assert shown == "[]\n"

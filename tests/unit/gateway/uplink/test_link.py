@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
+from gateway.core.base.uplink_config import CONNECTED, LOST, OUT, Rule, Uplink
 from gateway.core.router import Router
-from gateway.core.uplink import CONNECTED, LOST, OUT, Rule, Uplink
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import Connack, Connect

@@ -12,9 +12,8 @@ from typing import Any
 import pytest
 import trustme
 
-from gateway.core.limits import Limits
+from gateway.core.base.limits import Limits
 from gateway.core.router import Router
-from gateway.log import Log
 from gateway.mqtt.packets import Publish
 from gateway.net.connection import Turn
 from gateway.settings.uplink import parsed
@@ -22,6 +21,7 @@ from gateway.uplink import course
 from gateway.uplink.login import uplink_of
 from gateway.uplink.remembered import FILE, Remembered
 from gateway.uplink.supervisor import Site, Supervisor
+from gateway.util.log import Log
 from tests.harness import free_port
 from tests.remote import FakeRemote
 from tests.unit.gateway.uplink.conftest import server_tls

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from gateway.core.ledger import Ledger
+from gateway.core.base.counters import Ledger
 from gateway.net.control import ControlServer
 from gateway.store.stats import BOUNDS_MS
 from gateway.web.control import Control

@@ -6,11 +6,11 @@ import urllib.parse
 from pathlib import Path
 from typing import Any, Self, final
 
-from gateway.access import Access as AccessFile
-from gateway.auth import Passwords
-from gateway.log import Log
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access as AccessFile
 from gateway.net.control import CommandError, ControlProtocol, ControlServer
 from gateway.settings.table import Sources, load
+from gateway.util.log import Log
 from gateway.web.access import COOKIE, Access
 from gateway.web.app import application
 from gateway.web.control import Control

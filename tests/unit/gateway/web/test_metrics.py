@@ -9,7 +9,7 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as openmetrics
 
 from gateway.web.metrics import ACKS, encode
-from gateway.web.views import REASONS
+from gateway.web.views.status import REASONS
 from tests.unit.gateway.web.reports import engine, report, session, uplink
 
 ROOT = Path(__file__).parents[4]

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from gateway.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.net.control import CommandError
-from gateway.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.web.guesses import FAILURES_MAX
 from gateway.web.remote import BYTES_MAX, CHANGES, QUESTIONS
 from tests.asgi import Said, called

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.access import Access
+from gateway.auth.policy import Access
 from gateway.web.roles import Roles
 
 FILE = '[roles]\nann = "operator"\nhistorian = "application"\nplc = "device"\n'

@@ -11,7 +11,7 @@ from gateway.net.control import CommandError
 from gateway.web.site import LOOKED_AT_MAX, VIEWS
 from tests.unit.gateway.web.reports import session
 from tests.unit.gateway.web.rig import Rig
-from tests.unit.gateway.web.test_nodes import row
+from tests.unit.gateway.web.views.test_nodes import row
 
 TOLD = {
     "gateway": {**dataclasses.asdict(Gateway(durability="os")), "collectors": []}, "clients": [], "keepers": [],

@@ -11,14 +11,14 @@ from typing import Any, Final
 import pytest
 
 from gateway.doctor.snapshot import Client, Gateway, Keeper
-from gateway.web.history import POINTS, History
 from gateway.web.render import HERE
 from gateway.web.site import VIEWS
-from gateway.web.views import REASONS
+from gateway.web.views.history import POINTS, History
+from gateway.web.views.status import REASONS
 from tests import spb_bytes as spb
 from tests.unit.gateway.web.reports import report, session, uplink
 from tests.unit.gateway.web.rig import Rig
-from tests.unit.gateway.web.test_nodes import row
+from tests.unit.gateway.web.views.test_nodes import row
 
 BYTES_MAX: Final = 150_000  # with all that the page loads, as tests/browser weighs a real one
 MANY: Final = 1200

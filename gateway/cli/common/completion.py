@@ -1,0 +1,51 @@
+"""Names that the shells complete: what this machine knows at once, and nothing where it does not."""
+
+import shlex
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import typer
+
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.cli.common.control import ask
+from gateway.settings.table import TABLE, Settings, Sources, load
+
+_TIMEOUT_S: Final = 1.0
+
+
+def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context], list[str]]:
+    """What ``find`` makes of the settings that the command line leads to."""
+
+    def complete(ctx: typer.Context) -> list[str]:
+        if ctx.find_root().params.get("url"):
+            return []
+        data_dir = ctx.params.get("data_dir")
+        options = () if data_dir is None else (("data_dir", data_dir),)
+        try:
+            found = sorted(find(load(Sources(ctx.params.get("config"), (), options))))
+        except Exception:  # the command itself will say what is wrong
+            return []
+        # clients choose their ids, and the shell would act on what is in them
+        return [name for name in found if name == shlex.quote(name)]
+
+    return complete
+
+
+def _sessions(settings: Settings) -> list[str]:
+    return [row["client_id"] for row in ask(settings.control_socket, {"cmd": "sessions"}, _TIMEOUT_S)]
+
+
+sessions: Final = _names(_sessions)
+uplinks: Final = _names(lambda settings: [row.name for row in settings.uplink])
+users: Final = _names(lambda settings: {*Passwords(settings.passwords).names(), *Access(settings.access_file).roles})
+
+
+def keys() -> list[str]:
+    """Of the settings."""
+    return list(TABLE)
+
+
+def assignments() -> list[str]:
+    """The keys, ready for a value."""
+    return [f"{key}=" for key in TABLE]

@@ -1,0 +1,98 @@
+"""What a terminal gets to see: values that others made, questions, complaints, and how far something is."""
+
+import json
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import typer
+from rich.console import Console
+from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
+
+from gateway.cli.common.options import UsageError
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_NOT_ASCII = re.compile(r"[^\x00-\x7e]")
+_PIPE_COLUMNS = 1000
+
+
+def stdout() -> Console:
+    """For tables. In a pipe or a file a row is one line: grep finds no name that is folded."""
+    return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
+
+
+def metric_value(metric: dict[str, Any]) -> str:
+    """The value of a metric as ``sparkplug.plain`` gives it."""
+    value = metric.get("value")
+    if value is None:
+        return "null"
+    return shown(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
+
+
+def time_of(ms: int | None) -> str:
+    """UTC, or the number where the calendar ends."""
+    if ms is None:
+        return "no time"
+    try:
+        return (_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    except OverflowError:
+        return str(ms)
+
+
+def shown(text: str) -> str:
+    """Without anything that a terminal would act on."""
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
+
+
+def json_text(value: object, indent: int | None = None) -> str:
+    """Return readable JSON in which every character that a terminal would act on is escaped."""
+    text = json.dumps(value, indent=indent, ensure_ascii=False, default=str)
+    return _NOT_ASCII.sub(lambda found: found[0] if found[0].isprintable() else json.dumps(found[0])[1:-1], text)
+
+
+def complain(line: str) -> None:
+    """On stderr, where it stays one line whatever is in it."""
+    typer.echo(f"forebay: {shown(line)}", err=True)
+
+
+def answer(question: str, instead: str) -> str:
+    """What is typed, or comes through a pipe; ``instead``: the option that makes the question needless.
+
+    Stdout is for the result. Raises typer.Abort after Ctrl-C, UsageError when nobody answers.
+    """
+    is_seen = sys.stdin is not None and sys.stdin.isatty()
+    if is_seen:
+        typer.echo(f"{shown(question)} ", err=True, nl=False)
+    try:
+        line = "" if sys.stdin is None else sys.stdin.readline()
+    except UnicodeDecodeError:
+        return ""
+    except KeyboardInterrupt:
+        raise typer.Abort from None
+    if line:
+        return line.strip()
+    if is_seen:
+        raise EOFError  # Ctrl-D: stopped, like Ctrl-C
+    raise UsageError(f"nobody is there to be asked: expected {instead}")
+
+
+def confirm(question: str) -> None:
+    """Go on after a yes. Raises typer.Abort after anything else, UsageError when nobody answers."""
+    if answer(f"{question} [y/N]", "--yes").lower() not in ("y", "yes"):
+        raise typer.Abort
+
+
+@contextmanager
+def bar(title: str, wanted: bool = True) -> Iterator[Callable[[float, str], None]]:
+    """A progress bar on stderr where that is a terminal; it is told per cent and a note."""
+    console = Console(stderr=True)
+    hidden = not (wanted and console.is_terminal)
+    with Progress(
+        TextColumn("{task.description}"), BarColumn(), TextColumn("{task.percentage:3.0f} %"), TimeRemainingColumn(),
+        TextColumn("{task.fields[note]}"), console=console, transient=True, disable=hidden,
+    ) as progress:  # fmt: skip
+        task = progress.add_task(title, total=100, note="")
+        yield lambda percent, note: progress.update(task, completed=percent, note=note)

@@ -1,0 +1,9 @@
+"""An asyncio MQTT client with manual acknowledgements and an optional persistent outbox."""
+
+from gateway.client.client import Client
+from gateway.client.inbound import Delivery
+from gateway.client.outbox import Outbox
+from gateway.client.types import LostError, Peer, RefusedError, Subscription, Will
+from gateway.mqtt.packets import Properties
+
+__all__ = ["Client", "Delivery", "LostError", "Outbox", "Peer", "Properties", "RefusedError", "Subscription", "Will"]

@@ -1,0 +1,266 @@
+"""Who may publish and subscribe where.
+
+A rule allows or denies reading, writing or both on what a topic filter matches, for the clients that it names. A denial
+wins over whatever is allowed, so the order of rules says nothing; what no rule allows is denied.
+"""
+
+from typing import Final, NamedTuple, final
+
+from gateway.core.base.name_patterns import is_plain, matches
+from gateway.core.base.topics import matches as filter_matches
+
+READ: Final = 1  # subscribe, and get what the subscription matches
+WRITE: Final = 2  # publish, wills included
+
+DELAYED: Final = "$delayed/"  # then seconds and the topic that counts
+CERTIFICATES: Final = "$sparkplug/certificates/"  # then the topic that it is a copy of
+CACHED_FILTERS_MAX: Final = 256
+
+
+class Rule(NamedTuple):
+    """``topic`` is a filter, in which %u stands for the user and %c for the client id.
+
+    It is for clients by name (patterns with * and ?, "" = any) and by the role of their user ("" = any, none too).
+    """
+
+    allow: bool
+    access: int  # READ | WRITE
+    topic: str
+    username: str = ""
+    client_id: str = ""
+    role: str = ""
+
+
+DEVICE: Final = "device"
+APPLICATION: Final = "application"
+OPERATOR: Final = "operator"
+
+_COMMANDS: Final = ("spBv1.0/+/NCMD/#", "spBv1.0/+/DCMD/#")
+_STATES: Final = ("spBv1.0/STATE/#", "STATE/#")
+
+ROLES: Final[dict[str, list[Rule]]] = {
+    DEVICE: [
+        Rule(True, WRITE, "#"),
+        *[Rule(False, WRITE, topic) for topic in _COMMANDS + _STATES],
+        *[Rule(True, READ, topic) for topic in _COMMANDS + _STATES],
+        *[Rule(True, READ, topic) for topic in ("%u/#", "+/%u/#")],  # never %c: the client chooses its id
+    ],
+    APPLICATION: [Rule(True, READ, "#")],
+    OPERATOR: [
+        Rule(True, READ | WRITE, "#"),
+        Rule(True, READ, "$SYS/#"),
+        Rule(True, READ, "$sparkplug/#"),
+    ],
+}
+"""The roles that are always there; rules of the settings that name a role add to it, or make one of that name."""
+
+
+@final
+class Rights:
+    """What one client may do; never changes."""
+
+    def __init__(self, username: str, client_id: str, rules: list[Rule]) -> None:
+        self.writable: list[str] = []
+        self.unwritable: list[str] = []
+        self.readable: list[str] = []
+        self.unreadable: list[str] = []
+        self.revoked: bool = False  # the user was removed
+        self._whole: dict[str, bool] = {}
+        for rule in rules:
+            filters = filters_of(rule, username, client_id)
+            if rule.access & WRITE:
+                (self.writable if rule.allow else self.unwritable).extend(filters)
+            if rule.access & READ:
+                (self.readable if rule.allow else self.unreadable).extend(filters)
+        self._reads_all: bool = "#" in self.readable and not self.unreadable
+
+    def may_write(self, topic: str) -> bool:
+        """Whether it may publish there. What is delayed goes by the topic that it is for."""
+        if topic.startswith(DELAYED):
+            levels = topic.split("/", 2)
+            topic = levels[2] if len(levels) == 3 else topic
+        return not _any_matches(self.unwritable, topic) and _any_matches(self.writable, topic)
+
+    def may_read(self, topic: str) -> bool:
+        """Whether it may get a message of this topic; a copy of a Sparkplug birth goes by what it is a copy of."""
+        return self.may_subscribe(topic, False)
+
+    def may_subscribe(self, filter: str, shared: bool) -> bool:
+        """Whether one rule allows all of the filter, and none denies all of it.
+
+        What is denied within it is left out at delivery (``withholds``), but not for the members of a shared
+        subscription, who may differ: there any denial counts.
+        """
+        asked = filter[len(CERTIFICATES) :] if filter.startswith(CERTIFICATES) else filter
+        for denied in self.unreadable:
+            if covers(denied, asked) or covers(denied, filter):
+                return False
+        if shared and overlaps_denial(self.unreadable, filter):
+            return False
+        for allowed in self.readable:
+            if covers(allowed, asked) or covers(allowed, filter):
+                return True
+        return False
+
+    def may_read_all(self, filter: str) -> bool:
+        """Tell whether every topic of the filter is readable. Cached, since shared groups ask for each message."""
+        allowed = self._whole.get(filter)
+        if allowed is None:
+            if len(self._whole) >= CACHED_FILTERS_MAX:
+                self._whole.clear()
+            allowed = self.may_subscribe(filter, True)
+            self._whole[filter] = allowed
+        return allowed
+
+    def withholds(self, topic: str) -> bool:
+        """Whether a message is left out that a subscription matches."""
+        if self._reads_all and not topic.startswith("$"):
+            return False
+        return not self.may_read(topic)
+
+
+@final
+class Acl:
+    """All rules. ``general`` are those of the settings: with any of them nobody may do what is not allowed.
+
+    ``own`` and ``roles`` (by user name) hold only those whom they name.
+    """
+
+    def __init__(self, general: list[Rule], own: list[Rule], roles: dict[str, str]) -> None:
+        self.roles = roles
+        self.closed: bool = len(general) > 0
+        self._by_user: dict[str, list[Rule]] = {}
+        self._others: list[Rule] = []
+        for rule in general + own:
+            if rule.username and is_plain(rule.username):
+                self._by_user.setdefault(rule.username, []).append(rule)
+            else:
+                self._others.append(rule)
+
+    def rules_of(self, username: str, client_id: str) -> list[Rule]:
+        """The rules for a client; a user name "" is none."""
+        role = self.roles.get(username, "") if username else ""
+        found: list[Rule] = []
+        for rule in self._by_user.get(username, []) + self._others if username else self._others:
+            if rule.role and rule.role != role:
+                continue
+            if rule.client_id and not matches(client_id, rule.client_id):
+                continue
+            if rule.username and (not username or not matches(username, rule.username)):
+                continue
+            found.append(rule)
+        return found + ROLES.get(role, [])
+
+    def of(self, username: str, client_id: str) -> Rights | None:
+        """What a client may do, None = everything."""
+        rules = self.rules_of(username, client_id)
+        if not rules and not self.closed and username not in self.roles:
+            return None
+        return Rights(username, client_id, rules)
+
+    def of_unverified(self, username: str, client_id: str) -> Rights | None:
+        """Return the rights of a client that only stated its name: never more than those of an anonymous one."""
+        if not username or self.of("", client_id) is None:
+            return self.of(username, client_id)
+        rules = [rule for rule in self.rules_of("", client_id) if rule.allow and "%u" not in rule.topic]
+        rules.extend([rule for rule in self.rules_of(username, client_id) if not rule.allow])
+        return Rights(username, client_id, rules)
+
+    def names(self, username: str) -> bool:
+        """Tell whether this user has a role or is named by a rule."""
+        return username in self.roles or any(rule.username != "" for rule in self.rules_of(username, ""))
+
+    def anyone_may_write(self, client_id: str, topic: str) -> bool:
+        """Tell whether some user with this client id could publish on the topic."""
+        if _any_matches(Rights("", client_id, self.rules_of("", client_id)).unwritable, topic):
+            return False
+        if not self.closed:
+            return True
+        rules = list(self._others)
+        for own in self._by_user.values():
+            rules.extend(own)
+        for role in set(self.roles.values()):
+            rules.extend(ROLES.get(role, []))
+        return _any_matches([_any_name(rule.topic) for rule in rules if rule.allow and rule.access & WRITE], topic)
+
+
+def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
+    """Return the filters of a rule for one client.
+
+    With a name that does not fit a topic level, an allow rule grants nothing and a deny rule holds for every name.
+    """
+    topic = rule.topic
+    filter = expand(topic, username, client_id)
+    if filter:
+        return [filter]
+    if rule.allow or ("%u" in topic and not username) or ("%c" in topic and not client_id):
+        return []
+    return [_any_name(topic), _substitute(topic, username.replace("#", "+"), client_id.replace("#", "+"))]
+
+
+def expand(topic: str, username: str, client_id: str) -> str:
+    """The filter with the client's names in it, "" when they fit no level: a name must not reach beyond its own."""
+    if "%" not in topic:
+        return topic
+    if ("%u" in topic and not _fits_level(username)) or ("%c" in topic and not _fits_level(client_id)):
+        return ""
+    return _substitute(topic, username, client_id)
+
+
+def _fits_level(name: str) -> bool:
+    return not (not name or name.startswith("$") or "/" in name or "+" in name or "#" in name)
+
+
+def _substitute(topic: str, username: str, client_id: str) -> str:
+    return username.join([part.replace("%c", client_id) for part in topic.split("%u")])
+
+
+def _any_name(topic: str) -> str:
+    return "/".join(["+" if "%u" in level or "%c" in level else level for level in topic.split("/")])
+
+
+def overlaps_denial(denials: list[str], filter: str) -> bool:
+    """Tell whether the filter matches a denied topic, or the Sparkplug certificate that is a copy of one."""
+    for denied in denials:
+        if overlap(denied, filter) or (overlap(denied, "spBv1.0/#") and overlap(CERTIFICATES + denied, filter)):
+            return True
+    return False
+
+
+def _any_matches(filters: list[str], topic: str) -> bool:
+    for filter in filters:
+        if filter_matches(filter, topic):
+            return True
+    return False
+
+
+def covers(outer: str, inner: str) -> bool:
+    """Whether every topic that the filter ``inner`` matches is matched by ``outer``; a topic is a filter, too."""
+    if inner.startswith("$") and outer.startswith(("+", "#")):
+        return False
+    wanted = inner.split("/")
+    count = len(wanted)
+    i = 0
+    for level in outer.split("/"):
+        if level == "#":
+            return True
+        if i == count or wanted[i] == "#" or (level != "+" and level != wanted[i]):
+            return False
+        i += 1
+    return i == count
+
+
+def overlap(one: str, other: str) -> bool:
+    """Whether some topic is matched by both filters."""
+    if (one.startswith("$") and other.startswith(("+", "#"))) or (other.startswith("$") and one.startswith(("+", "#"))):
+        return False
+    a = one.split("/")
+    b = other.split("/")
+    i = 0
+    while i < len(a) and i < len(b):
+        if a[i] == "#" or b[i] == "#":
+            return True
+        if a[i] != "+" and b[i] != "+" and a[i] != b[i]:
+            return False
+        i += 1
+    return len(a) == len(b) or (i < len(a) and a[i] == "#") or (i < len(b) and b[i] == "#")

@@ -1,0 +1,170 @@
+"""Backpressure pauses a connection's PUBLISHes, and nothing else.
+
+They wait in a bounded buffer while acknowledgements, pings and subscriptions go on, so a client can drain the very
+queue that it waits for. When the buffer is full the socket is not read. If that would starve the connection (its
+acknowledgements or pings are stuck behind), reading resumes and further PUBLISHes are discarded and counted.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import BACKPRESSURE
+from gateway.core.base.fifo import Fifo
+from gateway.core.inbound import publish, rate_limit
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import COMMIT, FULL, RATE, Client, Paused, Session
+from gateway.mqtt.errors import PacketError
+from gateway.mqtt.packets import PUBLISH, Packet, Publish
+from gateway.mqtt.reasons import QUOTA_EXCEEDED
+
+PACKET_BYTES: Final = 256  # of RAM that a PUBLISH takes beyond its frame
+SMALL_BYTES: Final = 16_384  # the buffer that every connection gets
+LARGE_BYTES: Final = 4_194_304  # the most that one gets
+BRIEF_MS: Final = 1000  # a wait for a commit this short needs no buffer
+STARVED_MS: Final = 3000  # without progress, while acknowledgements are due
+
+
+def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
+    """Take a PUBLISH, or keep it for later. Raises PacketError."""
+    paused = c.paused
+    if paused is None:
+        _try(core, c, s, p, c.meter is not None, now)
+        paused = c.paused
+        if paused is None:
+            return
+        paused.moved_at = now
+    elif paused.broken or (paused.shedding and not _has_room(core, s, paused)):
+        paused.broken = paused.broken or p.qos > 0 or (p.alias != 0 and len(p.topic) > 0)
+        _discard(core, c, 1)
+        return
+    paused.packets.append(p)
+    paused.duplicates = paused.duplicates or (p.qos == 2 and p.dup)
+    _count(core, paused, len(p.frame) + PACKET_BYTES)
+    _gate(core, c, s, paused, now)
+
+
+def _try(core: Core, c: Client, s: Session, p: Publish, metered: bool, now: i64) -> None:
+    if not metered or c.meter is None or rate_limit.may_go_on(core, c, s, c.meter, now):
+        publish.on_publish(core, c, s, p, now)
+
+
+def _count(core: Core, paused: Paused, size: i64) -> None:
+    paused.bytes += size
+    core.memory.paused += size
+
+
+def _discard(core: Core, c: Client, n: int) -> None:
+    core.ledger.drop(0, BACKPRESSURE, n)
+    name = c.connect.client_id if c.connect is not None else c.peer
+    core.alarm_once(BACKPRESSURE, f"unacknowledged messages of {name} were discarded under backpressure")
+
+
+def _has_room(core: Core, s: Session, paused: Paused) -> bool:
+    if paused.bytes < SMALL_BYTES:
+        return True
+    if paused.cause == RATE and not s.inflight:
+        return False
+    most: i64 = core.limits.waiting_bytes_max // 4
+    return paused.bytes < LARGE_BYTES and (most == 0 or core.memory.paused < most)
+
+
+def _gate(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
+    """Decide whether the connection is read."""
+    waited = now - paused.moved_at
+    starved = (len(s.inflight) > 0 and waited >= STARVED_MS) or 0 < c.keep_alive_ms // 2 <= waited
+    paused.shedding = starved and paused.cause != RATE
+    brief = paused.cause == COMMIT and waited < BRIEF_MS
+    was_reading = paused.reads_on
+    paused.reads_on = paused.goodbye is None and not brief and (paused.shedding or _has_room(core, s, paused))
+    if not paused.reads_on:
+        core.block(c)
+    elif not was_reading:
+        c.heard = now
+        core.unblock(c)
+
+
+def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet | None:
+    """Take what can be taken now. Return the DISCONNECT that waited behind it, if any. Raises PacketError."""
+    metered = paused.cause == RATE  # otherwise the first one has passed the rate limit
+    if metered and now < paused.due:
+        return None
+    while paused.packets:
+        p = paused.packets.head()
+        paused.cause = 0
+        _try(core, c, s, p, metered, now)
+        if paused.cause:
+            if paused.moved_at == now:
+                core.parked[c] = core.parked.pop(c)  # it has had its turn
+            _gate(core, c, s, paused, now)
+            return None
+        paused.packets.popleft()
+        _count(core, paused, -len(p.frame) - PACKET_BYTES)
+        paused.moved_at = now
+        metered = True
+    if paused.broken:
+        paused.cause = FULL
+        if c.acks or c.recs:
+            return None
+        raise PacketError(QUOTA_EXCEEDED, "sent more than can wait under backpressure")
+    c.paused = None
+    del core.parked[c]
+    if not paused.reads_on:
+        c.heard = now
+        core.unblock(c)
+    return paused.goodbye
+
+
+def defers_disconnect(core: Core, c: Client, p: Packet) -> bool:
+    """A rate limit only delays: it neither loses the last messages nor lets them through early."""
+    paused = c.paused
+    if paused is None or paused.cause != RATE:
+        return False
+    paused.goodbye = p
+    paused.reads_on = False
+    core.block(c)
+    return True
+
+
+def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
+    """A PUBREL overtakes the retransmissions of its PUBLISH, which would then pass for a new message."""
+    if not paused.duplicates:
+        return
+    rest: Fifo[Publish] = Fifo()
+    for p in paused.packets:
+        if p.qos == 2 and p.dup and p.packet_id == packet_id:
+            _count(core, paused, -len(p.frame) - PACKET_BYTES)
+        else:
+            rest.append(p)
+    paused.packets = rest
+
+
+def connection_ended(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
+    """Publish the QoS 0 messages, which nobody will send again, ahead of the will. Count the others."""
+    c.paused = None
+    c.cut_off = True
+    del core.parked[c]
+    _count(core, paused, -paused.bytes)
+    left = len(paused.packets)
+    try:
+        for p in paused.packets:
+            if p.qos == 0:
+                publish.on_publish(core, c, s, p, now)
+                left -= 1
+            elif p.alias:
+                publish.by_alias(core, c, p)
+    except PacketError:
+        pass  # what follows an invalid packet is not taken
+    if left:
+        _discard(core, c, left)
+    count_unread(core, c)
+
+
+def count_unread(core: Core, c: Client) -> None:
+    """Count the PUBLISHes that arrived on a connection after it ended under backpressure."""
+    try:
+        while (p := c.decoder.next()) is not None:
+            if p.type == PUBLISH:
+                _discard(core, c, 1)
+    except PacketError:
+        pass  # the rest cannot be told apart

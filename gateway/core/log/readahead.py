@@ -1,0 +1,360 @@
+"""Durable queues read on in the log: from the disk into the window, a slice at a time, up to where it is still in RAM.
+
+One turn of the loop serves everybody, so what was read is unpacked only as the window takes it.
+"""
+
+from bisect import bisect_left, bisect_right
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.limits import SHARE
+from gateway.core.base.store_batch import ReadRow
+from gateway.core.log import gaps
+from gateway.core.log.durable_queue import (
+    all_backlogs,
+    delivery,
+    drop_entry,
+    in_ram,
+    lost,
+    owner_name,
+    push,
+    unreachable,
+    write_off,
+)
+from gateway.core.log.group_commit import backlog_of, left, position
+from gateway.core.log.segments import part_of, unread
+from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core, Reading, ReadRetry
+from gateway.core.model.log_row import Part
+from gateway.core.model.message import Message, Segment
+from gateway.core.model.record_format import Entry, StoredTarget
+from gateway.core.model.session import Backlog
+
+READ_BYTES: Final = 262_144  # of segments read at once
+SLICE: Final = 200  # messages that one call takes into the window at most
+RETRY_MS_MIN: Final = 50
+RETRY_MS_MAX: Final = 1000
+GAP_ROWS_MAX: Final = 4096  # of one queue; beyond it the queue waits for the disk
+NONE: Final[set[int]] = set()
+
+
+def refill(core: Core, b: Backlog, always: bool = False) -> bool:
+    """Read ahead when the window has room for a slice (``always``: for one); True when there is more in it now."""
+    h = b.history
+    if h is not None and h.counting:
+        return False
+    if b.live or not (has_room(core, b) if always else wants(core, b)):
+        return False
+    if (core.memory.tight or core.quota.evicting) and not b.ram and b.session is not None and b.session.lags():
+        return False
+    while current(core, b) is not None:
+        first = b.read_to + 1
+        if first in b.parts or first in core.unpacked.found:
+            taken = take_in(core, b, 0)
+            if not b.reading and b.at_hand < READ_BYTES // 2:
+                fetch(core, b, max(b.fetched, b.read_to))
+            if taken:
+                return True
+            continue  # none of it was for this queue
+        if not b.reading:
+            b.rewind()
+            fetch(core, b, b.read_to)
+        return False
+    b.rewind()
+    b.reading = 0
+    flying = core.flying
+    if flying is not None:
+        from_ram(core, b, flying.messages)
+    from_ram(core, b, sorted([*core.commit.messages, *core.hold], key=position))
+    b.live = True
+    b.loaded = core.next_seq - 1
+    return len(b.ram) > 0
+
+
+def fetch(core: Core, b: Backlog, after: int) -> None:
+    """Ask for what follows this stored id: the disk reads while the client is served from what is at hand."""
+    ahead = next_segments(core, b, after)
+    retry = core.read_errors.retries.get(b)
+    if not ahead or (retry is not None and retry.due):
+        return
+    first = unread(after, ahead[0]).start
+    if first in core.unpacked.found:
+        return
+    other = core.coming.get(first)
+    if other is not None:
+        other.others.append(b)
+        b.reading = other.token
+    else:
+        reading = Reading(b, ahead, first, "")
+        core.coming[first] = reading
+        b.reading = request(core, reading)
+
+
+def wants(core: Core, b: Backlog) -> bool:
+    """Not with each acknowledgement: a slice costs little more than one message."""
+    half: i64 = core.limits.window_messages // 2
+    return len(b.ram) <= half - min(slice_of(b), half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
+
+
+def paced(b: Backlog) -> bool:
+    """What is held to a rate is never in a hurry: its reads and its turns of the loop are short."""
+    s = b.session
+    return s is not None and s.paced
+
+
+def slice_of(b: Backlog) -> i64:
+    return SHARE if paced(b) else SLICE
+
+
+def has_room(core: Core, b: Backlog) -> bool:
+    limits = core.limits
+    return len(b.ram) * 2 <= limits.window_messages and b.ram_bytes * 2 <= limits.window_bytes
+
+
+def current(core: Core, b: Backlog) -> Segment | None:
+    """The segment that it reads in next, with ``read_to`` moved up to it; None at the end of what is on disk.
+
+    It is remembered: a dict finds its first key only behind all that were taken from it.
+    """
+    segment = b.segment
+    if segment is not None and segment.id <= b.read_to + 1 <= segment.upto:
+        if segment.id in b.owed and core.segments.get(segment.id) is segment:
+            return segment
+    ahead = next_segments(core, b, b.read_to)
+    if not ahead:
+        return None
+    b.segment = ahead[0]
+    b.read_to = max(b.read_to, ahead[0].id - 1)
+    return b.segment
+
+
+def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
+    """What it reads behind this stored id; none at the end of what is on disk."""
+    ahead: list[Segment] = []
+    size: i64 = 0
+    most: i64 = READ_BYTES // 4 if paced(b) or core.memory.tight else READ_BYTES
+    for id in b.owed:
+        segment = core.segments.get(id)
+        if segment is None or segment.upto <= after:
+            continue  # None: given up before it was on disk, but for what is in flight
+        if not segment.committed:
+            break
+        ahead.append(segment)
+        size += segment.bytes
+        if size >= most:
+            break
+    return ahead
+
+
+def from_ram(core: Core, b: Backlog, messages: list[Message]) -> None:
+    """The end of the log that is not readable yet."""
+    flying = b.held.seqs()
+    for m in messages:
+        if not m.missing or m.seq <= b.loaded or m.seq in flying or m.seq in b.ahead:
+            continue
+        for t in left(m):
+            if backlog_of(t) is b:
+                push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
+                break
+
+
+def request(core: Core, reading: Reading) -> int:
+    token = core.next_token
+    core.next_token += 1
+    core.readings[token] = reading
+    reading.token = token
+    core.reads.append((token, reading.ids))
+    return token
+
+
+def target_of(targets: list[StoredTarget], sid: int) -> StoredTarget | None:
+    for t in targets:
+        if t.sid == sid:
+            return t
+    return None
+
+
+def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
+    """How a message goes to this queue, whether it was written for it or was there before it."""
+    t = target_of(e.targets, b.sid)
+    h = b.history
+    return t if t is not None or h is None else h.target(e.message, b.sid)
+
+
+def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[Backlog]:
+    """The answer of a read ahead; the queues that wait for it and have it now."""
+    core.coming.pop(reading.ids[0], None)
+    first = reading.backlog
+    assert first is not None
+    ready = [b for b in dict.fromkeys([first, *reading.others]) if b.reading == reading.token]
+    found = placed(core, reading, rows, first)
+    for b in ready:
+        b.reading = 0
+        accept(core, b, found, now)
+        take_in(core, b, now)
+    return ready
+
+
+def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]], now: i64) -> None:
+    """Give the queue what was read, up to the first faulty row. It deals with that row when it gets there."""
+    for segment, parts in found:
+        passed = False
+        for id, part in parts.items():
+            if id <= b.read_to or segment.id not in b.owed:
+                continue
+            if (part.damaged or part.unreadable) and not passed and id not in b.gaps:
+                if current(core, b) is not segment or b.read_to + 1 != id or segment.upto not in parts:
+                    return
+                passed = pass_over(core, b, segment, parts, now)
+                if not passed:
+                    retry_later(core, b, now)
+                    return
+            if id not in b.parts and segment.id in b.owed:
+                b.at_hand += part.size
+                b.parts[id] = part
+            b.fetched = id
+
+
+def pass_over(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> bool:
+    """Account for the faulty rows in the rest of a segment, before the cursor can pass them. False: not yet."""
+    rest = {id: part for id, part in parts.items() if id > b.read_to and id not in b.gaps}
+    if not has_unreadable(rest):
+        lost(core, b, segment, unread_offsets(b, rest), now)
+        return True
+    retry = core.read_errors.retries.get(b)
+    if retry is None or not retry.local or in_ram(b, segment) or len(b.gaps) >= GAP_ROWS_MAX:
+        return False
+    good = {id: part for id, part in rest.items() if not part.unreadable and not part.damaged}
+    n = unreachable(core, b, segment, unread_offsets(b, good))
+    if n > 0:
+        gap = gaps.begin(b, segment, n)
+        for id in rest:
+            if id not in good:
+                gaps.add_row(core, b, gap, id, segment)
+        gaps.save(core, now)
+        write_off(core, b, segment, n, now)
+        core.alarms.append(
+            f"{n} messages of {owner_name(b)} in segment {segment.id} cannot be read: "
+            "later messages are delivered first, and these are kept and retried"
+        )
+    retry.local = False
+    return True
+
+
+def unread_offsets(b: Backlog, parts: dict[int, Part]) -> set[int]:
+    """Return the offsets in these rows that the queue has yet to take into its window."""
+    inflight = b.held.seqs()
+    found: set[int] = set()
+    for id, part in parts.items():
+        for e in entries_for(b, id, part):
+            seq: int = e.message.seq
+            if seq > b.loaded and seq not in inflight and seq not in b.ahead:
+                found.add(seq)
+    return found
+
+
+def entries_for(b: Backlog, id: int, part: Part) -> list[Entry]:
+    """Return the records of a row that are addressed to this queue, settled ones included."""
+    if id in b.gaps or part.segment.id not in b.owed:
+        return []
+    found: list[Entry] = []
+    named: list[StoredTarget] | None = None  # most records share one target set: it is searched once
+    for e in part.intact():
+        if e.targets is named or target_of(e.targets, b.sid) is not None:
+            named = e.targets
+            found.append(e)
+        elif b.history is not None and b.history.target(e.message, b.sid) is not None:
+            found.append(e)
+    return found
+
+
+def has_unreadable(parts: dict[int, Part]) -> bool:
+    return any(part.unreadable for part in parts.values())
+
+
+def count_damage(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> None:
+    """After all rows of a segment were read, count what the queue has lost in the corrupt ones."""
+    if segment.upto in parts and any(part.damaged for part in parts.values()):
+        lost(core, b, segment, unread_offsets(b, parts), now)
+
+
+def retry_later(core: Core, b: Backlog, now: i64) -> ReadRetry:
+    retry = core.read_errors.retries.setdefault(b, ReadRetry(now))
+    retry.failed_at = now
+    retry.due = now + min(max(now - retry.since, RETRY_MS_MIN), RETRY_MS_MAX)
+    core.wake(retry.due)
+    return retry
+
+
+def placed(
+    core: Core, reading: Reading, rows: list[ReadRow], b: Backlog | None
+) -> list[tuple[Segment, dict[int, Part]]]:
+    """Group the rows by segment, leaving out segments that were settled meanwhile. ``b`` is the queue that reads."""
+    data = dict(rows)
+    out: list[tuple[Segment, dict[int, Part]]] = []
+    for segment in reading.segments:
+        if core.segments.get(segment.id) is segment:
+            ids = reading.ids[bisect_left(reading.ids, segment.id) : bisect_right(reading.ids, segment.upto)]
+            out.append((segment, {id: part_of(core, segment, id, data.get(id, b""), b) for id in ids}))
+    return out
+
+
+def take_in(core: Core, b: Backlog, now: i64) -> bool:
+    """Into the window what comes next for this queue, as far as it is at hand; True when there was something."""
+    before = len(b.ram)
+    most = before + slice_of(b)
+    flying = b.held.seqs() if b.held.highest > b.loaded else NONE
+    while (segment := current(core, b)) is not None:
+        id = b.read_to + 1
+        part = b.parts.get(id) or core.unpacked.found.get(id)
+        if part is None:
+            break
+        if b.part is not part:
+            b.part = part
+            b.part_at = 0
+        while id not in b.gaps and (e := part.entry(b.part_at)) is not None:
+            if len(b.ram) >= most or not has_room(core, b):
+                return True
+            b.part_at += 1
+            take_one(core, b, e, flying)
+        if b.parts.pop(id, None) is not None:
+            b.at_hand -= part.size
+        b.read_to = id
+        b.part = None
+        if part.damaged:
+            segment.damaged = True  # nothing joins it any more
+        if segment.damaged and id == segment.upto:
+            lost(core, b, segment, NONE, now)
+    return len(b.ram) > before
+
+
+def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
+    m = e.message
+    if m.seq <= b.loaded:
+        return
+    if (flying and m.seq in flying) or (b.ahead and m.seq in b.ahead):
+        b.loaded = m.seq
+        return
+    again = b.restored.pop(m.seq, None) if b.restored else None
+    if again is not None:
+        again.message = m  # memory_limit.py may have released its payload
+        push(b, again)
+        return
+    t = owed_target(b, e)
+    if t is not None:
+        push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
+
+
+def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+    """Drop the expired messages in these segments; what is in flight stays."""
+    for segment, parts in placed(core, reading, rows, None):
+        if has_unreadable(parts):
+            segment.expires = now + 10 * RETRY_MS_MAX
+            core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
+            continue
+        for b in all_backlogs(core):
+            if segment.id in b.owed and (b.history is None or not b.history.counting):
+                for id, part in parts.items():
+                    for e in entries_for(b, id, part):
+                        drop_entry(core, b, e.message, reading.reason, now)
+                count_damage(core, b, segment, parts, now)

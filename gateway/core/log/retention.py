@@ -1,0 +1,136 @@
+"""What an APPLICATION has not read and is not to be kept any longer falls off its log, counted.
+
+Looked at once a second, the oldest first; what is in flight stays. Others that need the same messages keep them.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import RETENTION
+from gateway.core.base.store_batch import ReadRow
+from gateway.core.log.durable_queue import drop_entry
+from gateway.core.log.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, placed, request
+from gateway.core.log.segments import unread
+from gateway.core.model.broker_state import Core, Reading
+from gateway.core.model.log_row import Part
+from gateway.core.model.message import Segment
+from gateway.core.model.session import Backlog, Session
+
+EVERYTHING: Final = 1 << 60  # bytes
+
+
+def trim(core: Core, now: i64) -> None:
+    for s in core.apps.bounded:
+        if not s.trimming:
+            begin(core, s, now)
+
+
+def held(s: Session) -> i64:
+    """Bytes of all its queues."""
+    return sum([b.bytes for b in s.backlogs()])
+
+
+def begin(core: Core, s: Session, now: i64) -> None:
+    """Ask for the oldest segments that hold too much, or for too long, of the queue that has the oldest of all."""
+    over: i64 = held(s) - s.max_bytes if s.max_bytes else 0
+    if over <= 0 and not s.max_age_ms:
+        return
+    chosen: list[Segment] = []
+    of: Backlog | None = None
+    for b in s.backlogs():
+        h = b.history
+        if b.count and (h is None or not h.counting):
+            oldest = oldest_segments(core, b, over, now - s.max_age_ms if s.max_age_ms else 0, READ_BYTES)
+            if oldest and (not chosen or oldest[0].id < chosen[0].id):
+                chosen = oldest
+                of = b
+    if of is not None:
+        s.trimming = True
+        request(core, Reading(of, chosen, 0, RETENTION))
+
+
+def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -> list[Segment]:
+    """Return up to ``most`` bytes of the queue's oldest segments: enough for ``over`` bytes of its messages, and
+    those written ``before`` that time. Segments with only inflight messages are left out.
+    """
+    flying: dict[int, int] = {}
+    for d in b.held:
+        segment = d.message.segment
+        if segment is not None:
+            flying[segment.id] = flying.get(segment.id, 0) + 1
+    oldest: list[Segment] = []
+    size: i64 = 0
+    for id, owed in b.owed.items():
+        segment = core.segments.get(id)
+        if segment is None or not segment.committed:
+            break
+        n: i64 = owed - flying.get(id, 0)
+        if n <= 0:
+            continue
+        if over <= 0 and segment.time >= before:
+            break
+        over -= b.bytes * n // b.count  # about; each message is looked at when it is read
+        oldest.append(segment)
+        size += segment.bytes
+        if size >= most:
+            break
+    return oldest
+
+
+def too_old(s: Session, segment: Segment, now: i64) -> bool:
+    return s.max_age_ms != 0 and now - segment.time > s.max_age_ms
+
+
+def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+    """The answer of the read: drop what is still too much, and look again."""
+    s = b.session
+    assert s is not None
+    s.trimming = False
+    if b.ended:
+        return
+    before: i64 = b.count
+    for segment, parts in placed(core, reading, rows, b):
+        over: i64 = held(s) - s.max_bytes if s.max_bytes else 0
+        if too_old(s, segment, now):
+            over = EVERYTHING
+        if over <= 0 or has_unreadable(parts):
+            break
+        drop_oldest(core, b, segment, parts, over, RETENTION, now)
+    n = before - b.count
+    if n:
+        core.log.append(f"unread messages of {s.client_id} fell off its log: {n}")
+        begin(core, s, now)
+
+
+def drop_oldest(
+    core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], size: i64, reason: str, now: i64
+) -> None:
+    """Drop ``size`` bytes of the queue's oldest messages in this segment, all of whose rows were read."""
+    goal = b.bytes - size
+    for part in parts.values():
+        part.intact()
+    count_damage(core, b, segment, parts, now)
+    for id, part in parts.items():
+        # The read position follows, or each dropped offset would have to be remembered.
+        follows = not b.restored and is_next(core, b, id)
+        for e in entries_for(b, id, part):
+            if b.bytes <= goal:
+                return
+            drop_entry(core, b, e.message, reason, now)
+            if follows:
+                b.loaded = max(b.loaded, e.message.seq)
+        if follows:
+            b.read_to = id
+            b.rewind()
+
+
+def is_next(core: Core, b: Backlog, id: int) -> bool:
+    """Whether this is what would be read ahead next."""
+    if b.live:
+        return False
+    for other in b.owed:
+        segment = core.segments.get(other)
+        if segment is not None and segment.upto > b.read_to:
+            return unread(b.read_to, segment).start == id
+    return False

@@ -1,0 +1,238 @@
+"""A disk without room for messages: they wait in the open commit, and all else goes on without them.
+
+What is acknowledged, who connects and what can be deleted needs hardly any room, and it is what makes room again.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.store_batch import Batch
+from gateway.core.log.group_commit import answer, backlog_of, close, pack, position, prune, rows, sid_of
+from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
+from gateway.core.model.message import Message
+from gateway.core.model.record_format import pack_state, unpack_state
+from gateway.core.model.session import LANE, STAGED, Session
+
+RETRY_MS: Final = 500
+
+
+def waiting_bytes(core: Core) -> i64:
+    """What is in RAM on its way to the disk."""
+    flying = core.flying
+    return core.commit.bytes + (flying.bytes if flying is not None else 0)
+
+
+def disk_behind(core: Core) -> bool:
+    """The disk fails, or is behind by as much as may wait in RAM."""
+    return core.error_since != 0 or waiting_bytes(core) > core.limits.pending_bytes_max
+
+
+def _beyond(core: Core, sixteenths: i64) -> bool:
+    quota: i64 = core.limits.store_bytes_max
+    return quota != 0 and core.quota.fill(quota) + waiting_bytes(core) >= quota + quota // 16 * sixteenths
+
+
+def must_wait(core: Core) -> bool:
+    """Whether a publisher has to wait for the store. During eviction a sixteenth of headroom keeps it going."""
+    return disk_behind(core) or _beyond(core, 1 if core.quota.evicting else 0)
+
+
+def overdrawn(core: Core) -> bool:
+    """Whether there is no room even for messages that have no publisher to wait: they may use an extra eighth."""
+    return _beyond(core, 2)
+
+
+def no_room(core: Core) -> bool:
+    return disk_behind(core) or overdrawn(core)
+
+
+def take_batch(core: Core, now: i64) -> Batch | None:
+    """The next batch for the store, or None; called only when the store is idle."""
+    open = core.flying
+    if open is not None:
+        if now < open.retry_at:
+            return None
+        open.submitted = True
+        open.since = now
+        return pack(open)
+    open = core.commit
+    lazy = open.lazy_at != 0 and now >= open.lazy_at
+    if not open.urgent and not lazy:
+        return None
+    if core.stall_at > now:
+        if not lazy and not [w for w in open.waiters if not needs_message(w)]:
+            return None
+        fresh = Commit(open.number + 1)
+        hand_on(core, open, fresh)
+    else:
+        close(core, open, now)
+        if open.idle() and not lazy and not open.counts_drops:
+            open.urgent = False  # all that it was for has been acknowledged meanwhile
+            open.acks.clear()
+            return None
+        fresh = Commit(open.number + 1)
+    open.measure = core.quota.used_bytes + open.bytes > core.limits.store_bytes_max // 2
+    core.flying = open
+    core.commit = fresh
+    rows(core, open, now)
+    left_out(core)
+    open.submitted = True
+    open.since = now
+    return pack(open)
+
+
+def put_off(core: Core, open: Commit, now: i64) -> None:
+    """The store did not take this commit with its messages: now it goes without them."""
+    core.stall_at = now + RETRY_MS
+    unwritten = {int(m.seq) for m in open.messages}
+    take_back(core, open)
+    hand_on(core, open, core.commit)
+    for sid, row in open.cursors.items():
+        if sid < LANE and sid not in core.group_by_sid:
+            open.cursors[sid] = without_messages(core, core.by_sid.get(sid), row, unwritten)
+    left_out(core)
+
+
+def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[int]) -> bytes:
+    """Remove the QoS 2 state of postponed messages from a session's row. ``s`` is None if it has ended since.
+
+    The cursor stays as it was: the drop counts and gaps that explain a later one are in the next commit.
+    """
+    state = unpack_state(row)
+    state.sent = [sent for sent in state.sent if sent[2] not in unwritten]
+    state.awaiting = [id for id in state.awaiting if s is not None and s.awaiting.get(id) != core.commit.number]
+    return pack_state(state)
+
+
+def carries(open: Commit) -> bool:
+    """Whether it has what can wait for room."""
+    for kept in (open.retained, open.bridge):
+        for data in kept.values():
+            if data is not None:
+                return True
+    for row in open.delayed.values():
+        if row is not None:
+            return True
+    return bool(open.messages or open.acks)
+
+
+def take_back(core: Core, open: Commit) -> None:
+    """The segment that was made of its messages is none: each is again as before."""
+    segment = open.segment
+    if segment is None:
+        return
+    for packed in open.sets.values():
+        for t in packed.targets:
+            b = backlog_of(t)
+            if b is not None and not b.ended:
+                b.owed.pop(segment.id, 0)
+                prune(core, b)
+    for m in open.messages:
+        m.segment = None
+        still_owed(core, m)
+    core.segments.pop(segment.id, None)
+    core.quota.sparse.pop(segment.id, None)
+    open.dead.append(segment.id)  # a sync that failed may have left it on disk all the same
+    open.segment = None
+    open.records = []
+    open.sets = {}
+
+
+def still_owed(core: Core, m: Message) -> None:
+    """Count again who has not settled it."""
+    seq: int = m.seq
+    gone: list[int] = []
+    for t in m.targets:
+        b = backlog_of(t)
+        if b is None or b.ended or seq in b.ahead or seq <= b.cursor:
+            gone.append(sid_of(t))
+    m.gone = gone
+    m.missing = len(m.targets) - len(gone)
+    m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())  # perhaps with its whole queue
+    if m.missing == 0:
+        answer(core, m)
+
+
+def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
+    """Messages go to the next commit with all that must not be on disk, or said, before them."""
+    heavy = carries(open)
+    fresh.messages = sorted([*open.messages, *fresh.messages], key=position)
+    fresh.acks = [*open.acks, *fresh.acks]
+    fresh.staged = [*open.staged, *fresh.staged]
+    fresh.bytes += open.bytes
+    if open.waits_since and (not fresh.waits_since or open.waits_since < fresh.waits_since):
+        fresh.waits_since = open.waits_since
+    fresh.urgent = True
+    fresh.counts_drops = fresh.counts_drops or open.counts_drops
+    hand_on_rows(open.retained, fresh.retained)
+    hand_on_rows(open.bridge, fresh.bridge)
+    # published with a message that waits now: that and the end of its own waiting are one transaction
+    open.delayed.update(fresh.delayed)
+    fresh.delayed = open.delayed
+    open.delayed = {}
+    if (fresh.retained or fresh.bridge or fresh.delayed) and not fresh.lazy_at:
+        fresh.lazy_at = core.stall_at
+    if heavy:  # and so with a will
+        for client_id, will in list(open.wills.items()):
+            if will is None:
+                del open.wills[client_id]
+                if client_id not in fresh.wills:
+                    fresh.wills[client_id] = None
+    staged = [w for w in open.waiters if needs_message(w)]
+    if staged:
+        open.waiters = [w for w in open.waiters if not needs_message(w)]
+        fresh.waiters = [*staged, *fresh.waiters]
+    for s in core.by_sid.values():
+        for packet_id, held in list(s.awaiting.items()):
+            if held == open.number:
+                s.awaiting[packet_id] = fresh.number
+    open.whole = False
+    open.messages = []
+    open.acks = []
+    open.staged = []
+    open.bytes = 0
+    open.waits_since = 0
+
+
+def hand_on_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) -> None:
+    for key, data in list(held.items()):
+        if data is not None:
+            del held[key]
+            if key not in fresh:
+                fresh[key] = data
+
+
+def needs_message(w: Waiter) -> bool:
+    """The first sending of a QoS 2 delivery whose message is not on its way to the disk; what reads all that is."""
+    s = w.session
+    if w.kind == HISTORY or w.kind == REPLAYED:
+        return True
+    if w.kind != STAGED_SEND or s is None:
+        return False
+    d = s.inflight.get(w.value)
+    return d is not None and d.state == STAGED and d.message.segment is None
+
+
+def left_out(core: Core) -> None:
+    """Sessions whose rows had to leave something out are written again with the messages."""
+    if core.stall_at:
+        for s in core.by_sid.values():
+            if s.durable and waits_for_messages(core, s):
+                core.dirty_session(s)
+
+
+def waits_for_messages(core: Core, s: Session) -> bool:
+    if core.commit.number in s.awaiting.values():
+        return True
+    return s.staged > 0 and bool([d for d in s.inflight.values() if d.state == STAGED and d.message.segment is None])
+
+
+def worked(core: Core, whole: bool) -> None:
+    """The store did what it was asked: trouble is over when that was ``whole``, or when no message waits any more."""
+    if core.error_since and (whole or not carries(core.commit)):
+        core.stall_at = 0
+        core.error_since = 0
+        core.store_error = ""
+        core.retry = True
+        core.alarms.append("the store works again")

@@ -1,0 +1,257 @@
+"""Retained messages: the last one of each topic, found by filter, gone when it expires."""
+
+import heapq
+from bisect import bisect_right
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.core.base.topics import matches
+from gateway.core.model.message import Message
+from gateway.core.model.quota import Usage, row_cost
+
+ENTRY_BYTES: Final = 550  # of RAM, beyond topic and message
+LEVEL_BYTES: Final = 300
+LISTED_MAX: Final = 512  # matches that a scan remembers; with more it walks all topics
+
+
+@final
+class _Level:
+    """One level of the topics that hold a message."""
+
+    def __init__(self) -> None:
+        self.children: dict[str, _Level] = {}
+        self.entry: _Entry | None = None
+
+
+@final
+class _Entry:
+    def __init__(self, topic: str, order: int, message: Message) -> None:
+        self.topic = topic
+        self.order = order
+        self.message = message
+        self.version = order  # of the last change
+        self.disk: i64 = 0  # bytes; 0 = it is in RAM only
+
+
+_GONE: Final = Message(b"", b"", 0, False)  # the message of a removed entry
+
+
+def _order_of(entry: _Entry) -> int:
+    return entry.order
+
+
+@final
+class Scan:
+    """A position among the topics that matched a filter at one moment. It costs little however many they are."""
+
+    def __init__(self, filter: str, version: int) -> None:
+        self.filter = filter
+        self.version = version
+        self.after: int = 0  # the order of the last topic that was passed
+        self.index: int = 0  # where the next one probably is
+        self.started: bool = False
+        self.listed: list[_Entry] | None = None
+
+
+@final
+class Retained:
+    """At most one message for each topic [MQTT-3.3.1-5].
+
+    ``bytes`` is the sum of the sizes of the messages held: topics, properties and payloads.
+    A message with an empty payload is not for ``set``: the caller removes instead [MQTT-3.3.1-6].
+    """
+
+    def __init__(self) -> None:
+        self.bytes: int = 0
+        self.disk = Usage()
+        self.ram = Usage()
+        self._order: int = 0
+        self._ordered: list[_Entry] = []  # with some that were removed
+        self._entries: dict[str, _Entry] = {}
+        self._root: _Level = _Level()
+        # (deadline, topic); one that no longer agrees with the message held is passed over
+        self._deadlines: list[tuple[int, str]] = []
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def levels(self) -> int:
+        """How many levels are held, the root included; walks all of them."""
+        return len(self._with_all_below([self._root]))
+
+    def deadlines(self) -> int:
+        """How many deadlines are held, those that no longer count included."""
+        return len(self._deadlines)
+
+    def get(self, topic: str) -> Message | None:
+        entry = self._entries.get(topic)
+        return None if entry is None else entry.message
+
+    def growth(self, topic: str, size: i64) -> tuple[i64, i64]:
+        """Return the bytes of disk and RAM that a message of this size would add."""
+        disk = row_cost(len(topic) + size)
+        entry = self._entries.get(topic)
+        if entry is None:
+            return disk, size + 2 * len(topic) + ENTRY_BYTES + LEVEL_BYTES
+        return disk - entry.disk, size - entry.message.size
+
+    def set(self, topic: str, message: Message, stored: bool = True) -> Message | None:
+        """Keeps a message as the topic's last; the one that it replaces comes back."""
+        entry = self._entries.get(topic)
+        old: Message | None = None
+        self._order += 1
+        if entry is not None:
+            old = entry.message
+            entry.version = self._order
+            self.ram.used -= old.size
+            self.bytes -= old.size
+            entry.message = message
+        else:
+            entry = _Entry(topic, self._order, message)
+            self._ordered.append(entry)
+            self.ram.used += 2 * len(topic) + ENTRY_BYTES
+            self._entries[topic] = entry
+            level = self._root
+            for name in topic.split("/"):
+                below = level.children.get(name)
+                if below is None:
+                    below = _Level()
+                    self.ram.used += LEVEL_BYTES
+                    level.children[name] = below
+                level = below
+            level.entry = entry
+        self.bytes += message.size
+        self.ram.used += message.size
+        if stored:
+            disk = row_cost(len(topic) + message.size)
+            self.disk.used += disk - entry.disk
+            entry.disk = disk
+        if message.deadline > 0 and (old is None or old.deadline != message.deadline):
+            self._push_deadline(message.deadline, topic)
+        return old
+
+    def _push_deadline(self, deadline: int, topic: str) -> None:
+        heapq.heappush(self._deadlines, (deadline, topic))
+        if len(self._deadlines) > 2 * len(self._entries) + 64:
+            # a topic set again and again would pile up deadlines that no longer count
+            self._deadlines = []
+            for entry in self._entries.values():
+                if entry.message.deadline > 0:
+                    self._deadlines.append((entry.message.deadline, entry.topic))
+            heapq.heapify(self._deadlines)
+
+    def remove(self, topic: str) -> Message | None:
+        """Lets the topic's message go; None if there was none."""
+        entry = self._entries.pop(topic, None)
+        if entry is None:
+            return None
+        message = entry.message
+        entry.message = _GONE
+        self.bytes -= message.size
+        self.disk.used -= entry.disk
+        self.ram.used -= message.size + 2 * len(topic) + ENTRY_BYTES
+        if len(self._ordered) > 2 * len(self._entries) + 64:
+            self._ordered = list(self._entries.values())
+        names = topic.split("/")
+        path = [self._root]
+        for name in names:
+            path.append(path[-1].children[name])
+        path[-1].entry = None
+        depth = len(names)
+        while depth > 0 and path[depth].entry is None and not path[depth].children:
+            depth -= 1
+            del path[depth].children[names[depth]]
+            path.pop()
+            self.ram.used -= LEVEL_BYTES
+        return message
+
+    def match(self, filter: str) -> list[tuple[str, Message]]:
+        """Return a whole scan as (topic, message)."""
+        scan = self.scan(filter)
+        found: list[tuple[str, Message]] = []
+        while (entry := self.peek(scan)) is not None:
+            scan.after = entry.order
+            found.append((entry.topic, entry.message))
+        return found
+
+    def scan(self, filter: str) -> Scan:
+        """Start on the topics that a plain, well-formed filter matches now, in the order they came up."""
+        return Scan(filter, self._order)
+
+    def peek(self, scan: Scan) -> _Entry | None:
+        """Return the next topic of the scan with its current message; setting ``scan.after`` passes it.
+
+        One whose deadline passed since the last ``expired`` is still among them.
+        """
+        if not scan.started:
+            scan.started = True
+            scan.listed = self._few(scan.filter)
+        listed = scan.listed
+        entries = self._ordered if listed is None else listed
+        at = scan.index
+        if not 0 < at <= len(entries) or entries[at - 1].order != scan.after:
+            at = bisect_right(entries, scan.after, key=_order_of)
+        while at < len(entries) and entries[at].order <= scan.version:
+            entry = entries[at]
+            at += 1
+            if entry.message is not _GONE and (listed is not None or matches(scan.filter, entry.topic)):
+                scan.index = at
+                return entry
+            scan.after = entry.order
+        return None
+
+    def _few(self, filter: str) -> list[_Entry] | None:
+        """Return the matches of a filter, or None when they are many."""
+        if filter == "#":
+            return None
+        found = [level.entry for level in self._ends(filter) if level.entry is not None]
+        return sorted(found, key=_order_of) if len(found) <= LISTED_MAX else None
+
+    def _ends(self, filter: str) -> list[_Level]:
+        """The levels that the filter leads to; with ``#`` all that lie below, too."""
+        front = [self._root]
+        for want in filter.split("/"):
+            if want == "#":
+                return self._with_all_below(front)
+            ahead: list[_Level] = []
+            for level in front:
+                if want != "+":
+                    below = level.children.get(want)
+                    if below is not None:
+                        ahead.append(below)
+                elif level is self._root:
+                    ahead.extend(self._visible())
+                else:
+                    ahead.extend(level.children.values())
+            front = ahead
+            if not front:
+                break
+        return front
+
+    def _with_all_below(self, front: list[_Level]) -> list[_Level]:
+        out: list[_Level] = []
+        ahead = front
+        while ahead:
+            out.extend(ahead)
+            front = ahead
+            ahead = []
+            for level in front:
+                if level.children:
+                    ahead.extend(level.children.values())
+        return out
+
+    def _visible(self) -> list[_Level]:
+        """First levels that a leading wildcard sees [MQTT-4.7.2-1]."""
+        return [level for name, level in self._root.children.items() if not name.startswith("$")]
+
+    def expired(self, now_ms: int) -> list[str]:
+        """Removes the messages whose deadline (gateway ms) has come and returns their topics, earliest first."""
+        gone: list[str] = []
+        while self._deadlines and self._deadlines[0][0] <= now_ms:
+            deadline, topic = heapq.heappop(self._deadlines)
+            entry = self._entries.get(topic)
+            if entry is not None and entry.message.deadline == deadline:
+                self.remove(topic)
+                gone.append(topic)
+        return gone

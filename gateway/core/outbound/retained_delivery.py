@@ -1,0 +1,179 @@
+"""Retained messages for new subscriptions, at the pace of the one who gets them.
+
+There may be more of them than a queue or a connection takes; since they are kept anyway, the rest waits where it is.
+A persistent session takes them into its queue a small batch at a time. Until the last one is acknowledged, a flag in
+the subscription's row makes a restart begin again.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.fifo import Fifo
+from gateway.core.base.store_batch import SubscriptionRow
+from gateway.core.base.topics import Subscription
+from gateway.core.log.deferred_write import may_hold, one_kept
+from gateway.core.log.durable_queue import delivery
+from gateway.core.log.priority_queues import lane
+from gateway.core.log.write_stall import no_room
+from gateway.core.model.broker_state import REPLAYED, Core
+from gateway.core.model.message import Message
+from gateway.core.model.session import Feed, Session, Target
+from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, waiting
+from gateway.core.outbound.scheduler import pump
+
+PENDING: Final = 0x40  # that flag, in a reserved bit of the options
+BATCH_MESSAGES: Final = 256
+BATCH_BYTES: Final = 65_536
+QUEUE_MESSAGES: Final = 500  # that may fill a memory session's queue where its length has no limit
+
+
+def add(core: Core, s: Session, subs: list[Subscription], now: i64) -> None:
+    """Start on new subscriptions; each takes the place of what the same filter still had to get."""
+    filters = {sub.filter for sub in subs}
+    old = [f for f in s.feeds if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters]
+    s.feeds = Fifo(old + [Feed(sub, core.retained.scan(sub.filter)) for sub in subs])
+    feed(core, s, now)
+    if s.feeds and s.durable:
+        core.feeding[s] = True
+        for f in s.feeds:
+            if not f.stored:
+                f.stored = True
+                store_row(core, s, f.subscription.filter, PENDING)
+        core.commit.lazy_at = now
+
+
+def resume(core: Core, rows: list[SubscriptionRow]) -> None:
+    """At start-up, once the retained messages are loaded."""
+    for sid, filter, options, _ in rows:
+        s = core.by_sid.get(sid)
+        if options & PENDING and s is not None and filter in s.subscriptions:
+            f = Feed(s.subscriptions[filter], core.retained.scan(filter))
+            f.stored = True
+            s.feeds.append(f)
+            core.feeding[s] = True
+
+
+def store_row(core: Core, s: Session, filter: str, flag: int) -> None:
+    sub = s.subscriptions.get(filter)
+    if sub is not None:
+        core.commit.subscriptions[s.sid, filter] = (s.sid, filter, sub.options | flag, sub.identifier)
+
+
+def pending_flag(s: Session, filter: str) -> int:
+    return PENDING if any(f.stored and f.subscription.filter == filter for f in s.feeds) else 0
+
+
+def check(core: Core, now: i64) -> None:
+    """Once a second: a batch may have ended without an acknowledgement, or the store may have room again."""
+    for s in list(core.feeding):
+        feed(core, s, now)
+        if not s.feeds:
+            del core.feeding[s]
+
+
+def feed(core: Core, s: Session, now: i64) -> None:
+    """Send on while there is room; call again when there may be more."""
+    budget = batch_bytes(core, s) if s.feeds and s.durable else 0
+    fed_to = s.fed_to
+    while s.feeds:
+        f = s.feeds.head()
+        sub = f.subscription
+        entry = core.retained.peek(f.scan) if sub.filter in s.subscriptions else None
+        if entry is None:
+            if not finish(core, s, f, now):
+                break
+            continue
+        m = entry.message
+        logged = s.durable and granted(core, m, sub) > 0
+        # A replacement has gone out live, unless it was QoS 0 and the session was offline.
+        replaced = entry.version > f.scan.version and (logged or not s.durable)
+        if replaced or (m.deadline and m.deadline <= now) or (s.rights is not None and s.rights.withholds(entry.topic)):
+            pass
+        elif logged and budget > 0:
+            budget -= max(m.size, BATCH_BYTES // BATCH_MESSAGES)
+            into_queue(core, s, f, m, now)
+        elif not logged and room(core, s, m, sub):
+            one(core, s, sub, m, now)
+        else:
+            break
+        f.scan.after = entry.order
+    if s.fed_to != fed_to:
+        pump(core, s, now)
+
+
+def batch_bytes(core: Core, s: Session) -> i64:
+    """Return what a persistent session may take now: nothing until the last batch was sent."""
+    if no_room(core) or any(b.count > 0 and b.unsent(core.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
+        return 0
+    quota: i64 = core.limits.store_bytes_max
+    if 0 < quota < 16 * BATCH_BYTES:
+        return quota // 16 + 1  # a full batch would overrun a small store
+    return BATCH_BYTES
+
+
+def finish(core: Core, s: Session, f: Feed, now: i64) -> bool:
+    if f.stored:
+        if s.fed_to and any(b.count > 0 and b.lowest(core.next_seq) <= s.fed_to for b in s.backlogs()):
+            return False
+        store_row(core, s, f.subscription.filter, 0)
+        core.lazy(now)
+    elif f.subscription.flagged:
+        core.wait(REPLAYED, None, s, 0, f.subscription.filter.encode())
+    s.feeds.popleft()
+    return True
+
+
+def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
+    """One batch took all retained messages of a subscription, and is on disk: clear the flag."""
+    if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
+        store_row(core, s, filter, pending_flag(s, filter))
+        core.commit.lazy_at = now
+
+
+def into_queue(core: Core, s: Session, f: Feed, kept: Message, now: i64) -> None:
+    sub = f.subscription
+    m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
+    s.matched += 1
+    t = Target(s, None, sub.qos, False, True, [sub.identifier] if sub.identifier else None)
+    if s.ranks is not None:
+        t.backlog = lane(core, s, m.topic, False)
+    defer = f.stored and granted(core, m, sub) == 1 and may_hold(core, [t])
+    copy = one_kept(core, t, m, now if defer else 0)
+    copy.promised = True
+    s.fed_to = copy.seq
+
+
+def granted(core: Core, m: Message, sub: Subscription) -> int:
+    """The QoS at which it goes out."""
+    return max(m.qos, sub.qos) if core.limits.upgrade_qos else min(m.qos, sub.qos)
+
+
+def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
+    """QoS 0 goes straight to the connection; the others may fill half of the queue, so that live messages have room."""
+    c = s.client
+    if c is None or not c.connected or c.closing:
+        return False
+    if granted(core, m, sub) == 0:
+        return not c.congested
+    ahead = waiting(core, s, m.topic)
+    if ahead == 0:
+        return True
+    limits = core.limits
+    most: i64 = limits.max_mqueue_len
+    bytes_max: i64 = limits.max_mqueue_bytes
+    if ahead >= (most // 2 if most else QUEUE_MESSAGES) or queue_full(core, s, m.topic, m.size):
+        return False
+    return bytes_max == 0 or s.queue_bytes + m.size <= bytes_max // 2
+
+
+def one(core: Core, s: Session, sub: Subscription, kept: Message, now: i64) -> None:
+    """A retained message goes out as such [MQTT-3.3.1-8]."""
+    m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
+    ids = [sub.identifier] if sub.identifier else None
+    s.matched += 1
+    d = delivery(core, m, sub.qos, True, ids, None)
+    if d.qos == 0:
+        deliver0(core, s, d, now)
+    else:
+        offer(core, s, d, now)

@@ -1,0 +1,116 @@
+"""Whose messages a full store drops.
+
+Only sessions and groups above a fair share lose any: the log's room, divided by the number that have a queue.
+Undeclared ones go before declared collectors, uplinks and engines, and within each class the largest goes first.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import EVICTED
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.log import gaps
+from gateway.core.log.durable_queue import forget_inflight, in_ram, settle, take, unload, unreachable, write_off
+from gateway.core.log.segments import seal
+from gateway.core.model.broker_state import Core
+from gateway.core.model.engine_state import ENGINE_ID
+from gateway.core.model.message import Segment
+from gateway.core.model.session import SENT, Backlog, Delivery, Session
+from gateway.core.outbound.client_policy import of_session
+
+MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
+TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
+ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledged
+
+
+@final
+class Holder:
+    """A session or shared group with messages in the log."""
+
+    def __init__(self, name: str, queues: list[Backlog], members: list[Session]) -> None:
+        self.name = name
+        self.queues = queues
+        self.members = members
+        self.declared: bool = False
+        self.bytes: i64 = 0
+        for b in queues:
+            self.bytes += b.bytes + b.count * MESSAGE_BYTES
+            if b.gaps:
+                self.bytes += sum([one.bytes for one in {gap.rows[id] for id, gap in b.gaps.items()}])
+
+
+def is_declared(core: Core, s: Session) -> bool:
+    """Whether the owner's settings name this session."""
+    name = s.client_id
+    if name.startswith((SESSION_PREFIX, DEAD_PREFIX)) or name == ENGINE_ID or of_session(core, s) is not None:
+        return True
+    return any(matches(name, pattern) for pattern in core.limits.collectors)
+
+
+def victims(core: Core) -> list[Holder]:
+    """Return the holders above their fair share, in the order in which they lose messages."""
+    holders = [Holder(s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if s.durable]
+    holders += [Holder(g.share, [g.backlog], g.members) for g in core.groups.values() if g.backlog is not None]
+    holders = [h for h in holders if h.bytes > 0]
+    if not holders:
+        return []
+    room = core.quota.log_bytes
+    least: i64 = room // len(holders) // TINY
+    holders = [h for h in holders if h.bytes >= least] or holders
+    total: i64 = sum([h.bytes for h in holders])
+    # Queues add up to less than the log where it has overhead. Then somebody must still be above the share, but not
+    # when they are all small and something else takes the room.
+    share = max(min(room, total), room // 4) // len(holders)
+    above = [h for h in holders if h.bytes >= share]
+    for h in above:
+        h.declared = any(is_declared(core, s) for s in h.members)
+    return sorted(above, key=_order)
+
+
+def _order(h: Holder) -> tuple[bool, int]:
+    return h.declared, -int(h.bytes)
+
+
+def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
+    """Evict what is older than anything queued: gaps, and up to ``size`` bytes of unacknowledged deliveries."""
+    for b in h.queues:
+        gaps.drop_all(core, b, EVICTED, now)
+    for s in h.members:
+        for d in list(s.inflight.values()):
+            queue = d.backlog
+            if size <= 0 or queue is None or queue not in h.queues or d.state != SENT or d.message.segment is None:
+                continue
+            if not d.counted or now - d.sent_at >= ACK_MS:
+                size -= d.message.size
+                _drop_inflight(core, s, queue, d, now)
+
+
+def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) -> None:
+    core.ledger.drop(b.sid, EVICTED, 1)
+    if d.group is not None:
+        s.matched -= 1
+    if not d.held and d.message.seq not in b.restored:
+        take(b, d)
+    if not d.counted:
+        forget_inflight(core, s, d)
+    d.message.dropped = True
+    settle(core, b, d, now)
+    if d.counted:  # it keeps its slot of the window, and may yet be acknowledged
+        d.backlog = Backlog(0, 0)
+        d.backlog.ended = True
+        d.group = None
+        s.matched += 1
+        core.dirty_session(s)
+
+
+def drop_unread(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
+    """Evict all that the queue has in a segment that cannot be read."""
+    if b.ram:
+        unload(core, b)
+    if segment.id in b.owed and not in_ram(b, segment):
+        seal(core, segment)
+        n = unreachable(core, b, segment, set())
+        core.ledger.drop(b.sid, EVICTED, n)
+        write_off(core, b, segment, n, now)

@@ -1,0 +1,148 @@
+"""The broker-wide limit on RAM for slow clients (``mqtt.max_waiting_bytes``).
+
+Messages are shared between clients, so no running sum can tell what is really held. An audit counts it: once a
+second, and sooner under heavy traffic. Above half of the limit, buffers and windows shrink, and what can be read
+from the log again is released. Above the limit, the clients that have stalled longest are disconnected.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.core.log.durable_queue import put_back, unload
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
+from gateway.core.model.session import SENT, Backlog, Session
+from gateway.core.session.lifecycle import disconnect
+from gateway.mqtt.outgoing import SHARED_MIN
+from gateway.mqtt.reasons import QUOTA_EXCEEDED
+
+DELIVERY_BYTES: Final = 400  # the objects around a message
+SPARED_BYTES: Final = 262_144  # a client that holds no more is never disconnected
+TIGHT_MS: Final = 10_000  # for so long after the pressure, buffers stay small
+
+
+@final
+class _Tally:
+    """Counts large payloads once, however many clients hold them."""
+
+    def __init__(self) -> None:
+        self._seen: set[int] = set()
+
+    def repeated(self, data: bytes) -> i64:
+        """Return the size of ``data`` if it was counted before, else 0."""
+        if len(data) < SHARED_MIN:
+            return 0
+        if id(data) in self._seen:
+            return len(data)
+        self._seen.add(id(data))
+        return 0
+
+    def inflight(self, s: Session) -> i64:
+        size: i64 = 0
+        for d in s.inflight.values():
+            size += len(d.message.payload) - self.repeated(d.message.payload)
+        return size
+
+    def output(self, s: Session) -> i64:
+        c = s.client
+        if c is None:
+            return 0
+        size = c.unsent
+        if c.unwritten is not None:
+            for piece in c.unwritten:
+                size -= self.repeated(piece)
+        return max(size, 0)
+
+
+def audit_due(core: Core) -> bool:
+    return 0 < core.limits.waiting_bytes_max // 8 < core.memory.traffic
+
+
+def audit(core: Core, now: i64) -> None:
+    memory = core.memory
+    most: i64 = core.limits.waiting_bytes_max
+    memory.traffic = 0
+    memory.held = _held(core) if most else 0
+    pressed = most != 0 and (core.waiting + memory.held) * 2 > most
+    if pressed:
+        memory.tight_at = now
+    memory.tight = pressed or (memory.tight and now - memory.tight_at < TIGHT_MS)
+    before = memory.progress
+    memory.progress = {}
+    if not pressed:
+        return
+    stalled = [s for s, settled in before.items() if s.lags() and s.settled == settled]  # the longest first
+    memory.progress = {s: int(s.settled) for s in stalled}
+    for s in core.by_sid.values():
+        if s.client is None:
+            _release_inflight(core, s)
+        elif s.lags():
+            memory.progress[s] = s.settled
+    for s in stalled:
+        for b in s.backlogs():
+            if b.ram:
+                unload(core, b)
+    memory.held = _held(core)
+    _shed(core, stalled, most, now)
+
+
+def _held(core: Core) -> i64:
+    tally = _Tally()
+    size: i64 = 0
+    for s in core.by_sid.values():
+        if s.inflight:
+            size += tally.inflight(s)
+        if s.client is not None and s.durable:
+            for b in s.backlogs():
+                size += _window(b)
+    for g in core.group_by_sid.values():
+        if g.backlog is not None:
+            size += _window(g.backlog)
+    return size
+
+
+def _window(b: Backlog) -> i64:
+    return b.ram_bytes + len(b.ram) * DELIVERY_BYTES + b.at_hand
+
+
+def _release_inflight(core: Core, s: Session) -> None:
+    """Keep only the packet ids of an offline session's inflight messages; the log has the rest."""
+    if not s.inflight or s.staged:
+        return
+    for b in s.backlogs():
+        held = list(b.held)
+        if not held or not all(
+            d.state == SENT and s.inflight.get(d.packet_id) is d and _on_disk(d.message) for d in held
+        ):
+            continue
+        b.held.clear()
+        for d in held:
+            m = d.message
+            d.message = Message(m.topic, b"", m.qos, m.retain)
+            d.message.size = m.size
+            d.message.seq = m.seq
+            d.message.segment = m.segment
+            if m.seq <= b.loaded:
+                put_back(b, d)
+            else:
+                b.restored[m.seq] = d
+        unload(core, b)
+
+
+def _on_disk(m: Message) -> bool:
+    return m.segment is not None and m.segment.committed
+
+
+def _shed(core: Core, stalled: list[Session], most: i64, now: i64) -> None:
+    """Disconnect until the rest fits. The last one is spared: a single message may be larger than the limit."""
+    tally = _Tally()
+    sizes = [(s, int(tally.inflight(s) + tally.output(s))) for s in stalled]
+    total = sum([size for _, size in sizes])
+    for s, size in [one for one in sizes if one[1] > SPARED_BYTES][:-1]:
+        c = s.client
+        if total > most and c is not None and c is not core.engine.client:
+            total -= size
+            line = f"{s.client_id} is not taking its messages, and mqtt.max_waiting_bytes is reached: disconnected"
+            core.alarms.append(line)
+            disconnect(core, c, QUOTA_EXCEEDED, now)

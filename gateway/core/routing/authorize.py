@@ -1,0 +1,116 @@
+"""Authorize a CONNECT, the use of an existing session, and a publication that happens later."""
+
+from gateway.core.base.acl import Rights, overlaps_denial
+from gateway.core.base.identity import UNRECORDED, UNVERIFIED, Identity, quoted
+from gateway.core.base.limits import GATEWAY_ID
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Session
+from gateway.core.outbound.client_policy import is_internal, rights_for
+from gateway.mqtt.packets import Connect
+
+
+def connect_refusal(core: Core, p: Connect, proof: int) -> str:
+    """Return why an authenticated client may not connect, "" if it may."""
+    user = p.username or ""
+    users = core.limits.users
+    if users.is_removed(user, proof):
+        return "the user was removed"
+    rights = rights_for(core, p.client_id, user, proof)
+    if rights is not None and p.will is not None and not rights.may_write(p.will.topic.decode()):
+        return f"its will may not be published on {quoted(p.will.topic.decode())}"
+    if p.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, p.client_id, rights):
+        return "it may not read all topics of this dead-letter queue"
+    s = core.sessions.get(p.client_id)
+    if s is None:
+        if proof != UNVERIFIED and users.reserved.get(p.client_id, user) != user:
+            return "the client id is reserved for a declared collector or the gateway itself"
+        return ""
+    if may_use(core, s, user, proof, rights):
+        return ""
+    owner = f"user {quoted(s.user)}" if s.user else "an anonymous client"
+    unproven = ", and this client only stated that name" if s.user == user else ""
+    return f"the session belongs to {owner}{unproven} (see forebay sessions reassign)"
+
+
+def may_use(core: Core, s: Session, user: str, proof: int, rights: Rights | None) -> bool:
+    """Tell whether a client may resume, take over or discard this session."""
+    if s.user == user:
+        return proof != UNVERIFIED or not needs_proof(core, s)
+    if has_owner(core, s):
+        return False
+    if rights is None:
+        return True
+    if proof == UNVERIFIED:
+        return not s.user
+    # A client that was given credentials keeps its session, but a user cannot adopt one to read more.
+    return core.limits.users.reserved.get(s.client_id) == user or (not s.user and may_read_queue(core, s, rights))
+
+
+def has_owner(core: Core, s: Session) -> bool:
+    """Tell whether the session's user name was verified, or may have been."""
+    if not s.user or s.proof == UNVERIFIED:
+        return False
+    users = core.limits.users
+    return s.proof != UNRECORDED or users.passwords is not None or users.certificates
+
+
+def needs_proof(core: Core, s: Session) -> bool:
+    """Tell whether stating the session's user name is not enough.
+
+    Without a recorded proof the rightful client may never have had one, unless the operator knows that user.
+    """
+    if not has_owner(core, s):
+        return False
+    acl = core.limits.acl
+    return s.proof != UNRECORDED or s.user in core.limits.users.removed or (acl is not None and acl.names(s.user))
+
+
+def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
+    """Tell whether these rights cover the session's subscriptions and the messages that they queued."""
+    filters = plain_filters(core, s)
+    denials: list[str] = []
+    if s.owed():
+        filters = filters or ["#"]  # the subscriptions have ended, so the queue may hold any topic
+        before = s.rights
+        denials = [denied for denied in rights.unreadable if before is None or denied not in before.unreadable]
+    return all(rights.may_subscribe(filter, False) and not overlaps_denial(denials, filter) for filter in filters)
+
+
+def may_read_dead_letters(core: Core, client_id: str, rights: Rights | None) -> bool:
+    """Require the right to read all of a dead-letter queue, because it is filled regardless of the ACL."""
+    if rights is None:
+        return True
+    s = core.sessions.get(client_id)
+    filters: list[str] = [] if s is None else plain_filters(core, s)
+    source = core.sessions.get(SESSION_PREFIX + client_id[len(DEAD_PREFIX) :])
+    if source is not None and source.uplink is not None and source.uplink.dead_topic:
+        filters.append(source.uplink.dead_topic + "/#")
+    return all(rights.may_read_all(filter) for filter in filters or ["#"])
+
+
+def plain_filters(core: Core, s: Session) -> list[str]:
+    return [core.groups[filter].filter if filter in core.groups else filter for filter in s.subscriptions]
+
+
+def is_uplink_status(core: Core, topic: str) -> bool:
+    """Tell whether one of this gateway's uplinks reports its state on this topic."""
+    if not topic.startswith("$SYS/"):
+        return False
+    return any(topic == own.replace(GATEWAY_ID, core.uplinks.origin) for own in core.limits.uplink_status_topics)
+
+
+def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topic: str) -> bool:
+    """Check a will or delayed message against the current ACL. ``publisher`` is None if none was stored with it."""
+    if is_uplink_status(core, topic):
+        return False
+    if is_internal(client_id):
+        return True
+    if publisher is None:
+        s = core.sessions.get(client_id)
+        if s is None:
+            acl = core.limits.acl
+            return acl is None or acl.anyone_may_write(client_id, topic)
+        publisher = Identity(s.user, s.proof)
+    rights = rights_for(core, client_id, publisher.user, publisher.proof)
+    return rights is None or rights.may_write(topic)

@@ -1,0 +1,233 @@
+"""From a topic to its targets, remembered until a subscription changes."""
+
+from typing import Final
+
+from gateway.core.base.limits import Limits
+from gateway.core.base.topics import Subscription, check_name_levels
+from gateway.core.log.group_commit import pack_targets, sid_of
+from gateway.core.log.priority_queues import lane
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Client, Group, Route, Session, Target
+from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
+from gateway.core.model.uplink_peer import Remote
+from gateway.core.routing.authorize import is_uplink_status
+from gateway.mqtt.decode import check_topic_name
+from gateway.mqtt.errors import PacketError
+from gateway.mqtt.reasons import TOPIC_NAME_INVALID
+from sparkplug.aware import may_publish
+
+CACHE_BYTES_MIN: Final = 4_194_304  # between these, the caches get a quarter of the memory limit
+CACHE_BYTES_MAX: Final = 67_108_864
+ROUTE_BYTES: Final = 320  # of RAM, beyond its topic
+ENTRY_BYTES: Final = 100  # a target, or a topic in a connection's cache
+DELAYED: Final = "$delayed/"  # SECONDS/TOPIC, as EMQX has it
+DELAY_S_MAX: Final = 4_294_967
+CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time
+
+
+def resolve(core: Core, c: Client, topic: bytes) -> Route:
+    """The route of a topic that this connection has not used since the last change. Raises PacketError."""
+    remote = c.remote
+    route = known(core, topic) if remote is None else brought(core, remote, topic)
+    s = c.session
+    if s is not None and (
+        (s.rights is not None and not s.rights.may_write(route.name)) or is_uplink_status(core, route.name)
+    ):
+        route = denied(core, s, route)
+    if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+        own = core.routes.by_topic.get(topic) is not route
+        charge(core, ENTRY_BYTES + len(topic) + (2 * ROUTE_BYTES if own else 0))
+        c.routes[topic] = route
+    return route
+
+
+def charge(core: Core, size: int) -> None:
+    """Make room in the caches. They are emptied together, since any of them keeps a route alive."""
+    cache = core.routes
+    limit = core.limits.waiting_bytes_max
+    most = min(max(limit // 4 if limit else CACHE_BYTES_MAX, CACHE_BYTES_MIN), CACHE_BYTES_MAX)
+    if cache.bytes + size > most:
+        cache.bytes = 0
+        cache.by_topic = {}
+        cache.by_match = {}
+        for c in core.clients:
+            c.routes.clear()
+    cache.bytes += size
+
+
+def known(core: Core, topic: bytes) -> Route:
+    found = core.routes.by_topic.get(topic)
+    if found is not None and found.generation == core.trie.generation:
+        return found
+    name = check_topic_name(topic)
+    before = 2 if name.startswith(DELAYED) else 0  # levels that are none of the topic that counts
+    if not check_name_levels(name, core.limits.max_topic_levels + before):
+        raise PacketError(TOPIC_NAME_INVALID, "too many topic levels")
+    return build(core, topic, name)
+
+
+def brought(core: Core, remote: Remote, topic: bytes) -> Route:
+    """Where a topic of an uplink's remote leads here; a closed route where no rule brings it.
+
+    So it is for one that has too many levels for here: a connection that ends because of it gets it again.
+    """
+    name = check_topic_name(topic)
+    local = remote.local(name)
+    if not check_name_levels(local, core.limits.max_topic_levels) or not local or name == remote.login.beat_topic:
+        route = Route(topic, name, core.trie.generation)
+        route.closed = True
+        route.special = True
+        return route
+    here = local.encode()
+    route = known(core, here)
+    if here == topic:
+        return route
+    made = Route(here, local, route.generation)
+    made.share_targets(route)
+    made.source = route.source
+    made.closed = route.closed
+    made.special = True
+    made.renamed = True
+    return made
+
+
+def denied(core: Core, s: Session, route: Route) -> Route:
+    """The route of a topic for one who may not publish there: its own, since others may."""
+    core.log.append(f"{s.client_id}: may not publish on {route.name}")
+    own = Route(route.topic, route.name, route.generation)
+    own.closed = True
+    own.special = True
+    return own
+
+
+def route_of(core: Core, name: str) -> Route:
+    """For messages of the broker's own: wills, $SYS."""
+    topic = name.encode()
+    found = core.routes.by_topic.get(topic)
+    if found is not None and found.generation == core.trie.generation:
+        return found
+    return build(core, topic, name)
+
+
+def build(core: Core, topic: bytes, name: str) -> Route:
+    if core.limits.bridge and core.nodes.crowded(name):
+        forget_silent(core)
+    route = Route(topic, name, core.trie.generation)
+    if name.startswith(DELAYED):
+        postpone(route, core.limits)
+    else:
+        find_targets(core, route)
+    if len(topic) <= CACHED_TOPIC_BYTES_MAX:
+        charge(core, ROUTE_BYTES + 2 * len(topic))
+        core.routes.by_topic[topic] = route
+    return route
+
+
+def forget_silent(core: Core) -> None:
+    gone = core.nodes.make_room()
+    for node in gone:
+        core.nodes.events.append(Event(FORGOTTEN, node, None, 0, 0, 0))
+    if gone:
+        core.trie.generation += 1
+
+
+def postpone(route: Route, limits: Limits) -> None:
+    """What is published there goes on later: now it has no targets."""
+    route.closed = True
+    route.special = True
+    route.delayed = True
+    seconds, _, onward = route.name[len(DELAYED) :].partition("/")
+    if seconds.isascii() and seconds.isdecimal() and len(seconds) <= 10 and int(seconds) <= DELAY_S_MAX:
+        route.delay_s = int(seconds)
+        if not onward.startswith(DELAYED):
+            route.onward = onward
+
+
+def find_targets(core: Core, route: Route) -> None:
+    topic = route.topic
+    name = route.name
+    merged: dict[int, list[Subscription]] = {}
+    captured = core.engine.on and core.engine.captures(name)
+    for sub in core.trie.match(name):
+        known = merged.get(sub.sid)
+        if known is None:
+            merged[sub.sid] = [sub]
+        else:
+            known.append(sub)
+    for sid, subs in merged.items():
+        session = core.by_sid.get(sid)
+        if session is not None:
+            if session.rights is not None and session.rights.withholds(name):
+                continue
+            if captured and session.outer is not None:
+                continue  # it comes from the engine
+            t = target(session, None, subs)
+            route.targets.append(t)
+            limits = core.limits
+            t.kept = session.durable and (t.qos > 0 or limits.upgrade_qos or limits.mqueue_store_qos0_persistent)
+            if t.kept and (session.ranks is not None or session.overtakes):
+                t.backlog = lane(core, session, topic, t.qos == 0 and not limits.upgrade_qos)
+            route.no_local = route.no_local or t.no_local
+        else:
+            group = core.group_by_sid[sid]
+            if group.suspended():
+                continue
+            t = target(None, group, subs)
+            route.groups.append(t)
+            t.kept = group.backlog is not None
+        if t.kept:
+            route.durable.append(t)
+    intern_targets(core, route)
+    route.closed = is_closed(core.limits, name)
+    if core.limits.bridge:
+        route.source = core.nodes.source_of(name)
+        if core.nodes.take_full():
+            core.alarms.append("more Sparkplug nodes or topics than are followed: what they say is no longer raised")
+    route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
+
+
+def intern_targets(core: Core, route: Route) -> None:
+    """Let topics with equal targets share one list, so that the cache does not grow with topics times subscribers."""
+    cache = core.routes
+    if cache.generation != route.generation:
+        cache.generation = route.generation
+        cache.by_match = {}
+    fields: list[int] = []
+    for t in route.targets + route.groups:
+        fields.append(
+            sid_of(t) << 5 | int(t.qos) << 3 | int(t.kept) << 2 | int(t.no_local) << 1 | int(t.retain_as_published)
+        )
+        if t.identifiers is not None:
+            fields.extend([-identifier for identifier in t.identifiers])
+    key = tuple(fields)
+    equal = cache.by_match.get(key)
+    if equal is not None:
+        route.share_targets(equal)
+        return
+    route.key = pack_targets(route.durable)
+    charge(core, 2 * (ROUTE_BYTES + len(route.topic)) + 2 * ENTRY_BYTES * len(fields))
+    cache.by_match[key] = route
+
+
+def is_closed(limits: Limits, name: str) -> bool:
+    """Clients do not publish what the broker says of itself, and the births that it shows are those that came."""
+    if name.startswith(DELAYED):
+        return True
+    ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridges say there how they are
+    return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics
+
+
+def target(session: Session | None, group: Group | None, subs: list[Subscription]) -> Target:
+    qos = 0
+    no_local = True
+    as_published = False
+    ids: list[int] | None = None
+    for sub in subs:
+        qos = max(qos, sub.qos)
+        no_local = no_local and sub.no_local
+        as_published = as_published or sub.retain_as_published
+        if sub.identifier:
+            if ids is None:
+                ids = []
+            ids.append(sub.identifier)
+    return Target(session, group, qos, no_local, as_published, ids)

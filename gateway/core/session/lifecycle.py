@@ -1,0 +1,479 @@
+"""A connection from CONNECT to its end, and the life of its session."""
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import QOS0_OFFLINE, SESSION_END
+from gateway.core.base.identity import UNVERIFIED, describe, quoted
+from gateway.core.base.limits import NEVER
+from gateway.core.base.loop_prevention import ORIGIN, first_mark
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.topics import check_name_levels
+from gateway.core.base.uplink_config import DEAD_PREFIX
+from gateway.core.inbound import backpressure, rate_limit
+from gateway.core.inbound.delayed import OFFERS_DELAYED
+from gateway.core.log import quota_shares
+from gateway.core.log.deferred_write import harvest
+from gateway.core.log.durable_queue import end, unload
+from gateway.core.log.priority_queues import enable, in_memory, overtake, sids, zero_waits
+from gateway.core.model.broker_state import CONNACKED, Core
+from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
+from gateway.core.model.client_history import Seen, remember
+from gateway.core.model.session import RELEASED, SENT, Backlog, Client, Session
+from gateway.core.outbound.client_policy import expect, is_internal
+from gateway.core.outbound.flush_policy import choose
+from gateway.core.outbound.retained_delivery import feed
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.send import reserve_ids
+from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, regroup
+from gateway.core.routing.authorize import connect_refusal
+from gateway.core.routing.route_cache import is_closed
+from gateway.core.session import engine_reader, probe, stored_state
+from gateway.core.session.subscribe import leave, withdraw_from
+from gateway.core.session.wills import connection_ended, keep_will, session_ended
+from gateway.core.sparkplug.ingest import connection_ended as nodes_left
+from gateway.mqtt.decode import check_topic_name
+from gateway.mqtt.encode import encode, fit
+from gateway.mqtt.errors import PacketError, ProtocolError
+from gateway.mqtt.packets import V5, V31, Connack, Connect, Disconnect, Properties
+from gateway.mqtt.reasons import (
+    BAD_AUTHENTICATION_METHOD,
+    BAD_USER_NAME_OR_PASSWORD,
+    CLIENT_IDENTIFIER_NOT_VALID,
+    NOT_AUTHORIZED,
+    PACKET_TOO_LARGE,
+    QUOTA_EXCEEDED,
+    SESSION_TAKEN_OVER,
+    TOPIC_NAME_INVALID,
+    connack_v3,
+    reason_name,
+    to_server,
+)
+
+
+def on_connect(core: Core, c: Client, p: Connect) -> None:
+    """Check what can be checked at once; then the driver is asked whether the client may come in."""
+    if c.connect is not None:
+        raise ProtocolError("second CONNECT")  # [MQTT-3.1.0-2]
+    c.connect = p
+    c.version = p.version
+    properties = p.properties
+    if properties is not None:
+        c.problem_information = properties.request_problem_information != 0
+        c.max_packet = max(properties.maximum_packet_size, 0)
+        if properties.authentication_method is not None:
+            refuse(core, c, BAD_AUTHENTICATION_METHOD, "enhanced authentication is not supported")
+            return
+    why = client_id_refusal(core, p)
+    if why:
+        refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID, why)
+        return
+    if p.will is not None:
+        try:
+            name = check_topic_name(p.will.topic)
+        except PacketError as e:
+            refuse(core, c, e.reason, f"will topic: {e.text}")
+            return
+        if is_closed(core.limits, name):
+            refuse(core, c, TOPIC_NAME_INVALID, f"the will topic {quoted(name)} is reserved for the gateway")
+            return
+        if not check_name_levels(name, core.limits.max_topic_levels):
+            refuse(core, c, TOPIC_NAME_INVALID, "the will topic exceeds mqtt.max_topic_levels")
+            return
+    if core.watches and probe.refused(core, p, c.heard):
+        c.closing = True
+        core.touch(c)
+        return
+    core.block(c)
+    core.door.asked += 1
+    c.order = core.door.asked
+    core.door.asking.append(c)
+
+
+def client_id_refusal(core: Core, p: Connect) -> str:
+    """Return why the client id is not valid, "" if it is."""
+    if is_internal(p.client_id):
+        return "the client id is reserved for the gateway"
+    if len(p.client_id) > core.limits.max_clientid_chars:
+        return f"the client id is longer than {core.limits.max_clientid_chars} characters"
+    if core.uplinks.calls and p.version != V5 and core.uplinks.dials_as(p.client_id):
+        return "an uplink that leads to this gateway itself is refused"
+    if not p.client_id and p.version == V31:
+        return "MQTT 3.1 requires a client id"
+    if not p.client_id and not p.clean_start and p.version != V5:
+        return "a persistent session requires a client id"  # [MQTT-3.1.3-8]
+    return ""
+
+
+def refuse(core: Core, c: Client, reason: int, why: str) -> None:
+    """CONNACK with a reason, and the end of the connection [MQTT-3.2.2-7]."""
+    core.ledger.connections_refused += 1
+    p = c.connect
+    if p is not None:
+        core.log.append(f"refused {describe(c.peer, p.client_id, p.username or '')}: {why}")
+    code = reason if c.version == V5 else connack_v3(reason)
+    data = fit(Connack(False, code), c.version, c.max_packet)
+    if data:  # empty where 3.1.1 has no code for the reason
+        core.send(c, data)
+    c.closing = True
+    core.touch(c)
+
+
+def turn_away(core: Core, c: Client, reason: int, why: str = "") -> None:
+    """Refuse a connection that waits for its CONNACK. ``why`` is for the log."""
+    if not c.closed and not c.closing:
+        core.unblock(c)
+        refuse(core, c, reason, why or reason_name(reason))
+
+
+def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
+    if c.closed or c.closing:
+        return
+    p = c.connect
+    assert p is not None
+    if not p.username:
+        c.proof = UNVERIFIED
+    if ok:
+        why = connect_refusal(core, p, c.proof)
+        if why:
+            turn_away(core, c, NOT_AUTHORIZED, why)
+        elif not quota_shares.admits_connect(core, p, expiry_of(core, p)[0] > 0):
+            turn_away(core, c, QUOTA_EXCEEDED, "its session or will exceeds their share of store.max_bytes")
+        else:
+            admit(core, c, p, now)
+    elif p.username is None:
+        turn_away(core, c, NOT_AUTHORIZED, "this listener does not allow anonymous clients")
+    else:
+        turn_away(core, c, BAD_USER_NAME_OR_PASSWORD, "unknown user or wrong password")
+
+
+def expiry_of(core: Core, p: Connect) -> tuple[int, int]:
+    """Session expiry interval in s, and the least that a rule for this client id grants to one that resumes."""
+    limits = core.limits
+    least = 0
+    if not p.clean_start:
+        for pattern, seconds in limits.min_session_expiry:
+            if matches(p.client_id, pattern):
+                least = seconds
+                break
+    if p.version != V5:
+        asked = 0 if p.clean_start else limits.session_expiry_s
+    else:
+        properties = p.properties
+        asked = 0 if properties is None else max(properties.session_expiry_interval, 0)
+    return max(min(asked, limits.max_session_expiry_s), least), least
+
+
+def new_client_id(core: Core) -> str:
+    core.seed = (core.seed * 6364136223846793005 + 1442695040888963407) % 2**64
+    return f"auto-{core.seed:016x}-{core.next_sid}"
+
+
+def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
+    assigned = "" if p.client_id else new_client_id(core)
+    client_id = p.client_id or assigned
+    expiry_s, least = expiry_of(core, p)
+    if c.max_packet and fit(connack(core, c, p, False, assigned, expiry_s), c.version, c.max_packet) is None:
+        turn_away(core, c, PACKET_TOO_LARGE, "its Maximum Packet Size is too small for a CONNACK")  # [MQTT-3.1.2-24]
+        return
+    s = core.sessions.get(client_id)
+    rival = ""
+    if s is not None and s.client is not None:
+        if s.client.order > c.order:  # its password took longer than that of the one that replaces it [MQTT-3.1.4-3]
+            disconnect(core, c, SESSION_TAKEN_OVER, now)
+            return
+        core.ledger.takeovers += 1
+        rival = s.client.peer
+        disconnect(core, s.client, SESSION_TAKEN_OVER, now)
+        s = core.sessions.get(client_id)
+    changed = False  # something durable that the CONNACK speaks of
+    if s is not None and p.clean_start:
+        changed = s.durable
+        log_clean_start(core, c, s, p)
+        end_session(core, s, now)
+        s = None
+    present = s is not None
+    if s is None:
+        s = new_session(core, core.next_sid, client_id, expiry_s > 0)
+        core.next_sid += 1
+    s.client = c
+    stored_state.connecting(core, s, p.version)
+    s.expiry_s = expiry_s
+    s.min_expiry_s = least
+    s.deadline = 0
+    c.session = s
+    c.meter = rate_limit.meter(core, now)
+    core.session_row(s, 0)
+    if s.durable:
+        reserve_ids(core, s, now)
+    note_connect(core, c, s, p, rival, now)
+    settle_properties(core, c, p)
+    other_user = s.user != (p.username or "") or s.proof != c.proof
+    settle_path(core, c, s, p)
+    keep_will(core, s, p.will)
+    if not present and s.outer is None:
+        expect(core, s)
+    elif s.rights is not None and other_user:
+        withdraw_from(core, s, s.rights, now)
+    if core.watches:
+        probe.admitted(core, c, client_id, p, now)
+    answer = connack(core, c, p, present and not s.incomplete, assigned, expiry_s)
+    data = fit(answer, c.version, c.max_packet) or encode(answer, c.version)
+    if s.durable or changed or p.will is not None or client_id in core.commit.wills:
+        core.wait(CONNACKED, c, s, 0, data)
+    else:
+        connacked(core, c, data, now)
+
+
+def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
+    if s.owed():
+        who = describe(c.peer, s.client_id, p.username or "")
+        core.log.append(f"clean start of {who}: {s.owed()} queued messages dropped")
+
+
+def note_connect(core: Core, c: Client, s: Session, p: Connect, rival: str, now: i64) -> None:
+    """Record the connection for the doctor. ``rival`` is the address of the one that it replaces, if any."""
+    seen = remember(core.seen, s.client_id)
+    if rival:
+        taken_over(core, seen, rival, c.peer, now)
+    seen.came(p, c.peer, p.client_id == "", s.matched, now)
+    c.seen = seen
+
+
+def taken_over(core: Core, seen: Seen, rival: str, peer: str, now: i64) -> None:
+    """One or two are a client that comes back sooner than it is missed; what goes on is told ever more rarely."""
+    before = seen.quarrels
+    seen.taken(rival, now)
+    core.log.append(f"{seen.client_id}: {peer} takes over from {rival}")
+    if seen.quarrels > before and str(seen.quarrels).rstrip("0") == "5":
+        core.alarms.append(
+            f"two clients have the client id {seen.client_id}: {rival} and {peer} have ended each other's connection "
+            f"{seen.quarrels} times; give one of them another id"
+        )
+
+
+def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
+    s = Session(sid, client_id)
+    core.sessions[client_id] = s
+    core.by_sid[sid] = s
+    if durable:
+        b = Backlog(sid, core.next_seq - 1)
+        b.session = s
+        s.backlog = b
+        s.id_end = 0
+        s.id_wanted = 0
+        core.dirty_session(s)
+    enable(core, s)
+    return s
+
+
+def settle_properties(core: Core, c: Client, p: Connect) -> None:
+    """What the client asked for, within what the limits allow."""
+    limits = core.limits
+    properties = p.properties if p.properties is not None else Properties()
+    receive_maximum = properties.receive_maximum if properties.receive_maximum > 0 else 65535
+    c.window = min(receive_maximum, limits.max_inflight)
+    c.alias_out_max = max(properties.topic_alias_maximum, 0)
+    if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
+        c.mark = first_mark(core.uplinks.origin)
+    c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark
+    keep_alive = p.keep_alive
+    if limits.server_keep_alive_s and p.version == V5:
+        keep_alive = limits.server_keep_alive_s
+    c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
+
+
+def settle_path(core: Core, c: Client, s: Session, p: Connect) -> None:
+    choose(core, c, s, p.username)
+    if core.engine.on:
+        engine_reader.came(core, s, p)
+
+
+def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, expiry_s: int) -> Connack:
+    if c.version != V5:
+        return Connack(present, 0)
+    limits = core.limits
+    asked = p.properties.session_expiry_interval if p.properties is not None else -1
+    out = Properties()
+    if expiry_s != max(asked, 0):
+        out.session_expiry_interval = expiry_s
+    out.receive_maximum = limits.receive_maximum
+    out.maximum_packet_size = limits.max_packet_bytes
+    out.topic_alias_maximum = limits.max_topic_alias
+    if assigned:
+        out.assigned_client_identifier = assigned
+    if limits.server_keep_alive_s:
+        out.server_keep_alive = limits.server_keep_alive_s
+    out.user_properties = [OFFERS_DELAYED]
+    return Connack(present, 0, out)
+
+
+def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
+    """The CONNACK leaves; what was in flight goes out again, then what waits."""
+    s = c.session
+    if c.closed or c.closing or s is None or s.client is not c:
+        return
+    core.ledger.connections += 1
+    if core.limits.log_connections:
+        note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
+        core.log.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
+    core.send(c, data)
+    stored_state.connected(core, s, now)
+    go_on(core, c, s, now)
+
+
+def go_on(core: Core, c: Client, s: Session, now: i64) -> None:
+    """The session has a connection again."""
+    c.connected = True
+    c.heard = now
+    c.behind0 = zero_waits(s)
+    c.set_quick()
+    core.unblock(c)
+    for packet_id, d in s.inflight.items():
+        b = d.backlog
+        waits = b is not None and b.session is s and not d.held  # its turn comes with the queue
+        if d.state == RELEASED or (d.state == SENT and not waits):
+            s.resend.append(packet_id)
+    pump(core, s, now)
+    pump_groups(core, s, now)
+    feed(core, s, now)
+
+
+def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) -> None:
+    properties = p.properties
+    if properties is not None and properties.session_expiry_interval >= 0:
+        asked = properties.session_expiry_interval
+        if s.expiry_s == 0 and asked > 0:
+            raise ProtocolError("session expiry cannot be raised from 0")  # [MQTT-3.1.2-23]
+        s.expiry_s = max(min(asked, core.limits.max_session_expiry_s), s.min_expiry_s)
+        if s.min_expiry_s == 0 and asked == 0:
+            s.expiry_s = 0
+    c.closing = True
+    core.touch(c)
+    detach(core, c, s, p.reason == 0, now, "closed by the client")
+
+
+def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> None:
+    """The server ends a connection: v5 is told why."""
+    if c.closing or c.closed:
+        return
+    if c.version == V5 and c.connected:
+        core.send(c, encode(Disconnect(reason if c.remote is None else to_server(reason)), V5))
+    c.closing = True
+    c.aborted = core.memory.tight and c.congested and c.unsent > 0  # flushing would copy the payloads that it shares
+    c.set_quick()
+    core.touch(c)
+    s = c.session
+    if s is not None:
+        detach(core, c, s, False, now, why or reason_name(reason))
+
+
+def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
+    """The session has no connection any more; ``why`` is for the log."""
+    if c.paused is not None:
+        backpressure.connection_ended(core, c, s, c.paused, now)
+    c.session = None
+    if core.flush is not None:
+        core.flush.forget(c)
+    if s.client is not c:
+        return
+    s.client = None
+    core.memory.progress.pop(s, 0)
+    log_disconnect(core, c, s, why)
+    if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):
+        s.rights = None  # dead letters are collected whatever becomes of their last reader
+        core.trie.generation += 1
+    if s.overtakes:
+        overtake(core, s, False)
+    if c.seen is not None:
+        c.seen.left(s.matched, now)
+    if c.nodes:
+        nodes_left(core, c, clean, now)
+    s.used = 0
+    s.resend.clear()
+    for d in s.inflight.values():
+        d.counted = False
+    if s.outer is not None:
+        engine_reader.left(core, s)
+    if s.backlog is not None:
+        if core.hold:
+            harvest(core, s.sid)
+        for b in s.backlogs():
+            unload(core, b)
+    connection_ended(core, s, clean, now)
+    if s.expiry_s == 0:
+        end_session(core, s, now)
+        return
+    keep_offline(core, s, now)
+
+
+def keep_offline(core: Core, s: Session, now: i64) -> None:
+    for g in s.groups:
+        regroup(core, g, now)
+    if s.expiry_s != NEVER:
+        s.deadline = now + s.expiry_s * 1000
+        core.timer(s.deadline, SESSION_TIMER, s.sid)
+    core.session_row(s, s.deadline)
+    core.lazy(now)
+
+
+def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
+    if core.limits.log_connections and c.connected and not is_internal(s.client_id):
+        core.log.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
+
+
+def end_session(core: Core, s: Session, now: i64) -> None:
+    """The session is over: subscriptions go, what waited for it is dropped and counted."""
+    session_ended(core, s, now)
+    if s.outer is not None:
+        engine_reader.ended(core, s)
+    s.fresh = []
+    if core.parked:
+        core.retry = True  # its full queue may have held publishers back
+    for filter in s.subscriptions:
+        if filter not in core.groups:
+            core.trie.remove(filter, s.sid)
+    groups = list(s.groups)
+    for g in groups:
+        g.members.remove(s)
+        g.options.pop(s.sid, None)
+    hand_over(core, s, now)
+    for g in groups:
+        leave(core, s, g, now)
+    core.sessions.pop(s.client_id, None)
+    core.by_sid.pop(s.sid, None)
+    core.apps.bounded.pop(s, False)
+    core.apps.paced.pop(s, False)
+    core.apps.drains.pop(s, None)
+    b = s.backlog
+    if b is not None:
+        for queue in s.backlogs():
+            end(core, queue, SESSION_END, now)
+        core.commit.sessions.pop(s.sid, None)
+        for key in [k for k in core.commit.subscriptions if k[0] == s.sid]:
+            del core.commit.subscriptions[key]
+        core.commit.gone.extend([s.sid, *sids(s)])
+        core.lazy(now)
+    else:
+        n = len([d for d in s.inflight.values() if d.state <= SENT])
+        for d in in_memory(s):
+            if d.group is None or d.qos:
+                n += 1
+            else:
+                core.ledger.drop(d.group.sid, QOS0_OFFLINE, 1)
+        if n:
+            core.ledger.drop(s.sid, SESSION_END, n)
+    for sid in [s.sid, *sids(s)]:
+        core.ledger.forget(sid)
+    core.queued(s, -s.queue_bytes)
+    s.let_go()
+
+
+def session_due(core: Core, sid: int, now: i64) -> None:
+    s = core.by_sid.get(sid)
+    if s is None or s.client is not None or s.deadline == 0:
+        return
+    if s.deadline > now:
+        core.timer(s.deadline, SESSION_TIMER, s.sid)
+        return
+    core.log.append(f"session of {s.client_id} has expired")
+    end_session(core, s, now)

@@ -1,0 +1,55 @@
+"""Apply changes of users and session owners to existing sessions."""
+
+from mypy_extensions import i64
+
+from gateway.core.base.identity import UNVERIFIED, quoted
+from gateway.core.base.uplink_config import DEAD_PREFIX
+from gateway.core.model.broker_state import Core
+from gateway.core.outbound.client_policy import is_internal, set_user
+from gateway.core.routing.authorize import may_read_dead_letters
+from gateway.core.session.lifecycle import disconnect
+from gateway.core.session.subscribe import withdraw_from
+from gateway.core.session.wills import session_ended
+from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION, NOT_AUTHORIZED
+
+
+def disconnect_unauthorized(core: Core, now: i64) -> None:
+    """Close the connections that new users or rules no longer admit."""
+    core.trie.generation += 1  # their wills must not take routes of the old rules
+    for s in list(core.by_sid.values()):
+        c = s.client
+        rights = s.rights
+        if c is None or rights is None:
+            continue
+        if rights.revoked:
+            disconnect(core, c, NOT_AUTHORIZED, now, "the user was removed")
+        elif s.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, s.client_id, rights):
+            disconnect(core, c, NOT_AUTHORIZED, now, "it may no longer read this dead-letter queue")
+
+
+def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
+    """Give a session and its queue to ``user`` ("" = to nobody). Return why that is impossible, "" when done."""
+    s = core.sessions.get(client_id)
+    if s is None:
+        return f"no session of {client_id}"
+    if is_internal(client_id):
+        return f"the session {client_id} belongs to the gateway itself"
+    if s.expiry_s == 0:
+        return f"the session of {client_id} ends with its connection: forebay sessions remove frees the client id"
+    proof = core.limits.users.proof_for(user)
+    if user and proof == UNVERIFIED:
+        return f"no user {quoted(user)}: create it with forebay user add"
+    if s.client is not None:
+        disconnect(core, s.client, ADMINISTRATIVE_ACTION, now, "the session was reassigned")
+    session_ended(core, s, now)  # a pending will must not be published with the new owner's rights
+    s.will_at = 0
+    core.alarms.append(f"the session of {client_id} was reassigned from {owner(s.user)} to {owner(user)}")
+    set_user(core, s, user, proof)
+    if s.rights is not None:
+        withdraw_from(core, s, s.rights, now)
+    core.commit.urgent = True
+    return ""
+
+
+def owner(user: str) -> str:
+    return f"user {quoted(user)}" if user else "no user"

@@ -1,0 +1,91 @@
+"""Session state that is stored outside the session's own rows, where older versions ignore it.
+
+The protocol version and the damage mark are counter rows, which are deleted with their session. The packet ids of
+inflight QoS 1 messages are one meta row, written at a clean shutdown.
+"""
+
+from typing import Final
+from zlib import crc32
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import DAMAGED
+from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
+from gateway.core.log.durable_queue import by_sid, end
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import SENT, Session
+
+VERSION_COUNTER: Final = "session.version"
+INFLIGHT_KEY: Final = "session.inflight"
+
+
+def connecting(core: Core, s: Session, version: int) -> None:
+    """Record the protocol version of the session's new connection."""
+    if s.durable and s.version != version:
+        core.commit.counters.append((s.sid, VERSION_COUNTER, version))
+    s.version = version
+    if s.incomplete:
+        # After Session Present 0 the client reuses its packet ids: new messages must not be taken for duplicates.
+        s.awaiting.clear()
+        s.awaiting_since.clear()
+        core.dirty_session(s)
+
+
+def connected(core: Core, s: Session, now: i64) -> None:
+    """Clear the damage mark once the CONNACK with Session Present 0 is sent."""
+    if s.incomplete:
+        s.incomplete = False
+        core.commit.counters.append((s.sid, DAMAGE_COUNTER, 0))
+        core.lazy(now)
+
+
+def save_inflight(core: Core) -> None:
+    """Store the packet ids of unacknowledged QoS 1 messages, to retransmit them after a restart [MQTT-4.4.0-1]."""
+    entries: list[str] = []
+    for s in core.by_sid.values():
+        if s.durable:
+            for packet_id, d in s.inflight.items():
+                b = d.backlog
+                if d.qos == 1 and d.state == SENT and b is not None and not b.ended:
+                    entries.append(f"{s.sid},{s.id_wanted},{packet_id},{b.sid},{d.message.seq}")
+    if entries:
+        text = " ".join(entries)
+        core.commit.meta[INFLIGHT_KEY] = f"{crc32(text.encode())} {text}"
+
+
+def restore(core: Core, snapshot: Snapshot, now: i64) -> None:
+    """Load this state; call after the sessions and their cursors, and before the segments."""
+    for sid, name, value in snapshot.counters:
+        s = core.by_sid.get(sid)
+        if s is None:
+            continue
+        if name == VERSION_COUNTER:
+            s.version = value
+        elif name == DAMAGE_COUNTER:
+            s.incomplete = value != 0
+    stored = str(snapshot.meta.get(INFLIGHT_KEY, ""))
+    if stored:
+        core.commit.meta[INFLIGHT_KEY] = ""
+        core.lazy(now)
+        crc, _, text = stored.partition(" ")
+        if crc == str(crc32(text.encode())):
+            for entry in text.split():
+                restore_inflight(core, entry)
+
+
+def restore_inflight(core: Core, entry: str) -> None:
+    sid, id_end, packet_id, owner, seq = [int(part) for part in entry.split(",")]
+    s = core.by_sid.get(sid)
+    b = by_sid(core, owner)
+    # After a rollback the row is stale. A client that connected meanwhile has reserved new packet ids.
+    if s is not None and b is not None and s.id_end == id_end and seq > b.cursor and seq not in b.ahead:
+        core.sent_loads.append((s, -packet_id, owner, seq))  # negative: QoS 1
+        core.next_seq = max(core.next_seq, seq + 1)
+
+
+def drop_orphans(core: Core, now: i64) -> None:
+    """Count the queues whose session row is lost. Their placeholder sessions have expiry 0 and end right after."""
+    for s in core.by_sid.values():
+        if s.incomplete and s.expiry_s == 0 and s.client_id.startswith(ORPHAN_PREFIX):
+            count = sum([end(core, b, DAMAGED, now) for b in s.backlogs()])
+            core.alarms.append(f"{count} queued messages are lost: the stored session {s.sid} was damaged")

@@ -1,0 +1,187 @@
+"""Births of Sparkplug nodes and devices: on disk until no queued message refers to them, shown as certificates.
+
+A birth names what later messages only number. It holds for the messages of its node from its own ingest id up to the
+next birth's, so the one before stays as long as some queue still has a message from before the next.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import RETAINED_FULL
+from gateway.core.log import quota_shares
+from gateway.core.log.durable_queue import all_backlogs
+from gateway.core.log.write_stall import disk_behind
+from gateway.core.model import quota
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
+from gateway.core.model.record_format import Corrupt, Reader, u64
+from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Source
+from gateway.core.routing.fanout import deliver_own
+from gateway.core.routing.route_cache import route_of
+from sparkplug.aware import certificate
+
+KEY: Final = "birth "  # a row is "birth ID TOPIC"
+
+
+def row_key(source: Source, birth: Birth) -> str:
+    return f"{KEY}{birth.id} {source.topic}"
+
+
+def keep_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -> None:
+    """A birth is in force: kept, and retained under its certificate topic
+    [tck-id-conformance-mqtt-aware-store, tck-id-conformance-mqtt-aware-nbirth-mqtt-retain].
+
+    ``id`` is the ingest id that it has, or the next one where no queue takes it.
+    """
+    birth = Birth(id, now + core.nodes.utc_offset_ms, payload)
+    birth.cost = quota.row_cost(len(row_key(source, birth)) + 8 + len(payload))
+    births = source.births
+    if not make_room(core, source, birth.cost, now):
+        core.ledger.drop(0, RETAINED_FULL, 1)
+        return
+    core.quota.births.used += birth.cost
+    if births and births[-1].id == birth.id:
+        core.quota.births.used -= births[-1].cost
+        births[-1] = birth
+    else:
+        if births:
+            births[-1].payload = b""
+        births.append(birth)
+        if len(births) == 2:
+            core.nodes.superseded.append(source)
+    if not disk_behind(core):
+        core.commit.bridge[row_key(source, birth)] = u64(birth.received) + payload
+        core.commit.bytes += len(payload)
+        core.lazy(now)
+    m = certify(core, source, payload)
+    if m is not None:
+        deliver_own(core, route_of(core, m.topic.decode()), m, None, now)
+
+
+def make_room(core: Core, source: Source, cost: i64, now: i64) -> bool:
+    """Superseded births give way to one in force; the queues that need them have their own copies in the log."""
+    usage = core.quota.births
+    most = quota_shares.limit(core, quota.BIRTHS)
+    superseded = core.nodes.superseded
+    while not usage.allows(most, cost, False) and superseded:
+        if len(superseded[-1].births) > 1:
+            delete_oldest(core, superseded[-1], now)
+        if len(superseded[-1].births) <= 1:
+            superseded.pop()
+    replaces = len(source.births) > 0
+    if replaces and not usage.allows(most, cost, False):
+        forget_source(core, source, now)
+    return usage.allows(most, cost, replaces) or quota_shares.refuse(core, "stored Sparkplug births", quota.BIRTHS)
+
+
+def delete_oldest(core: Core, source: Source, now: i64) -> None:
+    birth = source.births.pop(0)
+    core.quota.births.used -= birth.cost
+    core.commit.bridge[row_key(source, birth)] = None
+    core.lazy(now)
+
+
+def forget_source(core: Core, source: Source, now: i64) -> None:
+    topic = certificate(source.topic, source.births[-1].payload) if source.births else None
+    if topic is not None:
+        core.retained.remove(topic)
+    while source.births:
+        delete_oldest(core, source, now)
+
+
+def certify(core: Core, source: Source, payload: bytes) -> Message | None:
+    """The retained copy; it is made of the kept birth at each start."""
+    topic = certificate(source.topic, payload)
+    if topic is None:
+        return None
+    m = Message(topic.encode(), payload, 1, True)
+    core.retained.set(topic, m, False)
+    return m
+
+
+def prune(core: Core, now: i64) -> None:
+    """Let go of births that no queued message refers to any more."""
+    low: i64 = core.next_seq
+    for b in all_backlogs(core):
+        low = min(low, b.lowest(core.next_seq))
+    for segment in core.kept.segments.values():  # somebody may still begin with these
+        low = min(low, segment.first)
+    left: list[Source] = []
+    for source in core.nodes.superseded:
+        births = source.births
+        while len(births) > 1 and births[1].id <= low:
+            delete_oldest(core, source, now)
+        if len(births) > 1:
+            left.append(source)
+    core.nodes.superseded = left
+
+
+def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None:
+    """At the start: births, certificates, and the state of the nodes that they tell of.
+
+    While the bridge is off nobody follows the nodes: what is kept of before would be shown as if it still held.
+    """
+    for key, data in rows:
+        if not key.startswith(KEY):
+            continue
+        if not core.limits.bridge:
+            core.commit.bridge[key] = None
+            core.lazy(now)
+            continue
+        id, _, topic = key[len(KEY) :].partition(" ")
+        source = core.nodes.source_of(topic)
+        try:
+            r = Reader(data)
+            received = r.u64()
+        except Corrupt:
+            source = None
+        if source is None or not id.isdecimal():
+            core.alarms.append(f"stored birth {key!r} makes no sense: left out")
+            core.commit.bridge[key] = None
+            core.lazy(now)
+            continue
+        birth = Birth(int(id), received, b"")
+        birth.cost = quota.row_cost(len(key) + len(data))
+        core.quota.births.used += birth.cost
+        core.next_seq = max(core.next_seq, birth.id)
+        births = source.births
+        if not births or birth.id > births[-1].id:
+            if births:
+                births[-1].payload = b""
+            birth.payload = r.take(r.end - r.at)
+            births.append(birth)
+        else:
+            births.insert(0, birth)
+    for source in core.nodes.sources.values():
+        births = source.births
+        if not births:
+            continue
+        births.sort(key=birth_id)
+        if len(births) > 1:
+            core.nodes.superseded.append(source)
+        payload = births[-1].payload
+        certify(core, source, payload)
+        scan = core.nodes.scan
+        if source.kind == NBIRTH and scan.read(payload, True):
+            node = source.node
+            node.born = True
+            node.bd_seq = scan.bd_seq
+            node.birth_time = scan.timestamp
+            source.rebirth = scan.rebirth
+
+
+def forget_births(core: Core, now: i64) -> None:
+    """The bridge is switched off."""
+    for source in core.nodes.sources.values():
+        forget_source(core, source, now)
+    for node in core.nodes.by_key.values():
+        node.born = False
+        node.expected = -1
+        node.missing.clear()
+    core.nodes.superseded = []
+
+
+def birth_id(birth: Birth) -> int:
+    return birth.id

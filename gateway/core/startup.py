@@ -1,0 +1,383 @@
+"""From what the store holds to a running core: sessions, groups, wills, retained messages, and who is owed what."""
+
+from bisect import bisect_left, bisect_right
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import DAMAGED
+from gateway.core.base.limits import NEVER
+from gateway.core.base.store_batch import ReadRow, Snapshot
+from gateway.core.base.topics import Subscription, split_share
+from gateway.core.inbound.delayed import load_delayed
+from gateway.core.log import gaps, priority_queues
+from gateway.core.log.durable_queue import all_backlogs, by_sid, delivery
+from gateway.core.log.priority_queues import enable, find, restored
+from gateway.core.log.readahead import target_of
+from gateway.core.log.replay import resume
+from gateway.core.log.segments import RECORD_BYTES, absorb, fits, part_of, settle
+from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
+from gateway.core.model.log_row import Part
+from gateway.core.model.message import Message, Segment
+from gateway.core.model.record_format import (
+    Corrupt,
+    Reader,
+    SessionState,
+    read_message,
+    unpack_segment_targets,
+    unpack_state,
+    unpack_will,
+    will_publisher,
+)
+from gateway.core.model.replay_filter import History
+from gateway.core.model.session import LANE, RELEASED, SENT, ZERO, Backlog, Delivery, Gap, Session
+from gateway.core.outbound import retained_delivery
+from gateway.core.outbound.client_policy import apply_all, rights_of
+from gateway.core.pressure import full_store
+from gateway.core.session import stored_state
+from gateway.core.session.lifecycle import end_session
+from gateway.core.session.subscribe import end_group, new_group, withdraw
+from gateway.core.session.wills import publish_will
+from gateway.core.sparkplug.births import load_births
+from gateway.core.sparkplug.ingest import IDS_KEY
+
+
+def load(core: Core, snapshot: Snapshot, now: int) -> None:
+    """All but what needs records of the log: finish() does that once needed segments were read."""
+    core.alarms.extend(snapshot.damage)
+    core.ledger.load(snapshot.counters)
+    ids = snapshot.meta.get(IDS_KEY)
+    if isinstance(ids, int):
+        core.next_seq = max(core.next_seq, ids)
+    load_sessions(core, snapshot)
+    load_states(core, snapshot)
+    stored_state.restore(core, snapshot, now)
+    load_subscriptions(core, snapshot)
+    load_segments(core, snapshot)
+    priority_queues.load(core, snapshot, now)
+    load_retained(core, snapshot, now)
+    for session in core.by_sid.values():
+        load_deadline(core, session, now)
+    load_births(core, snapshot.bridge, now)
+    retained_delivery.resume(core, snapshot.subscriptions)
+    full_store.load(core, snapshot.meta, now)
+    load_wills(core, snapshot, now)
+    load_delayed(core, snapshot.delayed, now)
+
+
+def load_sessions(core: Core, snapshot: Snapshot) -> None:
+    for sid, client_id, kind, expiry_s, deadline in snapshot.sessions:
+        core.next_sid = max(core.next_sid, sid + 1)
+        b = Backlog(sid, 0)
+        if kind == 1:
+            try:
+                _, plain = split_share(client_id)
+            except ValueError:
+                core.alarms.append(f"stored group {client_id!r} is not a shared subscription: left out")
+                continue
+            g = new_group(core, sid, client_id, plain)
+            g.backlog = b
+            b.group = g
+            b.ordered = False
+        else:
+            s = Session(sid, client_id)
+            core.sessions[client_id] = s
+            core.by_sid[sid] = s
+            s.backlog = b
+            b.session = s
+            enable(core, s)
+            s.expiry_s = expiry_s
+            s.deadline = deadline
+    for sid, _, _ in snapshot.counters:
+        owner = core.by_sid.get(sid % LANE)
+        if owner is not None and sid >= LANE:
+            find(core, owner, sid // LANE % ZERO)
+
+
+def load_states(core: Core, snapshot: Snapshot) -> None:
+    for sid, data in snapshot.cursors.items():
+        b = by_sid(core, sid) or restored(core, sid)
+        if b is None:
+            continue
+        try:
+            state = unpack_state(data)
+        except Corrupt:
+            core.alarms.append(f"stored state of session {sid} is damaged: all that the log holds for it is sent again")
+            continue
+        b.cursor = state.cursor
+        b.ahead = set(state.ahead)
+        core.next_seq = max(core.next_seq, b.cursor + 1, max(state.ahead, default=0) + 1)
+        s = b.session
+        if s is not None and s.backlog is b:
+            load_state(core, s, state)
+
+
+def load_state(core: Core, s: Session, state: SessionState) -> None:
+    s.next_id = state.id_end
+    s.id_end = state.id_end
+    s.id_wanted = state.id_end
+    s.user = state.user
+    s.proof = state.proof
+    s.rights = rights_of(core, s)
+    b = s.backlog
+    if b is not None and state.history >= 0:
+        filters = [Subscription.from_row(s.sid, filter, options, id) for filter, options, id in state.filters]
+        b.history = History(state.history, filters)
+        b.history.rights = s.rights
+        if state.history:
+            core.apps.histories[b] = True
+    for packet_id in state.awaiting:
+        s.awaiting[packet_id] = 0
+    for packet_id, owner, seq in state.sent:
+        core.sent_loads.append((s, packet_id, owner, seq))
+        core.next_seq = max(core.next_seq, seq + 1)
+    for packet_id in state.released:
+        restore_released(s, packet_id)
+
+
+def restore_released(s: Session, packet_id: int) -> None:
+    """Schedule a PUBREL. Without it the client would take the next message with this id for a duplicate."""
+    d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
+    d.state = RELEASED
+    d.packet_id = packet_id
+    s.inflight[packet_id] = d
+
+
+def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
+    for sid, filter, options, identifier in snapshot.subscriptions:
+        s = core.by_sid.get(sid)
+        if s is None:
+            continue
+        sub = Subscription.from_row(sid, filter, options, identifier)
+        s.subscriptions[filter] = sub
+        try:
+            share, plain = split_share(filter)
+        except ValueError:
+            continue
+        if not share:
+            core.trie.add(sub)
+            continue
+        g = core.groups.get(filter)
+        if g is None:
+            g = new_group(core, core.next_sid, filter, plain)
+            core.next_sid += 1
+            g.backlog = Backlog(g.sid, 0)
+            g.backlog.group = g
+            core.commit.sessions[g.sid] = (g.sid, filter, 1, 0, 0)
+        g.members.append(s)
+        g.options[sid] = sub
+        s.groups.append(g)
+
+
+def load_segments(core: Core, snapshot: Snapshot) -> None:
+    sent = sorted([seq for _, _, _, seq in core.sent_loads])
+    stored_gaps = gaps.stored(core, snapshot.meta)
+    for id, last, data in snapshot.segments:
+        part = Segment(id)
+        part.last = last
+        part.committed = True
+        core.next_segment = max(core.next_segment, id + 1)
+        core.next_seq = max(core.next_seq, last + 1)
+        try:
+            part.first, part.time, part.expires, sets = unpack_segment_targets(data)
+        except Corrupt:
+            part.damaged = True
+            add_segment(core, part)
+            core.needed[id] = part
+            load_gaps(core, stored_gaps, id, part, 0)
+            core.half.update({(b, id): 0 for b in all_backlogs(core) if b.cursor < last and id not in b.gaps})
+            continue
+        part.since = part.time
+        part.messages = sum([stored.messages for stored in sets])
+        part.bytes = len(data) + sum([stored.bytes for stored in sets]) + part.messages * RECORD_BYTES
+        core.quota.log_bytes += part.bytes
+        segment = add_segment(core, part)
+        core.quota.sparse[segment.id] = segment
+        if stored_gaps:
+            load_gaps(core, stored_gaps, id, segment, last)
+        for stored in sets:
+            for t in stored.targets:
+                core.next_sid = max(core.next_sid, t.sid % LANE + 1)
+                owed = by_sid(core, t.sid) or restored(core, t.sid)
+                if owed is None or owed.cursor >= last or id in owed.gaps:
+                    continue
+                first = part.first
+                if owed.cursor < first and not [a for a in owed.ahead if first <= a <= last]:
+                    owe(owed, segment, stored.messages, stored.bytes)
+                else:
+                    core.half[owed, id] = core.half.get((owed, id), 0) + stored.messages
+                    core.needed[id] = segment
+        if sent and bisect_left(sent, part.first) < bisect_right(sent, last):
+            core.needed[id] = segment
+    count_lost_gaps(core, stored_gaps)
+    for segment in core.segments.values():
+        if segment.expires:
+            core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
+
+
+def load_gaps(core: Core, stored: dict[int, dict[int, Gap]], id: int, segment: Segment, last: int) -> None:
+    """Give this row to the gaps that name it, unless another version has deleted it and used its id again."""
+    for sid, gap in stored.get(id, {}).items():
+        b = by_sid(core, sid)
+        if b is not None and last <= gap.last:
+            gaps.add_row(core, b, gap, id, segment)
+
+
+def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
+    for id, by_queue in stored.items():
+        for sid, gap in by_queue.items():
+            gap.corrupt = gap.corrupt or id not in gap.rows
+            if not gap.rows and gap.count:
+                core.ledger.drop(sid if by_sid(core, sid) is not None else 0, DAMAGED, gap.count)
+                core.alarms.append(f"{gap.count} messages are lost: an unreadable range of the log is damaged or gone")
+                gap.count = 0
+    if stored:
+        gaps.save(core, core.started)
+
+
+def add_segment(core: Core, part: Segment) -> Segment:
+    """What is stored under one id; it may join the one before."""
+    before = core.newest
+    if before is not None and fits(core, before, part):
+        absorb(before, part)
+        return before
+    core.newest = part
+    core.segments[part.id] = part
+    return part
+
+
+def owe(b: Backlog, segment: Segment, messages: int, size: int) -> None:
+    b.count += messages
+    b.bytes += size
+    b.owed[segment.id] = b.owed.get(segment.id, 0) + messages
+    segment.pending += messages
+
+
+def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
+    for topic, data in snapshot.retained:
+        try:
+            m = read_message(Reader(data))
+        except Corrupt:
+            core.alarms.append(f"retained message of {topic} is damaged: left out")
+            continue
+        if m.deadline and m.deadline <= now:
+            core.commit.retained[topic] = None
+            core.lazy(now)
+        else:
+            core.retained.set(topic, m)
+
+
+def load_deadline(core: Core, s: Session, now: i64) -> None:
+    """One that was connected when the broker stopped has all of its expiry before it."""
+    if s.expiry_s == NEVER:
+        s.deadline = 0
+        return
+    if s.deadline == 0:
+        s.deadline = now + s.expiry_s * 1000
+        core.session_row(s, s.deadline)
+        core.lazy(now)
+    core.timer(s.deadline, SESSION_END, s.sid)
+
+
+def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
+    """A client that was connected when the broker stopped has lost its connection: its will is due after its delay."""
+    for client_id, data in snapshot.wills:
+        core.count_will(client_id, data)
+        try:
+            w, at = unpack_will(data)
+            publisher = will_publisher(data)
+        except Corrupt:
+            core.alarms.append(f"stored will of {client_id} is damaged: left out")
+            core.will_row(client_id, None)
+            continue
+        s = core.sessions.get(client_id)
+        if s is None or (w.delay == 0 and not at):
+            publish_will(core, client_id, w, s, now, publisher)
+            continue
+        s.will = w
+        s.will_at = at if at else now + w.delay * 1000
+        core.timer(s.will_at, WILL, s.sid)
+
+
+def finish(core: Core, rows: list[ReadRow], now: int) -> None:
+    """With the records of the needed segments: exact counts, and QoS 2 deliveries that were in flight."""
+    data = dict(rows)
+    read = {id: part_of(core, segment, id, data.get(id, b""), None) for id, segment in core.needed.items()}
+    for id, part in read.items():
+        if part.all() is None and part.damaged:
+            part.segment.damaged = True
+            core.alarms.append(f"segment {id} of the log is damaged")
+    for (b, id), total in core.half.items():
+        count_half(core, b, id, read[id], total)
+    if core.read_errors.gapped:
+        gaps.save(core, now)
+    for owner_session, packet_id, owner, seq in core.sent_loads:
+        restore_sent(core, owner_session, packet_id, owner, seq, read)
+        if packet_id > 0 and packet_id not in owner_session.inflight:  # QoS 2, with a corrupt or unreadable record
+            restore_released(owner_session, packet_id)
+    for b in all_backlogs(core):
+        b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
+        b.loaded = b.cursor
+        b.read_to = 0  # a will may have moved it
+        b.live = b.count == len(b.held)
+    for s in core.by_sid.values():
+        own = s.backlogs()
+        elsewhere = [d for d in s.inflight.values() if d.backlog not in own]  # released, or of a group
+        s.matched = (
+            sum([b.count + b.unreadable() for b in own]) + len(elsewhere) + sum(priority_queues.drops(core, s).values())
+        )
+    resume(core, now)
+    for segment in [one for one in core.segments.values() if one.pending == 0]:
+        settle(core, segment, now)
+    core.half = {}
+    core.sent_loads = []
+    core.needed = {}
+    apply_all(core)
+    withdraw(core, now)
+    stored_state.drop_orphans(core, now)
+    for ended in [s for s in core.by_sid.values() if s.expiry_s == 0]:
+        end_session(core, ended, now)
+    for g in [g for g in core.groups.values() if not g.members]:
+        end_group(core, g, now)
+
+
+def count_half(core: Core, b: Backlog, id: int, part: Part, total: int) -> None:
+    """Count what a queue still needs of a row that has ``total`` messages for it (0 = unknown)."""
+    segment = part.segment
+    own = [e.message for e in part.intact() if target_of(e.targets, b.sid) is not None]
+    for m in own:
+        if m.seq > b.cursor and m.seq not in b.ahead:
+            owe(b, segment, 1, m.size)
+    missing: int = min(total - len(own), segment.last - int(b.cursor))  # at most: some may have been settled
+    if part.unreadable:
+        b.loaded = b.cursor
+        gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
+    elif part.damaged and missing > 0:
+        core.ledger.drop(b.sid, DAMAGED, missing)
+
+
+def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, read: dict[int, Part]) -> None:
+    b = by_sid(core, owner)
+    if b is None:
+        return
+    for id, part in read.items():
+        found = [] if id in b.gaps else part.intact()
+        if not found or not found[0].message.seq <= seq <= found[-1].message.seq:
+            continue
+        same = [e for e in found if e.message.seq == seq]
+        t = target_of(same[0].targets, owner) if same else None
+        if t is None and same and b.history is not None:
+            t = b.history.target(same[0].message, owner)
+            if t is not None:
+                owe(b, core.needed[id], 1, same[0].message.size)  # it will not be counted
+        if t is None:
+            continue
+        e = same[0]
+        d = delivery(core, e.message, t.qos, t.retain_as_published, t.identifiers, b)
+        d.qos = 2 if packet_id > 0 else 1  # see session_state.restore_inflight
+        d.state = SENT
+        d.packet_id = abs(packet_id)
+        s.inflight[abs(packet_id)] = d
+        if b.session is s:
+            b.restored[seq] = d
+        else:
+            b.held.add(d)

@@ -1,0 +1,137 @@
+"""A commit is on disk: what waited for it goes on."""
+
+from mypy_extensions import i64
+
+from gateway.core.base.store_batch import ReadRow
+from gateway.core.inbound.publisher_acks import release_acks
+from gateway.core.log import readahead, replay, retention
+from gateway.core.log.segments import written
+from gateway.core.log.write_stall import worked
+from gateway.core.model.broker_state import (
+    CONNACKED,
+    HISTORY,
+    IDS,
+    RELEASE,
+    REPLAYED,
+    RETAINED,
+    SEND,
+    STAGED_SEND,
+    Core,
+    Waiter,
+)
+from gateway.core.model.message import Message, PendingAck
+from gateway.core.model.session import Client, Group, Session
+from gateway.core.outbound import retained_delivery, subscriber_acks
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.scheduler import staged as sent_on
+from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, pump_owner
+from gateway.core.pressure import read_errors, reclaim
+from gateway.core.session import lifecycle, subscribe
+
+
+def committed(core: Core, number: int, now: i64) -> None:
+    commit = core.flying
+    assert commit is not None and commit.number == number
+    core.flying = None
+    if commit.hangs:
+        core.alarms.append("the disk answers again")
+    worked(core, commit.whole)
+    written(core, commit, now)
+    if core.read_errors.closing:
+        read_errors.close_recovered(core, now)
+    if commit.drained:
+        core.engine.recorded = commit.drained
+        core.engine.news = True
+    touched: list[Client] = []
+    last: PendingAck | None = None
+    for a in commit.acks:
+        a.done = True
+        if last is None or a.client is not last.client:
+            touched.append(a.client)
+        last = a
+    for c in touched:
+        if not c.closed and not c.closing:
+            release_acks(core, c)
+    if commit.staged:
+        release(core, commit.staged, now)
+    for w in commit.waiters:
+        go_on(core, w, now)
+    core.retry = True
+
+
+def release(core: Core, staged: list[Message], now: i64) -> None:
+    """These are on disk: they may leave."""
+    sessions: dict[int, Session] = {}
+    groups: dict[int, Group] = {}
+    for m in staged:
+        m.waits = False
+        for t in m.targets:
+            s = t.owner
+            g = t.group
+            if s is not None:
+                sessions[s.sid] = s
+            elif g is not None:
+                groups[g.sid] = g
+    for s in sessions.values():
+        pump(core, s, now)
+    for g in groups.values():
+        pump_group(core, g, now)
+
+
+def go_on(core: Core, w: Waiter, now: i64) -> None:
+    c = w.client
+    s = w.session
+    if w.kind == SEND:
+        if c is not None:
+            core.answered(c)
+            if not c.closed and not c.closing:
+                core.send(c, w.data)
+    elif w.kind == CONNACKED:
+        assert c is not None
+        lifecycle.connacked(core, c, w.data, now)
+    elif s is not None:
+        if w.kind == STAGED_SEND:
+            sent_on(core, s, w.value, now)
+        elif w.kind == RELEASE:
+            subscriber_acks.released(core, s, w.value, now)
+        elif w.kind == RETAINED:
+            subscribe.send_retained(core, s, now)
+        elif w.kind == REPLAYED:
+            retained_delivery.replayed(core, s, w.data.decode(), now)
+        elif w.kind == HISTORY:
+            assert s.backlog is not None
+            replay.count(core, s.backlog, now)
+            pump(core, s, now)
+        elif w.kind == IDS:
+            s.id_end = max(s.id_end, w.value)
+            pump(core, s, now)
+            pump_groups(core, s, now)
+
+
+def arrived(core: Core, token: int, rows: list[ReadRow], now: i64) -> None:
+    reading = core.readings.pop(token, None)
+    if reading is None:
+        return
+    for id, data in rows:
+        if data is None:
+            read_errors.failed(core, id, now)
+        else:
+            core.memory.traffic += len(data)
+    b = reading.backlog
+    if reading.reason == reclaim.RECLAIM:
+        reclaim.arrived(core, reading, rows, now)
+    elif b is None:
+        readahead.expire(core, reading, rows, now)
+    elif reading.reason == read_errors.PROBE:
+        read_errors.probed(core, b, rows)
+    elif reading.reason == read_errors.RECOVER:
+        read_errors.recover(core, b, reading, rows, now)
+    elif reading.reason == replay.COUNT:
+        if replay.counted(core, b, reading, rows, now):
+            pump_owner(core, b, now)
+    elif reading.reason:
+        retention.trimmed(core, b, reading, rows, now)
+        pump_owner(core, b, now)
+    else:
+        for ready in readahead.loaded(core, reading, rows, now):
+            pump_owner(core, ready, now)

@@ -1,0 +1,259 @@
+"""The whole gateway in one file: copied while it serves, and checked before it counts.
+
+The file is a plain tar: ``manifest.json`` first, then the database and the files that belong to it, each with the size
+and SHA-256 that the manifest gives.
+"""
+
+import hashlib
+import json
+import os
+import sqlite3
+import tarfile
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from io import BufferedReader, BytesIO
+from pathlib import Path
+from typing import IO, Any, Final, NamedTuple, final
+
+from gateway.store.admin.online_copy import Progress, copy_database
+from gateway.store.db.connection import connect_read_only, one_line
+from gateway.store.db.migrations import SCHEMA, versions
+from gateway.store.db.read_errors import reading, retrying
+from gateway.store.salvage.rebuild import beside, sync_directory
+
+DATABASE: Final = "forebay.db"
+_MANIFEST: Final = "manifest.json"
+_FORMAT: Final = 2
+_CHUNK_BYTES: Final = 1 << 20
+_MANIFEST_BYTES_MAX: Final = 1 << 20
+
+
+class BackupError(Exception):
+    """One line for the operator: which file, and what is wrong with it."""
+
+
+@final
+class VersionError(BackupError):
+    """Made by another version, and this one cannot read it."""
+
+
+class Member(NamedTuple):
+    """One file of a backup; ``path`` is where it belongs."""
+
+    bytes: int
+    sha256: str
+    path: str
+
+
+class Manifest(NamedTuple):
+    forebay: str
+    taken: str
+    schema: int
+    min_reader: int  # the oldest schema whose program can read the database
+    members: dict[str, Member]
+
+
+def take(
+    data_dir: Path, files: Mapping[Path, Path], target: Path, version: str, taken: str, progress: Progress
+) -> Manifest:
+    """Write a backup of ``data_dir``, of a running gateway or of one that rests, and of ``files`` (place -> content).
+
+    What was acknowledged before the call is in it. Raises BackupError; ``target`` is then as it was.
+    """
+    # a pipe would be read for ever
+    if os.path.lexists(target) and not (target.is_file() and _is_backup(target)):
+        raise BackupError(f"{target}: is there already and no backup, so it is not replaced")
+    source = data_dir / DATABASE
+    if not source.is_file():
+        raise BackupError(f"{source}: there is no database to back up")
+    copy, part = beside(target, ".database"), beside(target, ".part")
+    try:
+        with removed(copy, part):
+            schema, min_reader = _copy(source, copy, progress)
+            with copy.open("rb") as database:
+                sources = {DATABASE: _Source(database, 0o600, source.absolute())}
+                sources |= {
+                    f"files/{n}-{place.name}": _read(files[place], place) for n, place in enumerate(sorted(files))
+                }
+                members = {name: _member(one) for name, one in sources.items()}
+                manifest = Manifest(version, taken, schema, min_reader, members)
+                _write(part, manifest, sources)
+            check(part)
+            os.replace(part, target)
+            sync_directory(target.parent)
+    except OSError as error:
+        raise BackupError(f"{error.filename or target}: {error.strerror or error}") from error
+    return manifest
+
+
+def check(file: Path) -> Manifest:
+    """Read all of a backup and compare it with its manifest. Raises BackupError."""
+    with opened(file) as (tar, manifest):
+        for name, member in manifest.members.items():
+            for _ in chunks(file, tar, name, member):
+                pass
+    return manifest
+
+
+def _is_backup(file: Path) -> bool:
+    """Whether it begins like one of ours, of whatever version."""
+    try:
+        with opened(file):
+            return True
+    except VersionError:
+        return True
+    except BackupError:
+        return False
+
+
+def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
+    """One moment of the database, while others write to it; its schema and the oldest that can read it."""
+    try:
+        with closing(retrying(lambda: connect_read_only(source))) as origin:
+            schema, min_reader = retrying(lambda: versions(origin))
+        _check_version(source, schema, min_reader)
+        copy_database(source, copy, progress)
+        verify(source, copy)
+    except sqlite3.Error as error:
+        raise BackupError(f"{source}: {one_line(error)}") from error
+    return schema, min_reader
+
+
+def _check_version(file: Path, schema: int, min_reader: int) -> None:
+    if min_reader > SCHEMA:
+        raise VersionError(
+            f"{file}: written by a newer version (schema {schema}, readable from schema {min_reader} on;"
+            f" this version knows {SCHEMA})"
+        )
+
+
+def verify(file: Path, database: Path) -> None:
+    """That the database is sound."""
+
+    def quick_check() -> None:
+        with closing(sqlite3.connect(database, isolation_level=None)) as connection, reading():
+            verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+            if verdict != "ok":
+                raise sqlite3.DatabaseError(f"the database in it is damaged: {verdict}")
+
+    try:
+        retrying(quick_check)
+    except sqlite3.Error as error:
+        raise BackupError(f"{file}: {one_line(error)}") from error
+
+
+class _Source(NamedTuple):
+    content: BufferedReader | BytesIO
+    mode: int
+    place: Path
+
+
+def _read(file: Path, place: Path) -> _Source:
+    """All of it at once: it is small, and may be another one by the time that a large database is written."""
+    return _Source(BytesIO(file.read_bytes()), file.stat().st_mode & 0o777, place)
+
+
+def _member(source: _Source) -> Member:
+    digest = hashlib.file_digest(source.content, "sha256").hexdigest()
+    size = source.content.seek(0, os.SEEK_END)
+    source.content.seek(0)
+    return Member(size, digest, str(source.place))
+
+
+def _write(part: Path, manifest: Manifest, sources: Mapping[str, _Source]) -> None:
+    text = json.dumps(
+        {**manifest._asdict(), "format": _FORMAT, "members": {n: m._asdict() for n, m in manifest.members.items()}},
+        indent=1,
+    ).encode()
+    with private(part) as out:
+        with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
+            tar.addfile(_entry(_MANIFEST, len(text)), BytesIO(text))
+            for name, source in sources.items():
+                tar.addfile(_entry(name, manifest.members[name].bytes, source.mode), source.content)
+        out.flush()
+        os.fsync(out.fileno())
+
+
+def _entry(name: str, size: int, mode: int = 0o600) -> tarfile.TarInfo:
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mode = size, mode
+    return entry
+
+
+@contextmanager
+def opened(file: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
+    """The files of a backup, and what they are. Raises BackupError."""
+    try:
+        source = file.open("rb")
+    except OSError as error:
+        raise BackupError(f"{file}: {error.strerror}") from error
+    try:
+        with source, tarfile.open(fileobj=source, mode="r:") as tar:
+            yield tar, _manifest(file, tar)
+    except (tarfile.TarError, ValueError, OverflowError) as error:  # some headers get further than tarfile's checks
+        raise BackupError(f"{file}: no backup, or cut short: {one_line(error)}") from error
+
+
+def _manifest(file: Path, tar: tarfile.TarFile) -> Manifest:
+    first = tar.next()
+    if first is None or first.name != _MANIFEST or not first.isreg() or not 0 < first.size <= _MANIFEST_BYTES_MAX:
+        raise BackupError(f"{file}: no backup: it does not begin with a manifest")
+    content = tar.extractfile(first)
+    assert content is not None
+    try:
+        found: dict[str, Any] = json.loads(content.read())
+        forebay, format = str(found["forebay"]), int(found["format"])
+        if format != _FORMAT:
+            raise VersionError(f"{file}: a backup of another kind ({format}; this version knows {_FORMAT})")
+        members = {
+            str(name): Member(int(m["bytes"]), str(m["sha256"]), _path(m["path"]))
+            for name, m in found["members"].items()
+        }
+        schema, min_reader = int(found["schema"]), int(found["min_reader"])
+        manifest = Manifest(forebay, str(found["taken"]), schema, min_reader, members)
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
+        raise BackupError(f"{file}: no backup: its manifest cannot be read") from error
+    if DATABASE not in members:
+        raise BackupError(f"{file}: no backup: it has no database")
+    _check_version(file, schema, min_reader)
+    return manifest
+
+
+def _path(text: str) -> str:
+    """An absolute path that a file can have, or ValueError."""
+    if not text.startswith("/") or b"\0" in os.fsencode(text):
+        raise ValueError
+    return text
+
+
+def chunks(file: Path, tar: tarfile.TarFile, name: str, member: Member) -> Iterator[bytes]:
+    """The content of a file in it; BackupError at the end when it is not what the manifest says."""
+    try:
+        content = tar.extractfile(name)
+    except (KeyError, RecursionError):  # not there, or a link to itself
+        content = None
+    if content is None:
+        raise BackupError(f"{file}: cut short: {name} is missing")
+    total, hashed = 0, hashlib.sha256()
+    while chunk := content.read(_CHUNK_BYTES):
+        total += len(chunk)
+        hashed.update(chunk)
+        yield chunk
+    if total != member.bytes or hashed.hexdigest() != member.sha256:
+        raise BackupError(f"{file}: damaged: {name} is not what was backed up")
+
+
+def private(path: Path) -> IO[bytes]:
+    """A new file that only its owner can read."""
+    path.unlink(missing_ok=True)
+    return os.fdopen(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb")
+
+
+@contextmanager
+def removed(*paths: Path) -> Iterator[None]:
+    """These are gone afterwards, whatever happens."""
+    try:
+        yield
+    finally:
+        for path in paths:
+            path.unlink(missing_ok=True)

@@ -1,0 +1,135 @@
+"""A backup put in place: all of it or, whatever fails on the way, nothing.
+
+Each file is written beside its place first. Then one rename swaps it with the old one, so that a kill leaves either of
+them under the name, never none.
+"""
+
+import os
+import sqlite3
+import tarfile
+from collections.abc import Mapping
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from gateway.store.admin.backup import DATABASE, BackupError, Manifest, chunks, opened, private, removed, verify
+from gateway.store.db.connection import is_damage
+from gateway.store.db.lock import DirectoryLock
+from gateway.store.db.read_errors import READ_CODES, ReadError
+from gateway.store.salvage.rebuild import beside, set_aside_unreadable_log, sync_directory
+from gateway.util.files import hand_over
+
+
+def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files: bool = True) -> list[str]:
+    """Put a backup in place, all of it or nothing; what it did, a line each.
+
+    The database goes into ``data_dir``, or to where it was. What is there already stays unless ``replace``, and even
+    then beside the new one, its name ending in ``stamp``. Raises BackupError or, where a gateway serves, StoreError.
+    """
+    try:
+        with opened(file) as (tar, manifest), ExitStack() as locks:
+            places = _places(file, manifest, data_dir, files)
+            folder = data_dir or Path(manifest.members[DATABASE].path).parent
+            folder.mkdir(parents=True, exist_ok=True)
+            # the other files go to the gateway that it came from, wherever the database goes
+            origin = Path(manifest.members[DATABASE].path).parent if files else folder
+            for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
+                locks.callback(DirectoryLock(served / "forebay.lock").release)
+            return _restore(file, tar, manifest, places, stamp, replace)
+    except ReadError as error:
+        raise BackupError(f"the write-ahead log of the old database: {error}") from error
+    except OSError as error:
+        raise BackupError(f"{error.filename or file}: cannot be written: {error.strerror or error}") from error
+
+
+def _places(file: Path, manifest: Manifest, data_dir: Path | None, files: bool) -> dict[str, Path]:
+    """Where each file goes; two that links of folders make one here go there once."""
+    places = {name: Path(member.path) for name, member in manifest.members.items() if files or name == DATABASE}
+    if data_dir is not None:
+        places[DATABASE] = data_dir / DATABASE
+    # what is a link here stays one: others replace the file behind it
+    places = {name: Path(os.path.realpath(place)) if place.exists() else place for name, place in places.items()}
+    names: dict[Path, str] = {}
+    for name, place in places.items():
+        other = names.setdefault(Path(os.path.realpath(place.parent), place.name), name)
+        if manifest.members[other].sha256 != manifest.members[name].sha256:
+            raise BackupError(f"{file}: {places[other]} and {place} are two files in it, and one here")
+    return {name: places[name] for name in names.values()}
+
+
+def _restore(
+    file: Path, tar: tarfile.TarFile, manifest: Manifest, places: Mapping[str, Path], stamp: str, replace: bool
+) -> list[str]:
+    data_dir = places[DATABASE].parent
+    for place in () if replace else places.values():
+        if os.path.lexists(place):
+            raise BackupError(f"{place}: is there already; --replace puts it aside")
+    parts = {name: beside(place, ".restoring") for name, place in places.items()}
+    asides = {name: beside(place, f".{stamp}") for name, place in places.items()}
+    with removed(*parts.values()), ExitStack() as undo:
+        for name, place in places.items():
+            _make_folder(place.parent, data_dir)
+            with private(parts[name]) as out:
+                for chunk in chunks(file, tar, name, manifest.members[name]):
+                    out.write(chunk)
+                out.flush()
+                os.fsync(out.fileno())
+            parts[name].chmod(tar.getmember(name).mode)  # others may have to read it, such as the system's authorities
+            hand_over(parts[name], place if place.exists() else data_dir)
+        verify(file, parts[DATABASE])
+        done = _settle(places[DATABASE], asides[DATABASE], undo)
+        for name, place in places.items():
+            done += _swap(parts[name], place, asides[name], undo)
+        undo.pop_all()
+    return done
+
+
+def _make_folder(folder: Path, like: Path) -> None:
+    if not folder.is_dir():
+        _make_folder(folder.parent, like)
+        folder.mkdir()
+        hand_over(folder, like)
+
+
+def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
+    """Bring the log of the old database into its file: left beside the new one, it would be taken for that one's.
+
+    A damaged one does not take its log, which goes aside before it; the lines say what no database would take.
+    """
+    done, damaged = set_aside_unreadable_log(database), False
+    if database.exists():
+        try:
+            with closing(sqlite3.connect(database)) as old:  # the last to close it removes the log
+                old.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        except sqlite3.Error as error:
+            damaged = is_damage(error) or error.sqlite_errorcode in READ_CODES
+    for ending in ("-wal", "-journal"):
+        log = beside(database, ending)
+        if log.exists():
+            if not damaged:
+                raise BackupError(f"{log}: still needed: another program has the database open, or the disk is full")
+            os.replace(log, beside(aside, ending))
+            undo.callback(os.replace, beside(aside, ending), log)
+    sync_directory(database.parent)
+    return done
+
+
+def _swap(part: Path, place: Path, aside: Path, undo: ExitStack) -> list[str]:
+    """Put a file in its place; what was there stays as ``aside``."""
+    done = []
+    if os.path.lexists(place):
+        try:
+            os.link(place, aside, follow_symlinks=False)
+        except OSError:  # FAT has no links
+            os.replace(place, aside)
+        undo.callback(_put_back, aside, place)
+        done.append(f"{place}: put aside as {aside.name}")
+    else:
+        undo.callback(place.unlink, missing_ok=True)
+    os.replace(part, place)
+    sync_directory(place.parent)
+    return [*done, f"{place}: restored"]
+
+
+def _put_back(aside: Path, place: Path) -> None:
+    os.replace(aside, place)
+    aside.unlink(missing_ok=True)  # where both are still one file, the rename did nothing

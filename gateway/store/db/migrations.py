@@ -1,0 +1,159 @@
+"""The schema as numbered, additive migrations, and the rule which versions may open a database.
+
+``meta`` carries ``store.schema`` (the newest migration that ran) and ``store.min_reader`` (the oldest version of this
+module that still understands the data). A newer schema opens as long as its ``min_reader`` allows it.
+"""
+
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from gateway.store.db.connection import StoreError, connect, connect_read_only
+from gateway.store.db.lock import DirectoryLock
+from gateway.store.db.read_errors import retrying
+
+if TYPE_CHECKING:
+    from sqlite_utils import Database
+
+KEY_SCHEMA: Final = "store.schema"
+KEY_MIN_READER: Final = "store.min_reader"
+
+
+def _first(db: "Database") -> None:
+    # no affinity for the value: integers stay integers, text stays text
+    db.create_table("meta", {"key": str, "value": bytes}, pk="key")
+    # targets stand before records: a start reads them without walking the overflow chain of the records
+    db.create_table(
+        "segment",
+        {"id": int, "last": int, "targets_crc": int, "records_crc": int, "targets": bytes, "records": bytes},
+        pk="id",
+    )
+    db.create_table("session", {"sid": int, "client_id": str, "kind": int, "expiry_s": int, "deadline": int}, pk="sid")
+    db.table("session").create_index(["client_id", "kind"], unique=True)
+    db.create_table("cursor", {"sid": int, "crc": int, "state": bytes}, pk="sid")
+    # two-column keys without a rowid: one b-tree and so one page written for each change
+    db.execute(
+        "CREATE TABLE subscription (sid INTEGER NOT NULL, filter TEXT NOT NULL, options INTEGER, identifier INTEGER,"
+        " PRIMARY KEY (sid, filter)) WITHOUT ROWID"
+    )
+    db.execute(
+        "CREATE TABLE counter (sid INTEGER NOT NULL, name TEXT NOT NULL, value INTEGER,"
+        " PRIMARY KEY (sid, name)) WITHOUT ROWID"
+    )
+    db.execute("CREATE TABLE retained (topic TEXT NOT NULL PRIMARY KEY, crc INTEGER, data BLOB) WITHOUT ROWID")
+    db.execute("CREATE TABLE will (client_id TEXT NOT NULL PRIMARY KEY, crc INTEGER, data BLOB) WITHOUT ROWID")
+
+
+# with it came records that say when a message was ingested, which the first version would misread
+def _bridge(db: "Database") -> None:
+    db.execute("CREATE TABLE bridge (key TEXT NOT NULL PRIMARY KEY, crc INTEGER, data BLOB) WITHOUT ROWID")
+
+
+# with it came runs of targets, which the versions before would misread
+def _delayed(db: "Database") -> None:
+    db.create_table("delayed", {"id": int, "crc": int, "data": bytes}, pk="id")
+
+
+# migration N is MIGRATIONS[N - 1]; each with the oldest version that can still read and write what it leaves
+MIGRATIONS: Final[list[tuple[Callable[["Database"], None], int]]] = [(_first, 1), (_bridge, 2), (_delayed, 3)]
+SCHEMA: Final = len(MIGRATIONS)
+
+# Nullable checksum columns, by table. They need no schema number: older versions name the columns that they use, and
+# leave NULL here when they replace a row.
+OPTIONAL_COLUMNS: Final = {
+    "segment": ("checksums", "BLOB"),
+    "session": ("crc", "INTEGER"),
+    "subscription": ("crc", "INTEGER"),
+}
+
+
+def migrate(connection: sqlite3.Connection, path: Path) -> None:
+    """Bring the database up to date, each migration in a transaction of its own.
+
+    Raises StoreError when a newer version of the program has closed the file to this one.
+    """
+    have, min_reader = versions(connection)
+    if min_reader > SCHEMA:
+        raise StoreError(
+            f"{path}: written by a newer version (schema {have}, readable from schema {min_reader} on;"
+            f" this version knows {SCHEMA})"
+        )
+    if have < SCHEMA:
+        _run_migrations(connection, have)
+    for table, (column, kind) in OPTIONAL_COLUMNS.items():
+        if optional_column(connection, table) != column:
+            connection.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
+
+
+def optional_column(connection: sqlite3.Connection, table: str) -> str:
+    """Return the name of the table's checksum column, or "NULL" if this database does not have it."""
+    column = OPTIONAL_COLUMNS[table][0]
+    found = connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = ?", (table, column)).fetchall()
+    return column if found else "NULL"
+
+
+def _run_migrations(connection: sqlite3.Connection, have: int) -> None:
+    from sqlite_utils import Database  # 4 MB that most starts need not have
+
+    db = Database(connection, execute_plugins=False)
+    for number in range(have + 1, SCHEMA + 1):
+        step, oldest = MIGRATIONS[number - 1]
+        with db.atomic():
+            step(db)
+            db.table("meta").upsert_all(
+                [{"key": KEY_SCHEMA, "value": number}, {"key": KEY_MIN_READER, "value": oldest}], pk="key"
+            )
+
+
+def create(path: Path) -> None:
+    """Make a new database in a process that need not keep what that takes; one that is there is not touched.
+
+    What goes wrong is left to who opens it next, who can say it better.
+    """
+    # it may be damaged, which opening it would hide from a start; or a salvage is to be brought to its end
+    if path.exists() or path.with_name(path.name + ".new").exists():
+        return
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        lock = DirectoryLock(path.parent / "forebay.lock")
+    except (OSError, StoreError):
+        return
+    try:
+        with closing(connect(path, "fsync", 0)) as connection:
+            migrate(connection, path)
+    except (sqlite3.Error, StoreError):
+        pass
+    finally:
+        lock.release()
+
+
+def min_reader_of(path: Path) -> int:
+    """The oldest schema whose program can read this database, 0 where there is none. Raises StoreError."""
+    if not path.exists():
+        return 0
+    try:
+        with closing(retrying(lambda: connect_read_only(path))) as connection:
+            return retrying(lambda: versions(connection))[1]
+    except sqlite3.Error as error:
+        raise StoreError(f"{path}: {error}") from None
+
+
+def versions(connection: sqlite3.Connection) -> tuple[int, int]:
+    """(schema, min_reader) of the database; (0, 0) when it is empty.
+
+    Raises sqlite3.DatabaseError when there are tables, but not ours.
+    """
+    tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
+    if not tables:
+        return 0, 0
+    found: dict[str, object] = {}
+    if "meta" in tables:
+        found = dict(
+            connection.execute("SELECT key, value FROM meta WHERE key IN (?, ?)", (KEY_SCHEMA, KEY_MIN_READER))
+        )
+    schema, min_reader = found.get(KEY_SCHEMA), found.get(KEY_MIN_READER)
+    if not isinstance(schema, int) or not isinstance(min_reader, int):
+        raise sqlite3.DatabaseError("no schema version in it")
+    return schema, min_reader

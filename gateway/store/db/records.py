@@ -1,0 +1,80 @@
+"""Reads the records of one segment, and recovers the intact ones when it is corrupt."""
+
+import sqlite3
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from gateway.core.base.store_batch import PARTIAL
+from gateway.core.log.checksums import intact_records
+from gateway.store.db.connection import is_damage
+from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
+
+_PIECE_BYTES: Final = 512
+
+
+class Stored(NamedTuple):
+    """``records`` as in a ReadRow. ``corrupt`` has the bytes on disk if they are corrupt."""
+
+    records: bytes
+    corrupt: bytes | None = None
+
+
+def intact(crc: object, data: object) -> bool:
+    return isinstance(data, bytes) and crc32(data) == crc
+
+
+def read_records(connection: sqlite3.Connection, id: int) -> Stored:
+    """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
+
+    Raises sqlite3.Error, which always means: try later.
+    """
+    with reading():
+        stored = _read(connection, id)
+        if stored.corrupt is None:
+            return stored
+        connection.execute("PRAGMA shrink_memory")  # empties the page cache
+        again = _read(connection, id)
+    if again.corrupt is not None and again != stored:
+        raise ReadError
+    return again
+
+
+def _read(connection: sqlite3.Connection, id: int) -> Stored:
+    try:
+        rows = connection.execute("SELECT records_crc, CAST(records AS BLOB) FROM segment WHERE id = ?", (id,))
+        row = rows.fetchone()
+        if row is None:
+            return Stored(b"")
+        if intact(*row):
+            return Stored(row[1])
+    except sqlite3.Error as error:
+        _raise_unless_corrupt(error)
+    raw, checksums, targets = (read_column(connection, id, name) for name in ("records", "checksums", "targets"))
+    records, complete = intact_records(raw, checksums, targets)
+    return Stored(records if complete or not records else PARTIAL + records, raw)
+
+
+def read_column(connection: sqlite3.Connection, id: int, column: str) -> bytes:
+    """Read a blob of a segment with zeros for corrupt pages; b"" if there is none. Call inside ``reading``.
+
+    A new handle gets past a broken page chain, because SQLite seeks through the pointer map.
+    """
+    data, size = bytearray(), 0
+    while True:
+        try:
+            with connection.blobopen("segment", column, id, readonly=True) as blob:
+                size = len(blob)
+                blob.seek(min(len(data), size))
+                while piece := blob.read(_PIECE_BYTES):
+                    data += piece
+        except sqlite3.Error as error:
+            _raise_unless_corrupt(error)
+            data += bytes(max(_PIECE_BYTES, size // 1024))  # bounds the number of seeks
+        if len(data) >= size:
+            return bytes(data[:size])
+
+
+def _raise_unless_corrupt(error: sqlite3.Error) -> None:
+    raise_if_unreadable(error)
+    if not is_damage(error):
+        raise error

@@ -1,0 +1,103 @@
+"""Reads the Snapshot that a start needs: everything but the records of the log."""
+
+import sqlite3
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from gateway.core.base.counters import DAMAGED, DROPPED
+from gateway.core.base.store_batch import Snapshot
+from gateway.core.model.record_format import Corrupt, Reader, read_message
+from gateway.store.db.read_errors import reading
+from gateway.store.db.records import intact
+from gateway.store.db.repairs import Repairs
+from gateway.store.db.rows import BridgeRows
+from gateway.store.db.sessions import load_sessions
+from gateway.store.db.targets import load_targets
+from gateway.store.db.totals import ROWS_SID, SET_COUNTER, totals_valid
+
+
+class _Blobs(NamedTuple):
+    table: str
+    key: str
+    column: str
+    description: str
+    messages: int  # counted as dropped for each corrupt row
+
+
+_CURSORS: Final = _Blobs("cursor", "sid", "state", "the queue position of session", 0)
+_RETAINED: Final = _Blobs("retained", "topic", "data", "the retained message of", 1)
+_WILLS: Final = _Blobs("will", "client_id", "data", "the will of", 1)
+_BRIDGE: Final = _Blobs("bridge", "key", "data", "the Sparkplug record of", 0)
+_DELAYED: Final = _Blobs("delayed", "id", "data", "delayed message", 1)
+
+
+def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool = False) -> Snapshot:
+    """Read all tables in one transaction. A corrupt row is left out, named in ``damage`` and added to ``repairs``.
+
+    Raises ReadError when the disk fails, and sqlite3.DatabaseError when the file's structure is corrupt.
+    """
+    snapshot = Snapshot()
+
+    def rows(blobs: _Blobs) -> Iterator[tuple[Any, bytes]]:
+        for key, crc, data in connection.execute(
+            f"SELECT {blobs.key}, crc, CAST({blobs.column} AS BLOB) FROM {blobs.table} ORDER BY {blobs.key}"
+        ):
+            if intact(crc, data) and not (blobs is _RETAINED and _wrong_topic(key, data)):
+                yield key, data
+                continue
+            snapshot.damage.append(f"{blobs.description} {key!r} was damaged and is lost")
+            repairs.set_aside(blobs.table, (key, crc, data))
+            repairs.lost += blobs.messages
+            # "+" forces a scan: a corrupt key is out of order, so a search would miss it
+            repairs.add(f"DELETE FROM {blobs.table} WHERE +{blobs.key} IS ? AND crc IS ?", key, crc)
+
+    connection.execute("BEGIN")
+    try:
+        with reading():
+            snapshot.meta = dict(connection.execute("SELECT key, value FROM meta"))
+            snapshot.counters = connection.execute(
+                "SELECT sid, name, value FROM counter"
+                " WHERE typeof(sid) = 'integer' AND typeof(name) = 'text' AND typeof(value) = 'integer'"
+            ).fetchall()
+            snapshot.cursors = dict(rows(_CURSORS))
+            load_sessions(connection, snapshot, repairs)
+            snapshot.retained = list(rows(_RETAINED))
+            snapshot.wills = list(rows(_WILLS))
+            snapshot.bridge = BridgeRows(connection, [key for key, _ in rows(_BRIDGE)])
+            snapshot.delayed = list(rows(_DELAYED))
+            load_targets(connection, snapshot, repairs, skip_unreadable)
+    finally:
+        connection.rollback()
+    _count_missing(snapshot, repairs)
+    if repairs.lost:
+        counters = {(sid, name): value for sid, name, value in snapshot.counters}
+        counters[0, DROPPED + DAMAGED] = counters.get((0, DROPPED + DAMAGED), 0) + repairs.lost
+        snapshot.counters = [(*key, value) for key, value in counters.items()]
+    return snapshot
+
+
+def _count_missing(snapshot: Snapshot, repairs: Repairs) -> None:
+    """Compare the rows that were found with the stored row counts."""
+    expected = {name: value for sid, name, value in snapshot.counters if sid == ROWS_SID}
+    snapshot.counters = [row for row in snapshot.counters if row[0] != ROWS_SID]
+    for table, rows in (("retained", snapshot.retained), ("will", snapshot.wills), ("delayed", snapshot.delayed)):
+        missing = expected.get(table, 0) - len(rows) - len(repairs.corrupt.get(table, ()))
+        if missing > 0 and totals_valid(snapshot.meta):
+            repairs.lost += missing
+            snapshot.damage.append(f"{missing} {table} message(s) were on damaged pages and are lost")
+        if expected.get(table, 0) != len(rows):
+            repairs.add(SET_COUNTER, ROWS_SID, table, len(rows))
+
+
+def _wrong_topic(key: object, data: bytes) -> bool:
+    """Check a retained message's key, which the checksum does not cover, against the topic in the message."""
+    if not isinstance(key, str):
+        return True
+    if key.encode() in data:
+        return False
+    reader = Reader(data)
+    try:
+        read_message(reader)
+    except (Corrupt, OverflowError):
+        return False  # the core reports it
+    return not reader.more()

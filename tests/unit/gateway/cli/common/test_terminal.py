@@ -1,0 +1,72 @@
+"""What a terminal gets to see."""
+
+import os
+import pty
+import sys
+from types import SimpleNamespace
+
+import pytest
+import typer
+
+from gateway.cli.common.options import UsageError
+from gateway.cli.common.terminal import complain, confirm, metric_value, shown, time_of
+
+
+def test_nothing_that_a_terminal_would_act_on() -> None:
+    assert shown("a\x1b[2Jb\n\u202e") == "a\\x1b[2Jb\\n\\u202e"
+    assert shown("grün 温度") == "grün 温度"
+
+
+def test_a_complaint_is_one_line(capfd: pytest.CaptureFixture[str]) -> None:
+    complain("a\x1b[2J\nb")
+    assert capfd.readouterr() == ("", "forebay: a\\x1b[2J\\nb\n")
+
+
+def test_times() -> None:
+    assert time_of(None) == "no time"
+    assert time_of(1_700_000_000_123) == "2023-11-14T22:13:20.123Z"
+    assert time_of(2**64) == str(2**64)
+
+
+def test_values() -> None:
+    assert metric_value({}) == "null"
+    assert metric_value({"value": "a\x07"}) == "a\\x07"
+    assert metric_value({"value": [1, 2]}) == "[1, 2]"
+
+
+def test_a_question_at_a_terminal_leaves_the_output_alone(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    keys, terminal = pty.openpty()
+    with open(terminal, encoding="utf-8") as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        os.write(keys, b"y\n")
+        confirm("Go on?")
+        os.write(keys, b"\n")
+        with pytest.raises(typer.Abort):
+            confirm("Go on?")
+        os.write(keys, b"\x04")  # Ctrl-D
+        with pytest.raises(EOFError):
+            confirm("Go on?")
+        os.write(keys, b"\xff\n")
+        with pytest.raises(typer.Abort):
+            confirm("Go on?")
+    os.close(keys)
+    assert capfd.readouterr() == ("", "Go on? [y/N] " * 4)
+
+
+def test_ctrl_c_at_a_question_stops_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
+    def stopped() -> str:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(sys, "stdin", SimpleNamespace(isatty=lambda: False, readline=stopped))
+    with pytest.raises(typer.Abort):
+        confirm("Go on?")
+
+
+def test_where_nobody_answers_the_option_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    with open(os.devnull, encoding="utf-8") as nobody:
+        for stdin in (nobody, None):
+            monkeypatch.setattr(sys, "stdin", stdin)
+            with pytest.raises(UsageError, match=r"^nobody is there to be asked: expected --yes$"):
+                confirm("Go on?")

@@ -1,0 +1,263 @@
+"""Backups put in place: whole or not at all, whatever fails and whenever it is killed."""
+
+import os
+import shutil
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.store.admin import backup
+from gateway.store.admin.backup import DATABASE, BackupError, VersionError, take
+from gateway.store.admin.restore import restore
+from gateway.store.db.connection import StoreError
+from gateway.store.db.lock import DirectoryLock
+from gateway.store.db.migrations import KEY_SCHEMA, SCHEMA
+from tests.unit.gateway.store.backups import quiet, taken, with_meta
+from tests.unit.gateway.store.opened import Opened
+
+LONG = "the-settings-of-this-gateway.toml"
+TOO_LONG = "x" * 240  # a stamp that the database and its log can have, but not that file, whose turn comes last
+
+
+def contents(folder: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.name != "forebay.lock"}
+
+
+def test_restored_to_where_it_came_from(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    with_meta(data / DATABASE, "later", 1)
+    (data / "passwd").write_text("later\n")
+    with pytest.raises(BackupError, match=r"forebay\.db: is there already"):
+        restore(tmp_path / "backup", data, "old", False)
+    assert (data / "passwd").read_text() == "later\n"
+    done = restore(tmp_path / "backup", data, "old", True)
+    assert f"{data / DATABASE}: restored" in done
+    assert (data / "passwd").read_text() == "someone:hash\n"
+    assert (data / "passwd.old").read_text() == "later\n"
+    opened = Opened(data / DATABASE)
+    assert "later" not in opened.snapshot.meta
+    assert opened.snapshot.damage == []
+    opened.close()
+
+
+def test_the_database_alone(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    (data / "passwd").unlink()
+    restore(tmp_path / "backup", tmp_path / "new", "old", False, files=False)
+    assert not (data / "passwd").exists()
+    assert (tmp_path / "new" / DATABASE).exists()
+
+
+def test_without_another_folder_the_database_goes_to_where_it_was(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    data.rename(tmp_path / "lost")
+    restore(tmp_path / "backup", None, "old", False)
+    assert {path.name for path in data.iterdir()} == {DATABASE, "passwd", "forebay.lock"}
+
+
+def test_who_may_read_a_file_is_as_it_was(data: Path, tmp_path: Path) -> None:
+    (data / "passwd").chmod(0o600)
+    shared = tmp_path / "system" / "certificates" / "authorities.pem"
+    shared.parent.mkdir(parents=True)
+    shared.touch()
+    shared.chmod(0o644)
+    take(data, {path: path for path in (shared, data / "passwd")}, tmp_path / "backup", "", "", quiet)
+    (tmp_path / "system").rename(tmp_path / "lost")
+    if os.geteuid() == 0:
+        os.chown(data, 5883, 5883)
+    restore(tmp_path / "backup", None, "old", True)
+    assert (shared.stat().st_mode & 0o777, (data / "passwd").stat().st_mode & 0o777) == (0o644, 0o600)
+    assert {path.stat().st_uid for path in (shared, *shared.parents[:2])} == {data.stat().st_uid}
+
+
+def test_a_log_of_before_does_not_get_into_what_was_restored(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    (data / f"{DATABASE}-wal").write_bytes(b"of another database")
+    restore(tmp_path / "backup", data, "old", True)
+    assert not (data / f"{DATABASE}-wal").exists()
+    assert [path.read_bytes() for path in data.glob("*.damaged-*-wal")] == [b"of another database"]
+
+
+def test_not_while_a_gateway_serves_it(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    lock = DirectoryLock(data / "forebay.lock")
+    with pytest.raises(StoreError, match="in use"):
+        restore(tmp_path / "backup", data, "old", True)
+    lock.release()
+
+
+@pytest.mark.parametrize("left", [0, 10, 511, 700, 2000, 20_000])
+def test_a_cut_file_is_refused_and_changes_nothing(data: Path, tmp_path: Path, left: int) -> None:
+    target = tmp_path / "backup"
+    taken(data, target)
+    whole = target.read_bytes()
+    assert len(whole) > 20_000
+    target.write_bytes(whole[:left])
+    before = {path.name: path.read_bytes() for path in data.iterdir() if path.is_file()}
+    with pytest.raises(BackupError, match=r"backup: (no backup|cut short|damaged)"):
+        restore(target, data, "old", True)
+    assert {path.name: path.read_bytes() for path in data.iterdir() if path.name != "forebay.lock"} == {
+        name: content for name, content in before.items() if name != "forebay.lock"
+    }
+
+
+def test_a_version_too_old_for_it_restores_nothing(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    taken(data, tmp_path / "backup")
+    monkeypatch.setattr(backup, "SCHEMA", SCHEMA - 1)
+    before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
+    for folder in (None, tmp_path / "new"):
+        with pytest.raises(VersionError, match=f"newer version .*knows {SCHEMA - 1}"):
+            restore(tmp_path / "backup", folder, "old", True)
+    assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
+    assert not (tmp_path / "new").exists()
+
+
+def test_a_newer_schema_that_this_version_can_read_is_restored(data: Path, tmp_path: Path) -> None:
+    with_meta(data / DATABASE, KEY_SCHEMA, SCHEMA + 1)
+    assert taken(data, tmp_path / "backup").schema == SCHEMA + 1
+    restore(tmp_path / "backup", tmp_path / "new", "old", True)
+    Opened(tmp_path / "new" / DATABASE).close()
+
+
+def test_a_file_that_cannot_be_swapped_leaves_all_as_it_was(data: Path, tmp_path: Path) -> None:
+    (data / LONG).touch()
+    take(data, {path: path for path in (data / "passwd", data / LONG)}, tmp_path / "backup", "", "", quiet)
+    with_meta(data / DATABASE, "later", 1)
+    (data / "passwd").unlink()
+    before = contents(data)
+    with pytest.raises(BackupError, match=f"{LONG}: cannot be written"):
+        restore(tmp_path / "backup", None, TOO_LONG, True)
+    assert contents(data) == before
+
+
+def test_killed_at_any_step_it_leaves_the_old_database_or_the_new_one(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    taken(data, tmp_path / "backup")
+    with closing(sqlite3.connect(data / DATABASE)) as gateway:
+        gateway.execute("PRAGMA journal_mode = WAL")
+        with_meta(data / DATABASE, "later", 1)
+        shutil.copytree(data, tmp_path / "crashed")
+    shutil.rmtree(data)
+    (tmp_path / "crashed").rename(data)
+    assert (data / f"{DATABASE}-wal").stat().st_size > 0, "the last commits are only there"
+    left: list[Path] = []
+
+    def watched(step: Callable[..., Any]) -> Callable[..., Any]:
+        def run(*arguments: Any, **options: Any) -> None:
+            step(*arguments, **options)
+            left.append(tmp_path / f"killed-{len(left)}")
+            shutil.copytree(data, left[-1])
+
+        return run
+
+    for name in ("link", "rename", "replace", "unlink"):
+        monkeypatch.setattr(os, name, watched(getattr(os, name)))
+    restore(tmp_path / "backup", None, "old", True)
+    monkeypatch.undo()
+    later = []
+    for folder in left:
+        with closing(sqlite3.connect(folder / DATABASE)) as found:
+            later.append(found.execute("SELECT count(*) FROM meta WHERE key = 'later'").fetchone()[0])
+    assert later == sorted(later, reverse=True) and set(later) == {0, 1}
+    with closing(sqlite3.connect(data / f"{DATABASE}.old")) as old:
+        assert old.execute("SELECT count(*) FROM meta WHERE key = 'later'").fetchone() == (1,)
+
+
+def test_where_there_are_no_links_the_old_files_are_renamed(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refused(*_: object, **__: object) -> None:
+        raise PermissionError
+
+    taken(data, tmp_path / "backup")
+    (data / "passwd").write_text("later")
+    monkeypatch.setattr(os, "link", refused)
+    restore(tmp_path / "backup", None, "old", True)
+    assert [(data / name).read_text() for name in ("passwd", "passwd.old")] == ["someone:hash\n", "later"]
+
+
+def test_not_under_a_program_that_has_the_old_database_open(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    with closing(sqlite3.connect(data / DATABASE)) as other:
+        other.execute("PRAGMA journal_mode = WAL")
+        other.execute("SELECT * FROM meta").fetchall()
+        with pytest.raises(BackupError, match=r"forebay\.db-wal: .*another program"):
+            restore(tmp_path / "backup", None, "old", True)
+    restore(tmp_path / "backup", None, "old", True)
+
+
+def test_a_damaged_database_goes_aside_with_its_log(data: Path, tmp_path: Path) -> None:
+    (data / LONG).touch()
+    take(data, {data / LONG: data / LONG}, tmp_path / "backup", "", "", quiet)
+    with closing(sqlite3.connect(data / DATABASE)) as gateway:
+        gateway.execute("PRAGMA journal_mode = WAL")
+        with_meta(data / DATABASE, "large", bytes(200_000))
+        gateway.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        with_meta(data / DATABASE, "later", 1)
+        log = (data / f"{DATABASE}-wal").read_bytes()
+    damaged = {DATABASE: b"cut", f"{DATABASE}-wal": log}  # too short for SQLite to bring the log into it
+    for name, content in damaged.items():
+        (data / name).write_bytes(content)
+    with pytest.raises(BackupError, match=LONG):
+        restore(tmp_path / "backup", None, TOO_LONG, True)
+    assert {name: (data / name).read_bytes() for name in damaged} == damaged
+    assert not [path for path in data.iterdir() if path.name.endswith((TOO_LONG, "-wal")) and path.name not in damaged]
+    restore(tmp_path / "backup", None, "old", True)
+    assert [(data / f"{DATABASE}.old{ending}").read_bytes() for ending in ("", "-wal")] == list(damaged.values())
+    opened = Opened(data / DATABASE)
+    assert "later" not in opened.snapshot.meta and opened.snapshot.damage == []
+    opened.close()
+
+
+def test_one_file_that_two_paths_lead_to(data: Path, tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(data)
+    paths = [data / "passwd", tmp_path / "link" / "passwd"]
+    take(data, {path: path for path in paths}, tmp_path / "backup", "", "", quiet)
+    (data / "passwd").write_text("later")
+    restore(tmp_path / "backup", None, "old", True)
+    assert [path.read_text() for path in paths] == ["someone:hash\n"] * 2
+    assert (data / "passwd.old").read_text() == "later"
+    (tmp_path / "link").unlink()
+    restore(tmp_path / "backup", None, "older", True)
+    assert [path.read_text() for path in paths] == ["someone:hash\n"] * 2, "a machine without the link has both"
+
+
+def test_a_link_stays_a_link(data: Path, tmp_path: Path) -> None:
+    """As those of certbot, which renews what is behind them."""
+    (data / "passwd").rename(tmp_path / "behind")
+    (data / "passwd").symlink_to(tmp_path / "behind")
+    taken(data, tmp_path / "backup")
+    (tmp_path / "behind").write_text("later")
+    restore(tmp_path / "backup", None, "old", True)
+    assert (data / "passwd").is_symlink()
+    assert (tmp_path / "behind").read_text() == "someone:hash\n"
+    assert (tmp_path / "behind.old").read_text() == "later"
+
+
+def test_two_files_that_would_be_one_are_refused(data: Path, tmp_path: Path) -> None:
+    other = tmp_path / "other" / "passwd"
+    other.parent.mkdir()
+    other.write_text("nobody")
+    take(data, {path: path for path in (data / "passwd", other)}, tmp_path / "backup", "", "", quiet)
+    shutil.rmtree(other.parent)
+    other.parent.symlink_to(data)
+    before = contents(data)
+    with pytest.raises(BackupError, match="two files in it, and one here"):
+        restore(tmp_path / "backup", None, "old", True)
+    assert contents(data) == before
+
+
+def test_elsewhere_only_the_database_while_a_gateway_serves_where_it_came_from(data: Path, tmp_path: Path) -> None:
+    taken(data, tmp_path / "backup")
+    (data / "passwd").write_text("later")
+    lock = DirectoryLock(data / "forebay.lock")
+    with pytest.raises(StoreError, match=f"{data} is in use"):
+        restore(tmp_path / "backup", tmp_path / "new", "old", True)
+    assert (data / "passwd").read_text() == "later"
+    restore(tmp_path / "backup", tmp_path / "new", "old", True, files=False)
+    lock.release()

@@ -1,0 +1,103 @@
+import gc
+import resource
+import subprocess
+import sys
+
+import pytest
+
+from gateway.system import process
+
+
+def test_the_descriptor_limit_goes_to_the_hard_one() -> None:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))
+        process.raise_descriptor_limit()
+        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (before[1], before[1])
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def printed(code: str) -> str:
+    """By a fresh process."""
+    return subprocess.check_output([sys.executable, "-c", "from gateway import process\n" + code], text=True)
+
+
+def test_the_table_of_descriptors_need_not_grow_while_clients_come() -> None:
+    words = printed("process.raise_descriptor_limit(); print(open('/proc/self/status').read())").split()
+    most = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], process.DESCRIPTORS)
+    assert int(words[words.index("FDSize:") + 1]) >= most
+
+
+def test_buffers_that_come_and_go_with_each_turn_are_not_faulted_in_again() -> None:
+    code = """
+import resource
+process.settle()
+faults = []
+for _ in range(20):
+    [b"x" * 100_000 for _ in range(50)]
+    faults.append(resource.getrusage(resource.RUSAGE_SELF).ru_minflt)
+print(faults[-1] - faults[0])
+"""
+    assert int(printed(code)) < 1200, "the pages of one turn"
+
+
+def test_who_gives_way_keeps_its_niceness_and_has_a_long_slice_where_linux_knows_of_one() -> None:
+    code = """
+import ctypes, os, struct, sys
+nice = os.nice(3)
+process.give_way()
+assert (os.sched_getscheduler(0), os.nice(0)) == (os.SCHED_BATCH, nice)
+attributes = ctypes.create_string_buffer(48)
+if call := process.SCHED_SETATTR.get(sys.implementation._multiarch):
+    assert process.LIBC.syscall(call + 1, 0, attributes, 48, 0) == 0  # sched_getattr
+print(*struct.unpack_from("Q", attributes, 24))
+"""
+    assert int(printed(code)) in (process.SLICE_NS, 0)
+
+
+@pytest.mark.parametrize(("wanted", "away_s", "share"), [(False, 0.001, 0), (True, 0.001, 0.5), (True, 0.012, 0.1)])
+def test_the_time_that_a_thread_gives_away(wanted: bool, away_s: float, share: float) -> None:
+    worked = waited = 0.0
+
+    def offer() -> None:
+        nonlocal waited
+        waited += away_s
+
+    courtesy = process.Courtesy(lambda: worked + waited, offer)
+    courtesy.wanted = wanted
+    for _ in range(30_000):
+        worked += 0.001
+        courtesy.step_aside()
+    assert waited / (worked + waited) == pytest.approx(share, abs=0.01)
+
+
+def test_settle_sets_switch_interval_and_collector() -> None:
+    before = sys.getswitchinterval(), gc.get_threshold()
+    try:
+        process.settle()
+        assert sys.getswitchinterval() == pytest.approx(process.SWITCH_INTERVAL_S)
+        assert gc.get_threshold() == process.GC_THRESHOLDS
+        assert gc.get_freeze_count() > 0
+    finally:
+        gc.unfreeze()
+        sys.setswitchinterval(before[0])
+        gc.set_threshold(*before[1])
+
+
+def test_chance_differs_and_fits_64_bits() -> None:
+    seeds = {process.chance() for _ in range(10)}
+    assert len(seeds) == 10
+    assert max(seeds) < 2**63
+
+
+def test_without_uvloop_the_standard_loop_serves() -> None:
+    code = "import sys; sys.modules['uvloop'] = None\n"
+    code += "from gateway.system.process import loop_factory; print(loop_factory()().close())"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout == b"None\n"
+
+
+def test_leave_waits_for_no_thread() -> None:
+    code = "import threading, time; from gateway.system.process import leave\n"
+    code += "threading.Thread(target=time.sleep, args=(60,)).start(); leave(3)"
+    assert subprocess.run([sys.executable, "-c", code], timeout=60).returncode == 3
