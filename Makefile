@@ -47,8 +47,8 @@ bench: .venv/.dev .venv/.installed  ## measure against an installed mosquitto; f
 drill: .venv/.dev .venv/.installed  ## ten hours without a collector, two kills and a dead link, by Sparkplug nodes
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill
 
-docs: .venv/.dev .venv/.installed  ## write docs/settings.md from the settings table, and pictures of the status page
-	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/settings.md
+docs: .venv/.dev .venv/.installed  ## write docs/reference/settings.md from the settings table, and pictures of the status page
+	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
 
 lock:  ## pin the dependencies anew (needs uv)

@@ -1,4 +1,4 @@
-"""The examples of docs/consumer.md, run as they are written but for the port."""
+"""Run the consumer tutorial's examples on a free port."""
 
 import json
 import re
@@ -15,7 +15,8 @@ from tests.harness import REPO, Broker
 from tests.waiting import TIMEOUT_S, until
 from tests.wire import Wire
 
-EXAMPLES = re.findall(r"^```python\n(.*?)^```", (REPO / "docs" / "consumer.md").read_text(), re.MULTILINE | re.DOTALL)
+PAGE = REPO / "docs/tutorial/first-consumer.md"
+EXAMPLES = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
 def rows(database: sqlite3.Connection) -> list[tuple[int, float]]:
@@ -27,7 +28,7 @@ def started(broker: Broker, path: Path) -> "subprocess.Popen[bytes]":
     return subprocess.Popen(line, cwd=path, env=broker.environment())
 
 
-async def test_the_first_example_archives_retries_and_buries(tmp_path: Path) -> None:
+async def test_the_first_example_archives_retries_and_dead_letters(tmp_path: Path) -> None:
     code = EXAMPLES[0]
     assert len([line for line in code.splitlines() if line.strip()]) <= 15
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "pub", version=5) as wire:
@@ -65,4 +66,4 @@ def test_the_test_of_the_example_passes(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("code", EXAMPLES)
 def test_examples_compile(code: str) -> None:
-    compile(code, "docs/consumer.md", "exec")
+    compile(code, PAGE, "exec")

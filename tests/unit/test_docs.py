@@ -1,0 +1,77 @@
+"""Check that the links, paths, commands and Python names in the manual exist."""
+
+import importlib
+import re
+from pathlib import Path
+
+import pytest
+from typer.main import get_command
+
+from gateway.cli.main import app
+from tests.harness import REPO
+
+DOCS = REPO / "docs"
+PAGES = [REPO / "README.md", REPO / "CHANGELOG.md", *sorted(DOCS.rglob("*.md"))]
+FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "tools")
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(REPO)))
+
+
+def prose(page: Path) -> str:
+    return re.sub(r"(?ms)^```.*?^```", "", page.read_text())
+
+
+def links(page: Path) -> list[tuple[Path, str]]:
+    found = re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", prose(page))
+    return [((page.parent / path).resolve() if path else page, anchor) for path, anchor in found]
+
+
+def anchors(page: Path) -> set[str]:
+    headings = re.findall(r"(?m)^#+ (.+)", prose(page))
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+@each_page
+def test_links_and_anchors_exist(page: Path) -> None:
+    for target, anchor in links(page):
+        assert target.exists()
+        assert not anchor or anchor in anchors(target), target
+
+
+@each_page
+def test_named_paths_exist(page: Path) -> None:
+    paths = re.findall(rf"(?<![\w/$.-])(?:docs|tests|{'|'.join(FOLDERS)})/[\w/.-]*", page.read_text())
+    paths += [name.replace(".", "/") + ".py" for name in re.findall(r"-m (tests\.[\w.]+)", page.read_text())]
+    assert [path for path in paths if not (REPO / path.rstrip(".")).exists()] == []
+
+
+def test_named_commands_and_options_exist() -> None:
+    root = get_command(app)
+    for page in PAGES:
+        for line in re.findall(r"(?m)(?:^ *|`)forebay ([a-z][^`\n]*)", page.read_text()):
+            command, words = root, line.split()
+            while words and hasattr(command, "get_command"):
+                command = command.get_command(None, words.pop(0))
+                assert command is not None, (page, line)
+            options = {option for parameter in command.params for option in parameter.opts}
+            assert {word for word in words if word.startswith("--")} <= options, (page, line)
+
+
+def test_the_index_links_every_page() -> None:
+    index = DOCS / "index.md"
+    assert set(DOCS.rglob("*.md")) - {target for target, _ in links(index)} == {index}
+
+
+def test_pages_named_in_the_product_exist() -> None:
+    for folder in FOLDERS:
+        for path in (REPO / folder).rglob("*"):
+            if path.suffix in {".py", ".toml", ".html", ".txt", ".service", ".timer"} and path.is_file():
+                for name in re.findall(r"(?:(?<!/)docs|/doc/forebay)/([\w/-]+\.md)", path.read_text()):
+                    assert (DOCS / name).exists(), path
+
+
+def test_the_documented_python_api_exists() -> None:
+    page = (DOCS / "reference/python-api.md").read_text()
+    rows = re.findall(r"(?m)^\| `(\w+\.[\w.]+)` \|(.*?)\|", page)
+    assert rows
+    for module, names in rows:
+        assert set(re.findall(r"\w+", names)) <= set(dir(importlib.import_module(module)))
