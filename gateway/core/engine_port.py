@@ -1,6 +1,6 @@
 """What the engine's driver has of the core: messages for the engine come out, its own go in, and who reads what."""
 
-from typing import Final, final
+from typing import final
 
 from mypy_extensions import i64
 
@@ -17,8 +17,6 @@ from gateway.core.status import report
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.packets import PUBACK, V5, Ack, Filter, Publish
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
-
-NO_IDS_END: Final = 0x7FFFFFFFFFFF  # a connection that no crash outlives needs no ids kept from another
 
 
 @final
@@ -54,8 +52,7 @@ class EnginePort:
         """The session that writes to the engine."""
         core = self._core
         s = resident(core, ENGINE_ID)
-        s.id_end = NO_IDS_END
-        s.id_wanted = NO_IDS_END
+        s.packet_ids.stop_reserving()  # no acknowledgement from the engine survives a crash
         core.engine.writer = s
         core.engine.recorded = core.engine.drained
         subscribed(core, s, [Filter(filter, 1, False, True, 2) for filter in core.engine.capture], now)
@@ -151,7 +148,7 @@ class EnginePort:
         """How many messages of the store here a crash would give the engine again; 0 while the disk takes nothing."""
         core = self._core
         flying = core.flying
-        if core.error_since or (flying is not None and flying.hangs):
+        if core.health.error_since or (flying is not None and flying.hangs):
             return 0
         return core.engine.drained - core.engine.recorded
 

@@ -18,6 +18,7 @@ from gateway.core.inbound.publisher_acks import pong, release_acks
 from gateway.core.log import priority_queues
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
+from gateway.core.model.read_gate import OUTPUT_UNREAD
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
 from gateway.core.outbound.retained_delivery import feed
@@ -168,7 +169,7 @@ class Router:
             return
         core = self.core
         name = c.session.client_id if c.session is not None else c.peer
-        core.log.append(f"{name}: {text} ({reason_name(reason)}): closed")
+        core.log_lines.append(f"{name}: {text} ({reason_name(reason)}): closed")
         if c.remote is not None:
             c.remote.last_word = text
         if not c.connected and c.session is None:
@@ -225,8 +226,7 @@ class Router:
             # deliveries stop at ``high``, so the rest are answers that it asks for and does not read
             limits = self.core.limits
             if unsent > 2 * limits.out_high_bytes + limits.max_packet_bytes and c.connected:
-                c.deaf = True
-                self.core.block(c)
+                c.gate.close(OUTPUT_UNREAD)
         elif c.congested and unsent + c.out.size <= high // 2:
             c.congested = False
             c.set_quick()
@@ -237,10 +237,7 @@ class Router:
                 if self.core.parked:
                     self.core.retry = True
                 feed(self.core, s, now)
-            if c.deaf:
-                c.deaf = False
-                if c.connected:
-                    self.core.unblock(c)
+            self.core.unblock(c, OUTPUT_UNREAD)
         elif c.more and not c.congested:
             c.more = False
             s = c.session
@@ -391,7 +388,7 @@ class Router:
     def busy(self, now: i64) -> bool:
         """Whether the driver should ask for more than sends; spares it the questions in most turns."""
         core = self.core
-        if core.door.asking or core.reads or core.wake_at or core.log or core.alarms or core.nodes.events:
+        if core.door.asking or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
             return True
         if core.uplinks.events or (core.engine.on and core.engine.busy()):
             return True
@@ -403,8 +400,8 @@ class Router:
 
     def take_log(self) -> list[str]:
         """What peers cause, at any rate."""
-        log = self.core.log
-        self.core.log = []
+        log = self.core.log_lines
+        self.core.log_lines = []
         return log
 
     # out: what it says of itself

@@ -16,6 +16,7 @@ from gateway.core.log.readahead import target_of
 from gateway.core.log.replay import resume
 from gateway.core.log.segments import RECORD_BYTES, absorb, fits, part_of, settle
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
+from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import (
@@ -29,7 +30,7 @@ from gateway.core.model.record_format import (
     will_publisher,
 )
 from gateway.core.model.replay_filter import History
-from gateway.core.model.session import LANE, RELEASED, SENT, ZERO, Backlog, Delivery, Gap, Session
+from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Gap, Session
 from gateway.core.outbound import retained_delivery
 from gateway.core.outbound.client_policy import apply_all, rights_of
 from gateway.core.pressure import full_store
@@ -47,7 +48,7 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
     core.ledger.load(snapshot.counters)
     ids = snapshot.meta.get(IDS_KEY)
     if isinstance(ids, int):
-        core.next_seq = max(core.next_seq, ids)
+        core.log.skip_to(ids)
     load_sessions(core, snapshot)
     load_states(core, snapshot)
     stored_state.restore(core, snapshot, now)
@@ -105,16 +106,14 @@ def load_states(core: Core, snapshot: Snapshot) -> None:
             continue
         b.cursor = state.cursor
         b.ahead = set(state.ahead)
-        core.next_seq = max(core.next_seq, b.cursor + 1, max(state.ahead, default=0) + 1)
+        core.log.skip_to(max([state.cursor, *state.ahead]) + 1)
         s = b.session
         if s is not None and s.backlog is b:
             load_state(core, s, state)
 
 
 def load_state(core: Core, s: Session, state: SessionState) -> None:
-    s.next_id = state.id_end
-    s.id_end = state.id_end
-    s.id_wanted = state.id_end
+    s.packet_ids.start_at(state.id_end)
     s.user = state.user
     s.proof = state.proof
     s.rights = rights_of(core, s)
@@ -129,7 +128,7 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
         s.awaiting[packet_id] = 0
     for packet_id, owner, seq in state.sent:
         core.sent_loads.append((s, packet_id, owner, seq))
-        core.next_seq = max(core.next_seq, seq + 1)
+        core.log.skip_to(seq + 1)
     for packet_id in state.released:
         restore_released(s, packet_id)
 
@@ -139,7 +138,7 @@ def restore_released(s: Session, packet_id: int) -> None:
     d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
     d.state = RELEASED
     d.packet_id = packet_id
-    s.inflight[packet_id] = d
+    s.inflight.add(d)
 
 
 def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
@@ -175,8 +174,8 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
         part = Segment(id)
         part.last = last
         part.committed = True
-        core.next_segment = max(core.next_segment, id + 1)
-        core.next_seq = max(core.next_seq, last + 1)
+        core.log.skip_segment(id)
+        core.log.skip_to(last + 1)
         try:
             part.first, part.time, part.expires, sets = unpack_segment_targets(data)
         except Corrupt:
@@ -209,7 +208,7 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
         if sent and bisect_left(sent, part.first) < bisect_right(sent, last):
             core.needed[id] = segment
     count_lost_gaps(core, stored_gaps)
-    for segment in core.segments.values():
+    for segment in core.log.segments.values():
         if segment.expires:
             core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
 
@@ -236,12 +235,11 @@ def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
 
 def add_segment(core: Core, part: Segment) -> Segment:
     """What is stored under one id; it may join the one before."""
-    before = core.newest
+    before = core.log.newest
     if before is not None and fits(core, before, part):
         absorb(before, part)
         return before
-    core.newest = part
-    core.segments[part.id] = part
+    core.log.load(part)
     return part
 
 
@@ -312,7 +310,9 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         gaps.save(core, now)
     for owner_session, packet_id, owner, seq in core.sent_loads:
         restore_sent(core, owner_session, packet_id, owner, seq, read)
-        if packet_id > 0 and packet_id not in owner_session.inflight:  # QoS 2, with a corrupt or unreadable record
+        if (
+            packet_id > 0 and packet_id not in owner_session.inflight.by_id
+        ):  # QoS 2, with a corrupt or unreadable record
             restore_released(owner_session, packet_id)
     for b in all_backlogs(core):
         b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
@@ -321,12 +321,12 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         b.live = b.count == len(b.held)
     for s in core.by_sid.values():
         own = s.backlogs()
-        elsewhere = [d for d in s.inflight.values() if d.backlog not in own]  # released, or of a group
+        elsewhere = [d for d in s.inflight.by_id.values() if d.backlog not in own]  # released, or of a group
         s.matched = (
             sum([b.count + b.unreadable() for b in own]) + len(elsewhere) + sum(priority_queues.drops(core, s).values())
         )
     resume(core, now)
-    for segment in [one for one in core.segments.values() if one.pending == 0]:
+    for segment in [one for one in core.log.segments.values() if one.pending == 0]:
         settle(core, segment, now)
     core.half = {}
     core.sent_loads = []
@@ -373,10 +373,10 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
             continue
         e = same[0]
         d = delivery(core, e.message, t.qos, t.retain_as_published, t.identifiers, b)
-        d.qos = 2 if packet_id > 0 else 1  # see session_state.restore_inflight
+        d.qos = 2 if packet_id > 0 else 1  # see stored_state.restore_inflight
         d.state = SENT
         d.packet_id = abs(packet_id)
-        s.inflight[abs(packet_id)] = d
+        s.inflight.add(d)
         if b.session is s:
             b.restored[seq] = d
         else:

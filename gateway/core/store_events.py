@@ -103,7 +103,7 @@ def go_on(core: Core, w: Waiter, now: i64) -> None:
             replay.count(core, s.backlog, now)
             pump(core, s, now)
         elif w.kind == IDS:
-            s.id_end = max(s.id_end, w.value)
+            s.packet_ids.persisted(w.value)
             pump(core, s, now)
             pump_groups(core, s, now)
 

@@ -15,8 +15,9 @@ from gateway.core.log.group_commit import backlog_of, left
 from gateway.core.log.readahead import request
 from gateway.core.log.write_stall import RETRY_MS, carries, put_off, worked
 from gateway.core.model.broker_state import CONNACKED, PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Commit, Core, Reading
+from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import PendingAck
-from gateway.core.model.session import RATE, STAGED, Client, Session
+from gateway.core.model.session import RATE, Client, Session
 from gateway.core.outbound import drain_stats, flush_policy, retained_delivery, retransmit
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop
@@ -39,7 +40,7 @@ def tick(core: Core, now: i64) -> i64:
     """Do what is due; returns when the next thing is, at most a second ahead (gateway ms)."""
     run_timers(core, now)
     core.wake_at = 0
-    if core.hold:
+    if core.log.deferred:
         expire(core, now)
     if now >= core.checked_at + CHECK_MS:
         core.checked_at = now
@@ -47,15 +48,15 @@ def tick(core: Core, now: i64) -> i64:
     due: i64 = core.checked_at + CHECK_MS
     if core.timers:
         due = min(due, core.timers[0][0])
-    if core.hold:
-        due = min(due, core.hold.head().until)
+    if core.log.deferred:
+        due = min(due, core.log.deferred.head().until)
     if core.commit.lazy_at:
         due = min(due, core.commit.lazy_at)
     flying = core.flying
     if flying is not None and flying.retry_at:
         due = min(due, flying.retry_at)
-    if core.stall_at > now:
-        due = min(due, core.stall_at)
+    if core.health.stall_at > now:
+        due = min(due, core.health.stall_at)
     if core.apps.paced:
         due = drain_stats.run(core, due, now)
     if core.delayed.order:
@@ -76,7 +77,7 @@ def run_timers(core: Core, now: i64) -> None:
         elif kind == PACED:
             core.retry = True
         elif kind == SEGMENT_EXPIRED:
-            segment = core.segments.get(id)
+            segment = core.log.segments.get(id)
             if segment is not None and segment.expires <= now:
                 request(core, Reading(None, [segment], 0, EXPIRED))
 
@@ -125,7 +126,7 @@ def check_clients(core: Core, now: i64) -> None:
     for c in silent:
         if c.connected:
             name = c.session.client_id if c.session is not None else c.peer
-            core.log.append(f"{name} was silent for longer than its keep alive allows: closed")
+            core.log_lines.append(f"{name} was silent for longer than its keep alive allows: closed")
             if c.seen is not None:
                 c.seen.silences += 1
         if c.remote is not None:
@@ -142,9 +143,9 @@ def expire_retained(core: Core, now: i64) -> None:
 
 def check_disk(core: Core, now: i64) -> None:
     """Give up on publishes that have waited too long for a failing disk."""
-    if core.stall_at and core.flying is None:
+    if core.health.stall_at and core.flying is None:
         worked(core, False)
-    if core.error_since:
+    if core.health.error_since:
         for commit in (core.flying, core.commit):
             if commit is not None and commit.acks and not commit.waits_since:
                 commit.waits_since = now
@@ -160,7 +161,7 @@ def check_hang(core: Core, now: i64) -> None:
     if flying is not None and flying.submitted and not flying.hangs and now - flying.since >= HANG_MS:
         flying.hangs = True
         core.alarms.append("the disk does not answer")
-    if core.error_since or (flying is not None and flying.hangs):
+    if core.health.error_since or (flying is not None and flying.hangs):
         release_pongs(core)
 
 
@@ -168,10 +169,9 @@ def failed(core: Core, text: str, now: i64) -> None:
     """The commit did not get to the disk: it is tried again; publishers wait."""
     flying = core.flying
     assert flying is not None
-    if not core.error_since:
-        core.error_since = now
+    if not core.health.error_since:
         core.alarms.append(f"the store fails: {text}")
-    core.store_error = text
+    core.health.failed(text, now)
     if flying.compacted:
         compaction.undo(core, flying)
         core.quota.retry_at = now + CHECK_MS
@@ -227,7 +227,7 @@ def abandon(core: Core, commit: Commit, now: i64) -> None:
             b = backlog_of(t)
             if b is not None:
                 drop_entry(core, b, m, DISK, now)
-    staged = [s for s in core.by_sid.values() if s.staged and unstage(core, s, refused, now)]
+    staged = [s for s in core.by_sid.values() if s.inflight.staged and unstage(core, s, refused, now)]
     commit.messages = stay
     commit.bytes = sum([m.size + 32 for m in stay])
     commit.waits_since = 0
@@ -253,13 +253,9 @@ def forget_incoming(core: Core, s: Session, number: int) -> None:
 
 def unstage(core: Core, s: Session, refused: set[int], now: i64) -> bool:
     """Take back QoS 2 deliveries of what is refused; those of messages on disk wait. True when some were."""
-    gone = [d for d in s.inflight.values() if d.state == STAGED and d.message.seq in refused]
+    gone = [d for d in s.inflight.by_id.values() if d.state == STAGED and d.message.seq in refused]
     for d in gone:
-        s.staged -= 1
-        packet_id: int = d.packet_id
-        del s.inflight[packet_id]
-        if d.counted:
-            s.used -= 1
+        s.inflight.remove(d)
         drop(core, s, d, DISK, now)
     return len(gone) > 0
 

@@ -5,8 +5,9 @@ from gateway.core.log.group_commit import left, sid_of
 from gateway.core.log.priority_queues import drops, in_memory
 from gateway.core.log.readahead import target_of
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import RELEASING, STAGED
 from gateway.core.model.record_format import Entry
-from gateway.core.model.session import RELEASING, STAGED, Backlog, Delivery
+from gateway.core.model.session import Backlog, Delivery
 from tests.memory import DictStore, entries
 
 Place = tuple[int, int, int]  # position, segment, size
@@ -15,13 +16,13 @@ Place = tuple[int, int, int]  # position, segment, size
 def log_of(core: Core, store: DictStore) -> dict[int, list[Place]]:
     """For each sid what the log holds for it, settled or not."""
     found: dict[int, list[Place]] = {}
-    for id, segment in core.segments.items():
+    for id, segment in core.log.segments.items():
         for part in range(id, segment.upto + 1):
             if part in store.segments:
                 for e in entries(store.segments[part][2]):
                     for sid in [stored.sid for stored in e.targets] + reached_back(core, e):
                         found.setdefault(sid, []).append((int(e.message.seq), id, int(e.message.size)))
-    waiting = [*core.commit.messages, *core.hold]
+    waiting = [*core.commit.messages, *core.log.deferred]
     if core.flying is not None and core.flying.segment is not None and core.flying.segment.id not in store.segments:
         waiting += core.flying.messages
     for m in waiting:
@@ -48,11 +49,11 @@ def audit(core: Core, store: DictStore) -> None:
         audit_backlog(core, b, log.get(b.sid, []))
         for id, n in b.owed.items():
             pending[id] = pending.get(id, 0) + n
-    for id, segment in core.segments.items():
+    for id, segment in core.log.segments.items():
         assert segment.pending == pending.get(id, 0), f"segment {id} pends {segment.pending}, owed {pending.get(id, 0)}"
         assert segment.pending or not segment.committed, f"segment {id} is kept for nobody"
     audit_sessions(core)
-    assert len(core.timers) <= 64 + 4 * (len(core.by_sid) + len(core.segments))
+    assert len(core.timers) <= 64 + 4 * (len(core.by_sid) + len(core.log.segments))
 
 
 def audit_backlog(core: Core, b: Backlog, places: list[Place]) -> None:
@@ -82,7 +83,7 @@ def audit_backlog(core: Core, b: Backlog, places: list[Place]) -> None:
                 owed[id] = owed.get(id, 0) + 1
     for seq, d in flying.items():
         segment = d.message.segment
-        if seq not in placed and (segment is None or segment.id not in core.segments):  # given up with its commit
+        if seq not in placed and (segment is None or segment.id not in core.log.segments):  # given up with its commit
             count += 1
             size += int(d.message.size)
             if segment is not None:
@@ -98,21 +99,23 @@ def audit_backlog(core: Core, b: Backlog, places: list[Place]) -> None:
 
 def audit_sessions(core: Core) -> None:
     unsent = sum(int(c.unsent) for c in core.clients)
-    assert core.waiting == unsent + sum(int(s.queue_bytes) for s in core.by_sid.values())
+    assert core.waiting == unsent + sum(int(s.queue.bytes) for s in core.by_sid.values())
     for s in core.by_sid.values():
-        counted = [d for d in s.inflight.values() if d.counted]
-        assert s.used == len(counted), f"{s.client_id}: {s.used} slots, {len(counted)} in use"
-        assert s.staged == len([d for d in s.inflight.values() if d.state == STAGED]), s.client_id
-        assert len(set(s.resend)) == len(s.resend), f"{s.client_id}: to be sent again twice"
+        counted = [d for d in s.inflight.by_id.values() if d.counted]
+        assert s.inflight.used == len(counted), f"{s.client_id}: {s.inflight.used} slots, {len(counted)} in use"
+        assert s.inflight.staged == len([d for d in s.inflight.by_id.values() if d.state == STAGED]), s.client_id
+        assert len(set(s.inflight.resend)) == len(s.inflight.resend), f"{s.client_id}: to be sent again twice"
         waiting = in_memory(s)
-        assert s.ranked == sum(len(r.queue) + len(r.queue0) for r in s.ranks or []), f"{s.client_id}: {s.ranked} ranked"
-        assert s.queue_bytes == sum(int(d.message.size) for d in waiting), s.client_id
+        assert s.queue.prioritized == sum(len(r.qos12) + len(r.qos0) for r in s.ranks or []), (
+            f"{s.client_id}: {s.queue.prioritized} ranked"
+        )
+        assert s.queue.bytes == sum(int(d.message.size) for d in waiting), s.client_id
         here = len(s.inflight) + len(waiting)
         dying = [one for one in [*core.uplinks.dead, *core.uplinks.buried] if one.session is s]
         for b in s.backlogs():
             here += int(b.count) - len(b.held)
             here += len([one for one in dying if one.delivery.backlog is b and one.delivery.held])
-            here -= len([d for d in s.inflight.values() if d.backlog is b and not_started(d)])
+            here -= len([d for d in s.inflight.by_id.values() if d.backlog is b and not_started(d)])
         lost = int(s.matched) - int(s.settled) - here - sum(drops(core, s).values())
         assert lost == 0, f"{s.client_id}: {lost} messages are nowhere"
 
@@ -124,12 +127,12 @@ def not_started(d: Delivery) -> bool:
 
 def audit_idle(core: Core, store: DictStore) -> None:
     """All was delivered and committed: nothing is left behind."""
-    assert not core.segments, f"segments kept for nobody: {list(core.segments)}"
+    assert not core.log.segments, f"segments kept for nobody: {list(core.log.segments)}"
     assert not store.segments, f"segments on disk for nobody: {list(store.segments)}"
-    assert not core.hold
+    assert not core.log.deferred
     assert not core.parked
     for s in core.by_sid.values():
-        assert not s.inflight, f"{s.client_id}: in flight {list(s.inflight)}"
+        assert not s.inflight, f"{s.client_id}: in flight {list(s.inflight.by_id)}"
         assert not in_memory(s), s.client_id
         assert not s.awaiting, s.client_id
     for b in all_backlogs(core):

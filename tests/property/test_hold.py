@@ -137,8 +137,8 @@ class Walk:
         for publisher in self.publishers:
             self.promised.update(publisher.look())
         core = self.broker.router.core
-        self.held = max(self.held, len(core.hold))
-        assert core.hold_bytes == sum(message.size for message in core.hold)
+        self.held = max(self.held, len(core.log.deferred))
+        assert core.log.deferred_bytes == sum(message.size for message in core.log.deferred)
 
     def publish(self) -> None:
         publisher = self.chance.choice(self.publishers)
@@ -228,8 +228,8 @@ class Walk:
             assert not publisher.flight
         self.broker.advance(3000)
         core = self.broker.router.core
-        assert not core.hold
-        assert core.hold_bytes == 0
+        assert not core.log.deferred
+        assert core.log.deferred_bytes == 0
         assert not self.broker.store.segments
         self.crash()
 

@@ -160,7 +160,7 @@ class Witness(Loop):
             assert not again, f"{r.name}: repeated without DUP"
         if p["qos"] == 2:
             assert pid not in r.recs, f"{r.name}: PUBLISH again after PUBREC"
-            held = self.router.core.sessions[r.name].inflight[pid]
+            held = self.router.core.sessions[r.name].inflight.by_id[pid]
             if r.persistent and held.backlog is not None:  # None: to a group from before a durable member joined it
                 self._check_state(r.name, "sent", pid, True)
         if p["qos"] == 1 or pid not in r.known:

@@ -13,6 +13,7 @@ from gateway.core.base.counters import BACKPRESSURE
 from gateway.core.base.fifo import Fifo
 from gateway.core.inbound import publish, rate_limit
 from gateway.core.model.broker_state import Core
+from gateway.core.model.read_gate import PUBLISHES_PAUSED
 from gateway.core.model.session import COMMIT, FULL, RATE, Client, Paused, Session
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import PUBLISH, Packet, Publish
@@ -78,10 +79,10 @@ def _gate(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
     was_reading = paused.reads_on
     paused.reads_on = paused.goodbye is None and not brief and (paused.shedding or _has_room(core, s, paused))
     if not paused.reads_on:
-        core.block(c)
+        c.gate.close(PUBLISHES_PAUSED)
     elif not was_reading:
         c.heard = now
-        core.unblock(c)
+        core.unblock(c, PUBLISHES_PAUSED)
 
 
 def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet | None:
@@ -111,7 +112,7 @@ def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet
     del core.parked[c]
     if not paused.reads_on:
         c.heard = now
-        core.unblock(c)
+        core.unblock(c, PUBLISHES_PAUSED)
     return paused.goodbye
 
 
@@ -122,7 +123,7 @@ def defers_disconnect(core: Core, c: Client, p: Packet) -> bool:
         return False
     paused.goodbye = p
     paused.reads_on = False
-    core.block(c)
+    c.gate.close(PUBLISHES_PAUSED)
     return True
 
 

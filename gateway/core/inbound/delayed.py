@@ -88,7 +88,9 @@ def run(core: Core, due: i64, now: i64) -> i64:
         if may_publish_now(core, client_id, delayed_publisher(packed), topic):
             publish(core, m, core.sessions.get(client_id), now)
         else:
-            core.log.append(f"delayed message of {quoted(client_id)} dropped: it may no longer publish on {topic}")
+            core.log_lines.append(
+                f"delayed message of {quoted(client_id)} dropped: it may no longer publish on {topic}"
+            )
             core.ledger.drop(0, ACL, 1)
     return min(due, d.order[0][0]) if d.order else due
 

@@ -2,23 +2,21 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import ACL, DELAYED, DISK, LOOP, RETAINED_FULL
+from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL
 from gateway.core.base.limits import PUSH_BACK
-from gateway.core.base.loop_prevention import is_from
-from gateway.core.inbound import delayed
-from gateway.core.inbound.publisher_acks import release_acks
+from gateway.core.inbound import delayed, uplink_filter
+from gateway.core.inbound.publisher_acks import acknowledge, again, release_acks
 from gateway.core.log.deferred_write import commit_all, may_hold
 from gateway.core.log.quota_shares import admits_retained
-from gateway.core.log.write_stall import disk_behind, must_wait, no_room, waiting_bytes
+from gateway.core.log.write_stall import disk_behind, must_wait, no_room, overdrawn, waiting_bytes
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
-from gateway.core.model.message import Message, PendingAck
+from gateway.core.model.message import Message
 from gateway.core.model.session import COMMIT, FULL, Client, Route, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, DBIRTH, Source
 from gateway.core.outbound.flush_policy import hold_back
 from gateway.core.outbound.memory_queue import queue_full
 from gateway.core.outbound.send import congest
-from gateway.core.outbound.uplink_nack import too_large
 from gateway.core.routing.fanout import (
     deliver_all,
     deliver_kept,
@@ -33,7 +31,7 @@ from gateway.core.sparkplug.births import keep_birth
 from gateway.core.sparkplug.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
-from gateway.mqtt.packets import PUBACK, PUBCOMP, PUBREC, V5, Ack, Publish
+from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
 from gateway.mqtt.reasons import (
     NO_MATCHING_SUBSCRIBERS,
     NOT_AUTHORIZED,
@@ -52,7 +50,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         raise ProtocolError("empty topic without an alias")
     if p.subscription_identifiers is not None:
         raise ProtocolError("a client must not send subscription identifiers")  # [MQTT-3.3.4-6]
-    if len(core.uplinks.mark) and came_round(core, c, s, p):
+    if len(core.uplinks.mark) and uplink_filter.consumes(core, c, s, topic, p):
         return
     route = c.routes.get(topic)
     if route is None or route.generation != core.trie.generation:
@@ -82,25 +80,6 @@ def by_alias(core: Core, c: Client, p: Publish) -> bytes:
     if topic is None:
         raise ProtocolError("unknown topic alias")
     return topic
-
-
-def came_round(core: Core, c: Client, s: Session, p: Publish) -> bool:
-    """Whether it was handed on by this gateway before, or is too large: it is acknowledged, and given to nobody."""
-    remote = c.remote
-    if remote is not None:
-        remote.received += 1
-    if not p.cut and (not p.props or not is_from(p.props, core.uplinks.mark)):
-        return False
-    if p.qos == 2 and p.packet_id in s.awaiting:
-        again(core, c, s, p.packet_id)
-        return True
-    if p.cut and remote is not None:
-        too_large(core, remote, p)
-    else:
-        core.ledger.drop(0, LOOP, 1)
-    if p.qos:
-        acknowledge(core, c, s, p, False, 0)
-    return True
 
 
 def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
@@ -163,11 +142,7 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
     core.ledger.received_qos0 += 1
     core.ledger.received_bytes_qos0 += len(p.frame) - p.body
     if route.closed:
-        remote = c.remote
-        if remote is not None and route.name == remote.login.beat_topic:
-            core.uplinks.came_back(remote.login.uplink, p.payload)
-        else:
-            closed0(core, s, route, p, now)
+        closed0(core, s, route, p, now)
         return
     m = message_of(core, route, p, now)
     if p.retain:
@@ -178,49 +153,79 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
             retain(core, route, m)
         core.lazy(now)
     if source is not None and ingested:
-        ingest0(core, c, s, route, source, p, m, now)
-    elif p.retain or p.alias or route.groups or route.renamed or core.limits.upgrade_qos:
-        if not deliver_all(core, route, m, s, False, now):
-            core.ledger.no_subscriber += 1
-    else:
+        ingest(core, c, s, route, source, p, m, now)
+    elif _forwards_frame(core, route, p):
         publish0(core, c, s, route, p, False, now)
+    elif not deliver_all(core, route, m, s, False, now):
+        core.ledger.no_subscriber += 1
 
 
 def pushes_back(core: Core, route: Route, p: Publish, ingested: bool, now: i64) -> bool:
     """The disk takes nothing now: whether a QoS 0 publish waits for it, since it cannot be refused."""
     if ingested and route.durable:
         return not core.in_trouble(now)
-    return (p.retain or route.delayed) and not core.error_since and waiting_bytes(core) > core.limits.pending_bytes_max
+    return (
+        (p.retain or route.delayed)
+        and not core.health.error_since
+        and waiting_bytes(core) > core.limits.pending_bytes_max
+    )
 
 
-def ingest0(core: Core, c: Client, s: Session, route: Route, source: Source, p: Publish, m: Message, now: i64) -> None:
-    """A node's message of QoS 0: the log keeps it as QoS 1 for persistent sessions, the others get it as it is."""
-    late = arrive(core, c, source, m.payload, 0, now)
-    id = core.next_seq
-    if route.durable:
-        if no_room(core):
-            lose(core, route, s)
-        else:
-            raised = enclosed(core, m, late, now)
-            hold = core.limits.bridge_elide and may_hold(core, route.durable)
-            deliver_kept(core, route, raised, s, hold, now)
-    if p.retain or p.alias or route.groups or route.renamed or core.limits.upgrade_qos:
+def ingest(
+    core: Core,
+    c: Client | None,
+    s: Session | None,
+    route: Route,
+    source: Source,
+    p: Publish | None,
+    m: Message,
+    now: i64,
+) -> None:
+    """Publish a Sparkplug node's message of any QoS. ``c`` and ``p`` are None for a will."""
+    late = arrive(core, c, source, m.payload, m.qos, now)
+    if c is None or s is None or p is None:
+        # A will may have the same bytes as the last one, but another connection has ended.
+        _log_upgraded(core, s, route, m, LIVE if late == REPEATED else late, now)
         deliver_rest(core, route, m, s, now)
-        if not route.targets and not route.groups:
-            core.ledger.no_subscriber += 1
+        return
+    offset = core.log.next_seq
+    if late == REPEATED:
+        commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability
+        acknowledge(core, c, s, p, True, 0)
+    elif p.qos:
+        _route12(core, c, s, route, p, enclosed(core, m, late, now) if route.durable else m, m, now)
     else:
-        publish0(core, c, s, route, p, True, now)
-    after_birth(core, source, m.payload, late, id, now)
-
-
-def after_birth(core: Core, source: Source, payload: bytes, late: i64, id: i64, now: i64) -> None:
+        _log_upgraded(core, s, route, m, late, now)
+        if _forwards_frame(core, route, p):
+            publish0(core, c, s, route, p, True, now)
+        elif route.targets or route.groups:
+            deliver_rest(core, route, m, s, now)
+        else:
+            core.ledger.no_subscriber += 1
     if late == LIVE and source.kind <= DBIRTH:
-        keep_birth(core, source, payload, id, now)
+        keep_birth(core, source, m.payload, offset, now)
+
+
+def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late: i64, now: i64) -> None:
+    """Give durable queues a Sparkplug will or QoS 0 message, upgraded to at least QoS 1."""
+    if not route.durable:
+        return
+    if overdrawn(core) or (not m.promised and disk_behind(core)):
+        lose(core, route, s)
+        return
+    upgraded = enclosed(core, m, late, now)
+    upgraded.promised = m.promised
+    defer = not m.promised and core.limits.bridge_elide and may_hold(core, route.durable)
+    deliver_kept(core, route, upgraded, s, defer, now)
+
+
+def _forwards_frame(core: Core, route: Route, p: Publish) -> bool:
+    return not (p.retain or p.alias or route.groups or route.renamed or core.limits.upgrade_qos)
 
 
 def goes_on(core: Core, route: Route, p: Publish) -> bool:
     """The store fails, but this one needs no disk as long as its receivers are prompt."""
-    return core.error_since != 0 and p.qos == 1 and not p.retain and may_hold(core, route.durable)
+    return core.health.error_since != 0 and p.qos == 1 and not p.retain and may_hold(core, route.durable)
 
 
 def give_up(core: Core, c: Client, s: Session, p: Publish) -> None:
@@ -242,7 +247,7 @@ def queues_push_back(core: Core, route: Route, p: Publish) -> bool:
 
 def wait_for_store(core: Core, c: Client) -> None:
     quota: i64 = core.limits.store_bytes_max
-    lasting = core.error_since != 0 or (quota != 0 and core.quota.fill(quota) >= quota)
+    lasting = core.health.error_since != 0 or (quota != 0 and core.quota.fill(quota) >= quota)
     core.pause(c, FULL if lasting else COMMIT)
 
 
@@ -355,24 +360,19 @@ def publish12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: 
         return
     received12(core, p)
     m = message_of(core, route, p, now)
-    plain = m
     source = route.source
-    late: i64 = LIVE
-    id = core.next_seq
     if source is not None and source.kind < COMMAND:
-        late = arrive(core, c, source, m.payload, p.qos, now)
-        if late == REPEATED:
-            commit_all(core)  # the first one may be among them, and the answer says that it is kept
-            acknowledge(core, c, s, p, True, 0)
-            return
-        if route.durable:
-            m = enclosed(core, m, late, now)
+        ingest(core, c, s, route, source, p, m, now)
+    else:
+        _route12(core, c, s, route, p, m, m, now)
+
+
+def _route12(core: Core, c: Client, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64) -> None:
+    """Deliver and acknowledge ``m``. ``plain`` is the version to retain, without ingest properties."""
     if p.retain:
         retain(core, route, plain)
     elif p.qos == 1 and route.durable:
         publish_kept(core, c, s, route, m, p.packet_id, now)
-        if source is not None:
-            after_birth(core, source, plain.payload, late, id, now)
         return
     matched = deliver_all(core, route, m, s, False, now)
     reason = 0
@@ -381,8 +381,6 @@ def publish12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: 
         if c.version == V5 and c.remote is None:  # a client does not say so [MQTT-3.4.2-1]
             reason = NO_MATCHING_SUBSCRIBERS
     acknowledge(core, c, s, p, m.seq != 0 or p.retain, reason)
-    if source is not None:
-        after_birth(core, source, plain.payload, late, id, now)
 
 
 def publish_kept(core: Core, c: Client, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
@@ -395,57 +393,6 @@ def publish_kept(core: Core, c: Client, s: Session, route: Route, m: Message, pa
     deliver_all(core, route, m, s, may_hold(core, route.durable), now)
     if m.seq == 0:  # nobody but its publisher, who does not want it
         m.done = True
-        release_acks(core, c)
-
-
-def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reason: int) -> None:
-    """PUBACK or PUBREC, in the order of the PUBLISHes, once what it promises is kept."""
-    type = PUBACK
-    queue = c.acks
-    if p.qos == 2:
-        type = PUBREC
-        queue = c.recs
-        if reason < 0x80:
-            if s.durable:
-                core.dirty_session(s)
-                disk = True
-            s.awaiting[p.packet_id] = core.commit.number if disk else 0
-    if not disk and not queue:
-        if type == PUBACK:
-            core.ledger.puback_sent += 1
-        else:
-            core.ledger.pubrec_sent += 1
-        if reason == 0 and type == PUBACK:
-            c.out.write_puback(p.packet_id)
-            core.touch(c)
-        else:
-            core.send(c, encode_ack(type, p.packet_id, reason, c.version))
-        return
-    a = PendingAck(c, type, p.packet_id)
-    a.reason = reason
-    queue.append(a)
-    if type == PUBACK:
-        c.unacked += 1
-    if disk:
-        core.commit.acks.append(a)
-        core.commit.urgent = True
-    else:
-        a.done = True
-
-
-def again(core: Core, c: Client, s: Session, packet_id: int) -> None:
-    """A QoS 2 PUBLISH that came before: PUBREC again, delivered no second time."""
-    number = s.awaiting[packet_id]
-    a = PendingAck(c, PUBREC, packet_id)
-    c.recs.append(a)
-    flying = core.flying
-    if number > core.durable_commit:
-        if flying is not None and number == flying.number:
-            flying.acks.append(a)
-        else:
-            core.commit.acks.append(a)
-    else:
-        a.done = True
         release_acks(core, c)
 
 

@@ -40,7 +40,7 @@ def may_go_on(core: Core, c: Client, s: Session, m: Meter, now: i64) -> bool:
         return True
     if not c.slowed:
         c.slowed = True
-        core.log.append(f"{s.client_id}: publishes faster than its rate limit: read more slowly")
+        core.log_lines.append(f"{s.client_id}: publishes faster than its rate limit: read more slowly")
     core.pause(c, RATE).due = now + wait
     core.timer(now + wait, PACED, s.sid)
     return False

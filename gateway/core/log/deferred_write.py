@@ -8,7 +8,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import add
 from gateway.core.log.group_commit import commit, enter, in_order, left, pack_targets, sid_of
 from gateway.core.log.priority_queues import idle
@@ -27,7 +26,7 @@ def may_hold(core: Core, targets: list[Target]) -> bool:
     """
     limits = core.limits
     window_ms: i64 = limits.commit_window_ms
-    if window_ms == 0 or core.hold_bytes >= limits.hold_bytes_max or limits.log_keep_bytes:
+    if window_ms == 0 or core.log.deferred_bytes >= limits.hold_bytes_max or limits.log_keep_bytes:
         return False
     for t in targets:
         s = t.owner
@@ -35,37 +34,43 @@ def may_hold(core: Core, targets: list[Target]) -> bool:
             return False  # a QoS 2 delivery has its own way to the disk
         c = s.client
         b = t.backlog
-        if c is None or b is None or not b.live or not c.connected or c.congested or s.staged or s.resend:
+        if (
+            c is None
+            or b is None
+            or not b.live
+            or not c.connected
+            or c.congested
+            or s.inflight.staged
+            or s.inflight.resend
+        ):
             return False
-        if s.ranks is not None and (s.used >= c.window or not idle(s)):
+        if s.ranks is not None and (s.inflight.used >= c.window or not idle(s)):
             return False
         ahead: i64 = len(b.ram)
         if ahead and b.ram.head().message.waits:
             return False
-        if s.used >= c.window and (ahead + 1) * 2000 > s.rate * window_ms:
+        if s.inflight.used >= c.window and (ahead + 1) * 2000 > s.rate * window_ms:
             return False
     return True
 
 
 def keep(core: Core, m: Message, now: i64) -> None:
     m.until = now + core.limits.commit_window_ms
-    if not core.hold:
+    if not core.log.deferred:
         core.wake(m.until)
-    core.hold.append(m)
-    core.hold_bytes += m.size
+    core.log.defer(m)
 
 
 def expire(core: Core, now: i64) -> None:
     """The window of the oldest is over: those who have not answered are slow, and it goes to the disk."""
-    hold = core.hold
+    hold = core.log.deferred
     late = False
     longer: list[Message] = []
     while hold and (hold.head().missing == 0 or hold.head().until <= now):
-        m = hold.popleft()
+        m = core.log.pop_deferred()
         if m.missing and core.engine.client is not None and only_engine(core, m):
             longer.append(m)
             continue
-        core.hold_bytes -= m.size
         if m.missing == 0:
             continue
         for t in left(m):
@@ -79,7 +84,7 @@ def expire(core: Core, now: i64) -> None:
         in_order(core)
     for m in longer:
         m.until = now + core.limits.commit_window_ms
-        hold.append(m)
+        core.log.defer(m)
 
 
 def only_engine(core: Core, m: Message) -> bool:
@@ -92,9 +97,8 @@ def only_engine(core: Core, m: Message) -> bool:
 
 def commit_all(core: Core) -> None:
     """Nothing is held back any longer."""
-    while core.hold:
-        m = core.hold.popleft()
-        core.hold_bytes -= m.size
+    while core.log.deferred:
+        m = core.log.pop_deferred()
         if m.missing:
             commit(core, m)
     in_order(core)
@@ -102,19 +106,18 @@ def commit_all(core: Core) -> None:
 
 def harvest(core: Core, sid: int) -> None:
     """This session cannot answer any more: what it has not acknowledged goes to the disk now."""
-    kept: Fifo[Message] = Fifo()
-    for m in core.hold:
+    kept: list[Message] = []
+    for m in core.log.deferred:
         waits = False
         if m.missing:
             for t in left(m):
                 if sid_of(t) == sid:
                     waits = True
         if waits:
-            core.hold_bytes -= m.size
             commit(core, m)
         else:
             kept.append(m)
-    core.hold = kept
+    core.log.set_deferred(kept)
     in_order(core)
 
 

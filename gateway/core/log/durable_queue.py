@@ -8,8 +8,9 @@ from gateway.core.log.group_commit import backlog_of, done, thin
 from gateway.core.log.segments import settle as settle_segment
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.session import AHEAD_MAX, LANE, RELEASED, SENT, STAGED, Backlog, Delivery, Session, Target
+from gateway.core.model.session import AHEAD_MAX, LANE, Backlog, Delivery, Session, Target
 
 
 def online(b: Backlog) -> bool:
@@ -48,7 +49,7 @@ def add(core: Core, b: Backlog, m: Message, t: Target) -> None:
     else:
         b.live = False
         b.loaded = m.seq - 1
-        b.read_to = core.next_segment - 1
+        b.read_to = core.log.next_segment - 1
 
 
 def push(b: Backlog, d: Delivery) -> None:
@@ -180,7 +181,7 @@ def unload(core: Core, b: Backlog) -> None:
         first = b.ram.head().message
         segment = first.segment
         b.loaded = first.seq - 1
-        b.read_to = segment.id - 1 if segment is not None else core.next_segment - 1
+        b.read_to = segment.id - 1 if segment is not None else core.log.next_segment - 1
         for d in b.ram:
             if d.packet_id and d.state == SENT:
                 b.restored[d.message.seq] = d
@@ -198,18 +199,16 @@ def in_ram(b: Backlog, segment: Segment) -> int:
 def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
     """Stop retransmitting a delivery that holds no window slot. QoS 2 still gets its PUBREL, which frees the id."""
     packet_id: int = d.packet_id
-    if d.state == STAGED:
-        s.staged -= 1
     if d.qos == 2 and d.state == SENT:
         rest = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
         rest.state = RELEASED
         rest.packet_id = packet_id
-        s.inflight[packet_id] = rest
+        s.inflight.add(rest)
         s.matched += 1  # its PUBCOMP will count as an acknowledgement
         if s.client is not None and s.client.connected:
-            s.resend.append(packet_id)
+            s.inflight.schedule_resend(packet_id)
     else:
-        del s.inflight[packet_id]
+        s.inflight.remove(d)
     core.dirty_session(s)
 
 
@@ -299,7 +298,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     n += gaps.drop_all(core, b, reason, now)
     core.read_errors.retries.pop(b, None)
     for id, owed in list(b.owed.items()):
-        segment = core.segments.get(id)
+        segment = core.log.segments.get(id)
         if segment is not None:
             core.quota.sparse[id] = segment
             segment.pending -= owed
@@ -312,7 +311,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
             unpin(core, segment, now)
         h.left = []
     b.ended = True
-    for messages in (list(core.hold), core.commit.messages):
+    for messages in (list(core.log.deferred), core.commit.messages):
         for m in messages:
             if m.missing and b.sid not in (m.gone or ()) and any(backlog_of(t) is b for t in m.targets):
                 m.dropped = True

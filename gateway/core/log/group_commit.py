@@ -2,10 +2,10 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.fifo import Fifo
 from gateway.core.base.store_batch import Batch
 from gateway.core.model.broker_state import Commit, Core
-from gateway.core.model.message import Message, Segment
+from gateway.core.model.inflight import RELEASING, SENT
+from gateway.core.model.message import Message
 from gateway.core.model.record_format import (
     SessionState,
     TargetSet,
@@ -17,7 +17,7 @@ from gateway.core.model.record_format import (
     pack_target,
 )
 from gateway.core.model.replay_filter import History
-from gateway.core.model.session import LANE, RELEASING, SENT, Backlog, Session, Target
+from gateway.core.model.session import LANE, Backlog, Session, Target
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 
 
@@ -67,8 +67,7 @@ def packed_from(targets: list[Target], at: int, end: int) -> bytes:
 
 def enter(core: Core, m: Message, targets: list[Target], key: bytes) -> None:
     """Give ``m`` its position in the log; commit() or hold.keep() must follow at once."""
-    m.seq = core.next_seq
-    core.next_seq += 1
+    m.seq = core.log.take_offset()
     m.targets = targets
     m.key = key
     m.missing = len(targets)
@@ -95,9 +94,9 @@ def done(core: Core, m: Message, sid: int) -> None:
             m.gone.append(sid)
     else:
         answer(core, m)
-        hold = core.hold
+        hold = core.log.deferred
         while hold and hold.head().missing == 0:
-            core.hold_bytes -= hold.popleft().size
+            core.log.pop_deferred()
 
 
 def answer(core: Core, m: Message) -> None:
@@ -143,12 +142,12 @@ def state_of(core: Core, s: Session) -> bytes:
     b = s.backlog
     if b is not None:
         fill_cursor(core, b, row)
-    row.id_end = s.id_wanted
+    row.id_end = s.packet_ids.wanted
     row.user = s.user
     row.proof = s.proof
     if b is not None and b.history is not None:
         fill_history(core, b, b.history, row)
-    for d in s.inflight.values():
+    for d in s.inflight.by_id.values():
         if d.qos == 2:
             if d.state >= RELEASING or (d.state == SENT and d.backlog is not None and d.backlog.sid == 0):  # or evicted
                 row.released.append(d.packet_id)
@@ -171,7 +170,7 @@ def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
 
 def prune(core: Core, b: Backlog) -> None:
     """Move the cursor up to what is still owed and forget what it has passed."""
-    b.cursor = b.lowest(core.next_seq) - 1
+    b.cursor = b.lowest(core.log.next_seq) - 1
     if b.ahead:
         cursor: int = b.cursor
         b.ahead = {seq for seq in b.ahead if seq > cursor}
@@ -180,12 +179,12 @@ def prune(core: Core, b: Backlog) -> None:
 def thin(core: Core, b: Backlog) -> None:
     """One message that is never acknowledged holds the cursor: keep of what is settled only what the log has."""
     prune(core, b)
-    newest: i64 = core.next_seq
+    newest: i64 = core.log.next_seq
     flying = core.flying
-    for messages in (flying.messages if flying is not None else [], core.commit.messages, list(core.hold)):
+    for messages in (flying.messages if flying is not None else [], core.commit.messages, list(core.log.deferred)):
         for m in messages:
             newest = min(newest, m.seq)
-    spans = sorted([(one.first, one.last) for one in [*core.segments.values(), *core.kept.segments.values()]])
+    spans = sorted([(one.first, one.last) for one in [*core.log.segments.values(), *core.log.replayable.values()]])
     kept: set[int] = set()
     at = 0
     reach = 0  # spans overlap where messages were held back
@@ -213,7 +212,7 @@ def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -
 
 def close(core: Core, open: Commit, now: i64) -> None:
     """Make the segment of the messages that somebody still needs."""
-    if core.hold and open.messages:
+    if core.log.deferred and open.messages:
         draw(core, open)
     if open.staged:
         came: int = now + core.nodes.utc_offset_ms
@@ -228,9 +227,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
     open.messages = messages
     if not messages:
         return
-    segment = Segment(core.next_segment)
-    core.next_segment += 1
-    core.segments[segment.id] = segment
+    segment = core.log.new_segment()
     segment.time = now
     segment.since = now
     segment.first = messages[0].seq
@@ -277,7 +274,7 @@ def draw(core: Core, open: Commit) -> None:
                 newest[sid_of(t)] = m.seq
     taken: list[Message] = []
     kept: list[Message] = []
-    held = list(core.hold)
+    held = list(core.log.deferred)
     if core.engine.on:
         held.sort(key=position)  # what waits for an engine stands further behind
     for m in reversed(held):
@@ -300,9 +297,8 @@ def draw(core: Core, open: Commit) -> None:
     kept.reverse()
     if core.engine.on:
         kept.sort(key=until)
-    core.hold = Fifo(kept)
+    core.log.set_deferred(kept)
     for m in taken:
-        core.hold_bytes -= m.size
         commit(core, m)
     in_order(core)
 

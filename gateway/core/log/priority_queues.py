@@ -74,7 +74,7 @@ def lane(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
     r = of(core, s, topic)
     b = r.zero if zero else r.backlog
     if b is None:
-        b = make(s, r, zero, core.next_seq - 1)
+        b = make(s, r, zero, core.log.next_seq - 1)
         core.dirty_backlog(b)  # its row is on disk with its first message
     return b
 
@@ -131,12 +131,12 @@ def drops(core: Core, s: Session) -> dict[str, int]:
 def in_memory(s: Session) -> list[Delivery]:
     """All that waits in memory, QoS 0 first."""
     ranks = s.ranks or []
-    out = list(s.queue0)
+    out = list(s.queue.qos0)
     for r in ranks:
-        out.extend(r.queue0)
-    out.extend(s.queue)
+        out.extend(r.qos0)
+    out.extend(s.queue.qos12)
     for r in ranks:
-        out.extend(r.queue)
+        out.extend(r.qos12)
     return out
 
 
@@ -163,7 +163,7 @@ def first(b: Backlog) -> i64:
 
 
 def waits(core: Core, r: Rank, before: i64) -> bool:
-    if r.queue0 or r.queue:
+    if r.qos0 or r.qos12:
         return True
     return open(core, r.zero, before) or open(core, r.backlog, before)
 
@@ -203,7 +203,7 @@ def barrier(core: Core, s: Session) -> i64:
 
 def idle(s: Session) -> bool:
     """Nothing waits in any rank."""
-    if s.ranked:
+    if s.queue.prioritized:
         return False
     for r in s.ranks or []:
         for b in (r.backlog, r.zero):
@@ -216,7 +216,7 @@ def zero_waits(s: Session) -> bool:
     """QoS 0 is queued somewhere."""
     for r in s.ranks or []:
         z = r.zero
-        if r.queue0 or (z is not None and z.count):
+        if r.qos0 or (z is not None and z.count):
             return True
     return False
 
@@ -227,8 +227,8 @@ def zero_waits(s: Session) -> bool:
 def load(core: Core, snapshot: Snapshot, now: i64) -> None:
     """Another table than before the restart: what is queued goes first."""
     before = snapshot.meta.get(META_CHANGES, "")
-    oldest: int = core.next_seq
-    for segment in core.segments.values():
+    oldest: int = core.log.next_seq
+    for segment in core.log.segments.values():
         oldest = min(oldest, segment.first)
     core.tables = [int(at) for at in str(before).split() if int(at) > oldest]
     if snapshot.meta.get(META_TABLE, "") != core.priorities.text:
@@ -237,7 +237,7 @@ def load(core: Core, snapshot: Snapshot, now: i64) -> None:
 
 def changed(core: Core, now: i64) -> None:
     """Queues that were filled under another table end here."""
-    core.tables.append(core.next_seq)
+    core.tables.append(core.log.next_seq)
     core.commit.meta[META_TABLE] = core.priorities.text
     core.commit.meta[META_CHANGES] = " ".join([str(at) for at in core.tables])
     core.lazy(now)
@@ -255,15 +255,11 @@ def reload(core: Core, now: i64) -> None:
 
 def resort(core: Core, s: Session) -> None:
     waiting = in_memory(s)
-    s.queue.clear()
-    s.queue0.clear()
-    s.ranked = 0
+    s.queue.clear(core, s.ranks)
     enable(core, s)
     ranks = s.ranks
     if ranks is not None:
         for r in ranks:  # all stay: drops were counted there
-            r.queue.clear()
-            r.queue0.clear()
             r.weight = core.priorities.weight(r.priority)
         ranks.sort(key=order)
     for d in waiting:
@@ -277,8 +273,7 @@ def resort(core: Core, s: Session) -> None:
 def put(core: Core, s: Session, d: Delivery) -> None:
     """At the end of the queue of its rank; memory only."""
     if s.ranks is None:
-        (s.queue0 if d.qos == 0 else s.queue).append(d)
+        s.queue.push(core, s.queue.qos0 if d.qos == 0 else s.queue.qos12, d)
         return
     r = of(core, s, d.message.topic)
-    (r.queue0 if d.qos == 0 else r.queue).append(d)
-    s.ranked += 1
+    s.queue.push(core, r.qos0 if d.qos == 0 else r.qos12, d)

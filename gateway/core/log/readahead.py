@@ -65,9 +65,9 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
     flying = core.flying
     if flying is not None:
         from_ram(core, b, flying.messages)
-    from_ram(core, b, sorted([*core.commit.messages, *core.hold], key=position))
+    from_ram(core, b, sorted([*core.commit.messages, *core.log.deferred], key=position))
     b.live = True
-    b.loaded = core.next_seq - 1
+    b.loaded = core.log.next_seq - 1
     return len(b.ram) > 0
 
 
@@ -118,7 +118,7 @@ def current(core: Core, b: Backlog) -> Segment | None:
     """
     segment = b.segment
     if segment is not None and segment.id <= b.read_to + 1 <= segment.upto:
-        if segment.id in b.owed and core.segments.get(segment.id) is segment:
+        if segment.id in b.owed and core.log.segments.get(segment.id) is segment:
             return segment
     ahead = next_segments(core, b, b.read_to)
     if not ahead:
@@ -134,7 +134,7 @@ def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
     size: i64 = 0
     most: i64 = READ_BYTES // 4 if paced(b) or core.memory.tight else READ_BYTES
     for id in b.owed:
-        segment = core.segments.get(id)
+        segment = core.log.segments.get(id)
         if segment is None or segment.upto <= after:
             continue  # None: given up before it was on disk, but for what is in flight
         if not segment.committed:
@@ -293,7 +293,7 @@ def placed(
     data = dict(rows)
     out: list[tuple[Segment, dict[int, Part]]] = []
     for segment in reading.segments:
-        if core.segments.get(segment.id) is segment:
+        if core.log.segments.get(segment.id) is segment:
             ids = reading.ids[bisect_left(reading.ids, segment.id) : bisect_right(reading.ids, segment.upto)]
             out.append((segment, {id: part_of(core, segment, id, data.get(id, b""), b) for id in ids}))
     return out

@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import Subscription
-from gateway.core.log.group_commit import commit, in_order
+from gateway.core.log.deferred_write import commit_all
 from gateway.core.log.readahead import READ_BYTES, has_unreadable, placed, request, retry_later, target_of
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import HISTORY, Core, Reading
@@ -29,17 +29,12 @@ def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> No
     if not filters:
         b.history = None
         return
-    h.end = core.next_seq
+    h.end = core.log.next_seq
     h.filters = filters
     h.rights = s.rights
     h.counting = True
     core.apps.histories[b] = True
-    while core.hold:  # what is held back is of the time before, too
-        m = core.hold.popleft()
-        core.hold_bytes -= m.size
-        if m.missing:
-            commit(core, m)
-    in_order(core)
+    commit_all(core)  # deferred writes belong to the history too
     b.cursor = 0
     reach_back(b)
     core.dirty_session(s)
@@ -68,14 +63,12 @@ def count(core: Core, b: Backlog, now: i64) -> None:
     h = b.history
     if h is None or b.ended:
         return
-    found = [one for one in [*core.segments.values(), *core.kept.segments.values()] if one.committed]
+    found = [one for one in [*core.log.segments.values(), *core.log.replayable.values()] if one.committed]
     h.left = sorted([one for one in found if one.first < h.end and one.last > b.cursor], key=place)
     for segment in h.left:
         segment.pending += 1  # it stays until it is counted
-        if core.kept.segments.pop(segment.id, None) is not None:
-            core.kept.bytes -= segment.bytes
-            core.segments[segment.id] = segment
-    core.segments = dict(sorted(core.segments.items()))
+        core.log.reactivate(segment)
+    core.log.sort()
     go_on(core, b)
 
 

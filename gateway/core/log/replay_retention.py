@@ -12,8 +12,8 @@ SHARE: Final = 90  # percent of the budget that the store may fill before this g
 
 def trim(core: Core, now: i64) -> None:
     """Once a second: the oldest go first."""
-    kept = core.kept
-    if not kept.segments:
+    log = core.log
+    if not log.replayable:
         return
     limits = core.limits
     most: i64 = limits.log_keep_bytes
@@ -21,11 +21,10 @@ def trim(core: Core, now: i64) -> None:
     over: i64 = 0
     if limits.store_bytes_max:
         over = core.quota.used_bytes - core.commit.freed - limits.store_bytes_max * SHARE // 100
-    for id in sorted(kept.segments):
-        segment = kept.segments[id]
-        if kept.bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
+    for id in sorted(log.replayable):
+        segment = log.replayable[id]
+        if log.replayable_bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
             break
-        del kept.segments[id]
-        kept.bytes -= segment.bytes
+        log.release(segment)
         over -= segment.bytes
         delete(core, segment, now)

@@ -62,7 +62,7 @@ def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -
     oldest: list[Segment] = []
     size: i64 = 0
     for id, owed in b.owed.items():
-        segment = core.segments.get(id)
+        segment = core.log.segments.get(id)
         if segment is None or not segment.committed:
             break
         n: i64 = owed - flying.get(id, 0)
@@ -99,7 +99,7 @@ def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
         drop_oldest(core, b, segment, parts, over, RETENTION, now)
     n = before - b.count
     if n:
-        core.log.append(f"unread messages of {s.client_id} fell off its log: {n}")
+        core.log_lines.append(f"unread messages of {s.client_id} fell off its log: {n}")
         begin(core, s, now)
 
 
@@ -130,7 +130,7 @@ def is_next(core: Core, b: Backlog, id: int) -> bool:
     if b.live:
         return False
     for other in b.owed:
-        segment = core.segments.get(other)
+        segment = core.log.segments.get(other)
         if segment is not None and segment.upto > b.read_to:
             return unread(b.read_to, segment).start == id
     return False

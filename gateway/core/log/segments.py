@@ -49,17 +49,14 @@ def absorb(before: Segment, segment: Segment) -> None:
 
 def join(core: Core, open: Commit, segment: Segment) -> Segment:
     """The segment of this commit is on disk: the one that stands for it from now on."""
-    before = core.newest
-    core.newest = segment
+    before = core.log.newest
+    core.log.set_newest(segment)
     if before is None or not fits(core, before, segment):
         return segment
-    if core.segments.get(before.id) is not before:
-        if core.kept.segments.pop(before.id, None) is None:
-            return segment
-        core.kept.bytes -= before.bytes
-        core.segments[before.id] = before
-    core.newest = before
-    del core.segments[segment.id]
+    if core.log.segments.get(before.id) is not before and not core.log.reactivate(before):
+        return segment
+    core.log.set_newest(before)
+    core.log.remove(segment)
     if core.quota.sparse.pop(segment.id, None) is not None or before.pending == 0:
         core.quota.sparse[before.id] = before
     absorb(before, segment)
@@ -82,16 +79,10 @@ def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlo
         return known
     part = Part(segment, NO_RECORDS if segment.holes >> (id - segment.id) & 1 else data)
     if part.damaged or part.unreadable:
-        seal(core, segment)
+        core.log.seal(segment)
     elif b is not None and segment.pending > b.owed.get(segment.id, 0):
         core.unpacked.add(id, part, UNPACKED_BYTES)
     return part
-
-
-def seal(core: Core, segment: Segment) -> None:
-    """Let no later commit join this segment."""
-    if core.newest is segment:
-        core.newest = None
 
 
 def unpin(core: Core, segment: Segment, now: i64) -> None:
@@ -107,13 +98,12 @@ def unread(after: int, segment: Segment) -> range:
 
 def settle(core: Core, segment: Segment, now: i64) -> None:
     """Nobody is owed anything from it: once on disk it is deleted, or held back for who begins with the earliest."""
-    if not segment.committed or segment.id not in core.segments:
+    if not segment.committed or segment.id not in core.log.segments:
         return
-    del core.segments[segment.id]
+    core.log.remove(segment)
     core.quota.sparse.pop(segment.id, None)
     if core.limits.log_keep_bytes and not segment.damaged:
-        core.kept.segments[segment.id] = segment
-        core.kept.bytes += segment.bytes
+        core.log.keep_for_replay(segment)
     else:
         delete(core, segment, now)
 
@@ -127,7 +117,7 @@ def delete(core: Core, segment: Segment, now: i64) -> None:
 
 def written(core: Core, open: Commit, now: i64) -> None:
     """The commit is on disk."""
-    core.durable_commit = open.number
+    core.log.committed(open.number)
     core.nodes.ids_end = max(core.nodes.ids_end, open.ids_end)
     segment = open.segment
     if segment is None:

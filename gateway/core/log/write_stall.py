@@ -10,9 +10,10 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Batch
 from gateway.core.log.group_commit import answer, backlog_of, close, pack, position, prune, rows, sid_of
 from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
+from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_state, unpack_state
-from gateway.core.model.session import LANE, STAGED, Session
+from gateway.core.model.session import LANE, Session
 
 RETRY_MS: Final = 500
 
@@ -25,7 +26,7 @@ def waiting_bytes(core: Core) -> i64:
 
 def disk_behind(core: Core) -> bool:
     """The disk fails, or is behind by as much as may wait in RAM."""
-    return core.error_since != 0 or waiting_bytes(core) > core.limits.pending_bytes_max
+    return core.health.error_since != 0 or waiting_bytes(core) > core.limits.pending_bytes_max
 
 
 def _beyond(core: Core, sixteenths: i64) -> bool:
@@ -60,7 +61,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
     lazy = open.lazy_at != 0 and now >= open.lazy_at
     if not open.urgent and not lazy:
         return None
-    if core.stall_at > now:
+    if core.health.stall_at > now:
         if not lazy and not [w for w in open.waiters if not needs_message(w)]:
             return None
         fresh = Commit(open.number + 1)
@@ -84,7 +85,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
 
 def put_off(core: Core, open: Commit, now: i64) -> None:
     """The store did not take this commit with its messages: now it goes without them."""
-    core.stall_at = now + RETRY_MS
+    core.health.stall(now + RETRY_MS)
     unwritten = {int(m.seq) for m in open.messages}
     take_back(core, open)
     hand_on(core, open, core.commit)
@@ -131,7 +132,7 @@ def take_back(core: Core, open: Commit) -> None:
     for m in open.messages:
         m.segment = None
         still_owed(core, m)
-    core.segments.pop(segment.id, None)
+    core.log.remove(segment)
     core.quota.sparse.pop(segment.id, None)
     open.dead.append(segment.id)  # a sync that failed may have left it on disk all the same
     open.segment = None
@@ -172,7 +173,7 @@ def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
     fresh.delayed = open.delayed
     open.delayed = {}
     if (fresh.retained or fresh.bridge or fresh.delayed) and not fresh.lazy_at:
-        fresh.lazy_at = core.stall_at
+        fresh.lazy_at = core.health.stall_at
     if heavy:  # and so with a will
         for client_id, will in list(open.wills.items()):
             if will is None:
@@ -210,13 +211,13 @@ def needs_message(w: Waiter) -> bool:
         return True
     if w.kind != STAGED_SEND or s is None:
         return False
-    d = s.inflight.get(w.value)
+    d = s.inflight.by_id.get(w.value)
     return d is not None and d.state == STAGED and d.message.segment is None
 
 
 def left_out(core: Core) -> None:
     """Sessions whose rows had to leave something out are written again with the messages."""
-    if core.stall_at:
+    if core.health.stall_at:
         for s in core.by_sid.values():
             if s.durable and waits_for_messages(core, s):
                 core.dirty_session(s)
@@ -225,14 +226,14 @@ def left_out(core: Core) -> None:
 def waits_for_messages(core: Core, s: Session) -> bool:
     if core.commit.number in s.awaiting.values():
         return True
-    return s.staged > 0 and bool([d for d in s.inflight.values() if d.state == STAGED and d.message.segment is None])
+    return s.inflight.staged > 0 and bool(
+        [d for d in s.inflight.by_id.values() if d.state == STAGED and d.message.segment is None]
+    )
 
 
 def worked(core: Core, whole: bool) -> None:
     """The store did what it was asked: trouble is over when that was ``whole``, or when no message waits any more."""
-    if core.error_since and (whole or not carries(core.commit)):
-        core.stall_at = 0
-        core.error_since = 0
-        core.store_error = ""
+    if core.health.error_since and (whole or not carries(core.commit)):
+        core.health.recovered()
         core.retry = True
         core.alarms.append("the store works again")

@@ -6,7 +6,6 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import Ledger
-from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import Limits
 from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
@@ -15,12 +14,14 @@ from gateway.core.model.client_history import Seen
 from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, PendingAck, Segment
+from gateway.core.model.message_log import MessageLog
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
 from gateway.core.model.record_format import TargetSet
 from gateway.core.model.retained import Retained
 from gateway.core.model.session import Backlog, Client, Group, Paused, Route, Session
 from gateway.core.model.sparkplug_nodes import Nodes
+from gateway.core.model.store_health import StoreHealth
 from gateway.core.model.uplink_state import Uplinks
 from gateway.core.model.write_coalescer import FlushCache
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
@@ -38,7 +39,6 @@ REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in t
 # a crash sends over an uplink again what its row does not say: that is written after so many messages, or in a second
 LOOSE_MAX: Final = 16
 LOOSE_MS: Final = 5  # but not more often
-OWED_MAX: Final = 2048  # answers of one connection that wait for a commit
 
 # timers
 SESSION_END: Final = 0
@@ -190,15 +190,6 @@ class Applications:
 
 
 @final
-class Kept:
-    """Segments that are settled and stay for those who begin with the earliest; by id, in the order of settling."""
-
-    def __init__(self) -> None:
-        self.segments: dict[int, Segment] = {}
-        self.bytes: i64 = 0
-
-
-@final
 class Memory:
     """RAM that clients hold, beyond ``Core.waiting``; in bytes."""
 
@@ -266,38 +257,30 @@ class Core:
         self.parked: dict[Client, bool] = {}  # whose PUBLISHes are paused
         self.waiting: i64 = 0  # bytes in RAM for slow clients: queues of memory sessions, what sockets did not take
         self.reads: list[tuple[int, list[int]]] = []
-        self.log: list[str] = []
+        self.log_lines: list[str] = []
         self.alarms: list[str] = []
-        # the log
-        self.next_seq: i64 = 1
+        self.log = MessageLog()
         self.next_sid: int = 1
         self.next_token: int = 1
         self.commit = Commit(1)
         self.flying: Commit | None = None  # handed to the store
-        self.next_segment: int = 1
-        self.hold: Fifo[Message] = Fifo()  # delivered, their inserts held back; in order of their ends
-        self.hold_bytes: i64 = 0
         self.moved: dict[Session, bool] = {}  # something was settled there that no commit has written yet
         self.moved_at: i64 = 0  # gateway ms since when
-        self.durable_commit: int = 0
-        self.segments: dict[int, Segment] = {}  # committed, not settled
-        self.newest: Segment | None = None  # the last that was committed
-        self.kept = Kept()
         self.unpacked = Unpacked()
         self.read_errors = ReadErrors()
         self.readings: dict[int, Reading] = {}
         self.coming: dict[int, Reading] = {}  # by the first id, those of queues that read ahead
         self.needed: dict[int, Segment] = {}  # stored ids to be read at the start
         self.apps = Applications()
-        self.nodes, self.uplinks, self.delayed = Nodes(), Uplinks(), Delayed()
+        self.nodes = Nodes()
+        self.uplinks = Uplinks()
+        self.delayed = Delayed()
         self.engine = EngineState()
         self.feeding: dict[Session, bool] = {}  # that have retained messages to come
         self.quota = Quota()
         self.memory = Memory()
         self.alarmed: dict[str, int] = {}  # subject -> gateway ms of its last alarm
-        self.store_error: str = ""
-        self.error_since: i64 = 0  # gateway ms, 0 = the store works
-        self.stall_at: i64 = 0  # gateway ms until which commits go without messages, 0 = the disk takes them
+        self.health = StoreHealth()
         self.sent_loads: list[tuple[Session, int, int, int]] = []  # QoS 2 in flight, to be read at the start
         # at the start: (queue, stored id) where the cursor stands inside the row -> its messages for that queue
         self.half: dict[tuple[Backlog, int], int] = {}
@@ -329,12 +312,8 @@ class Core:
             c.in_sends = True
             self.sends.append(c)
 
-    def block(self, c: Client) -> None:
-        c.blocked = True
-
-    def unblock(self, c: Client) -> None:
-        if c.blocked and not c.deaf and not c.swamped and (c.paused is None or c.paused.reads_on):
-            c.blocked = False
+    def unblock(self, c: Client, reason: i64) -> None:
+        if c.gate.open(reason):
             self.resumed.append(c)
 
     def pause(self, c: Client, cause: i64) -> Paused:
@@ -355,22 +334,12 @@ class Core:
     def answer_with(self, commit: Commit, c: Client, data: bytes) -> None:
         """With one that may be on its way already."""
         commit.waiters.append(Waiter(SEND, c, None, 0, data))
-        c.owed += 1
-        if c.owed > OWED_MAX:
-            c.swamped = True
-            self.block(c)
+        c.gate.response_deferred()
 
     def answered(self, c: Client) -> None:
         """One of these is done."""
-        c.owed -= 1
-        if c.swamped and c.owed <= OWED_MAX // 2:
-            c.swamped = False
-            self.unblock(c)
-
-    def queued(self, s: Session, size: i64) -> None:
-        """A session's queue in memory grows, or shrinks (below 0), by so many bytes."""
-        s.queue_bytes += size
-        self.waiting += size
+        if c.gate.response_sent():
+            self.resumed.append(c)
 
     def high(self) -> i64:
         """Unsent bytes above which a connection is congested; less for each where too many wait for all."""
@@ -392,7 +361,7 @@ class Core:
             at, kind, id = entry
             s = self.by_sid.get(id)
             if kind == SEGMENT_EXPIRED:
-                segment = self.segments.get(id)
+                segment = self.log.segments.get(id)
                 if segment is not None and at == segment.expires:
                     alive.add(entry)
             elif kind == PACED:
@@ -411,7 +380,7 @@ class Core:
 
     def in_trouble(self, now: i64) -> bool:
         """The store has failed for longer than publishers are held."""
-        return self.error_since != 0 and now - self.error_since >= self.limits.error_hold_ms
+        return self.health.error_since != 0 and now - self.health.error_since >= self.limits.error_hold_ms
 
     def lazy(self, now: i64) -> None:
         """Something waits that nobody waits for."""

@@ -1,4 +1,4 @@
-"""The deliveries of a durable queue that are in flight, in the order in which they left: log order, nearly always."""
+"""Inflight deliveries, tracked per session (``Inflight``) and per durable queue (``Held``)."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, final
@@ -10,7 +10,76 @@ from gateway.core.base.fifo import Fifo
 if TYPE_CHECKING:
     from gateway.core.model.session import Delivery
 
+# states of an outgoing QoS 1/2 delivery
+WAITING: Final = 0
+STAGED: Final = 1  # QoS 2: packet id chosen, on its way to the disk
+SENT: Final = 2
+RELEASING: Final = 3  # QoS 2: PUBREC received, its record on its way to the disk
+RELEASED: Final = 4  # QoS 2: PUBREL sent
+
 SPARE: Final = 64  # settled ones behind one that is not, before they are taken out
+
+
+@final
+class Inflight:
+    """A session's unacknowledged QoS 1 and 2 deliveries, and the window slots that they occupy."""
+
+    def __init__(self) -> None:
+        self.by_id: dict[int, Delivery] = {}  # in send order
+        self.resend: Fifo[int] = Fifo()  # packet ids to retransmit after a reconnect
+        self.used: i64 = 0  # window slots occupied on the current connection
+        self.staged: i64 = 0  # deliveries in state STAGED
+
+    def __len__(self) -> int:
+        return len(self.by_id)
+
+    def __bool__(self) -> bool:
+        return len(self.by_id) > 0
+
+    def add(self, d: "Delivery") -> None:
+        """Track a delivery under its packet id, without a window slot."""
+        packet_id: int = d.packet_id
+        self.by_id[packet_id] = d
+
+    def occupy(self, d: "Delivery") -> None:
+        d.counted = True
+        self.used += 1
+
+    def remove(self, d: "Delivery") -> None:
+        """Free the packet id and the slot. The caller acknowledges, drops or requeues the delivery."""
+        packet_id: int = d.packet_id
+        del self.by_id[packet_id]
+        if d.counted:
+            d.counted = False
+            self.used -= 1
+        if d.state == STAGED:
+            self.staged -= 1
+
+    def stage(self, d: "Delivery") -> None:
+        d.state = STAGED
+        self.staged += 1
+
+    def unstage(self, d: "Delivery") -> None:
+        d.state = SENT
+        self.staged -= 1
+
+    def schedule_resend(self, packet_id: int) -> None:
+        self.resend.append(packet_id)
+
+    def resent(self) -> None:
+        self.resend.popleft()
+
+    def disconnected(self) -> None:
+        """Free all slots; the deliveries keep their packet ids."""
+        self.used = 0
+        self.resend.clear()
+        for d in self.by_id.values():
+            d.counted = False
+
+    def clear(self) -> None:
+        self.disconnected()
+        self.by_id = {}
+        self.staged = 0
 
 
 @final

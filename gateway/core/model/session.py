@@ -14,27 +14,19 @@ from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import Uplink
 from gateway.core.model.client_history import Seen
-from gateway.core.model.inflight import Held
+from gateway.core.model.inflight import WAITING, Held, Inflight
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, PendingAck, Segment
+from gateway.core.model.packet_ids import PacketIds
+from gateway.core.model.read_gate import ReadGate
 from gateway.core.model.replay_filter import History
 from gateway.core.model.retained import Scan
+from gateway.core.model.session_queue import SessionQueue
 from gateway.core.model.sparkplug_nodes import Node, Source
 from gateway.core.model.uplink_peer import Remote
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish, Will
-
-# states of an outgoing QoS 1/2 delivery
-WAITING: Final = 0
-STAGED: Final = 1  # QoS 2: packet id chosen, on its way to the disk
-SENT: Final = 2
-RELEASING: Final = 3  # QoS 2: PUBREC received, its record on its way to the disk
-RELEASED: Final = 4  # QoS 2: PUBREL sent
-
-# of packet ids; a crash skips what is left of one: thirty in a row must not bring the ids round to those that a client
-# still knows
-ID_BLOCK: Final = 2048
 
 AHEAD_MAX: Final = 4096  # positions settled out of order before those that say nothing any more are looked for
 
@@ -240,8 +232,8 @@ class Rank:
         self.credit: i64 = 0  # messages left of its turn in this round
         self.backlog: Backlog | None = None
         self.zero: Backlog | None = None
-        self.queue: Fifo[Delivery] = Fifo()
-        self.queue0: Fifo[Delivery] = Fifo()
+        self.qos12: Fifo[Delivery] = Fifo()
+        self.qos0: Fifo[Delivery] = Fifo()
 
 
 @final
@@ -267,21 +259,11 @@ class Session:
         self.subscriptions: dict[str, Subscription] = {}  # by the filter as the client wrote it
         self.groups: list[Group] = []
         self.backlog: Backlog | None = None  # a durable session has one
-        self.queue: Fifo[Delivery] = Fifo()  # a memory session's QoS > 0
-        self.queue0: Fifo[Delivery] = Fifo()  # QoS 0 held back by congestion
-        self.queue_bytes: i64 = 0
+        self.queue = SessionQueue()
         self.ranks: list[Rank] | None = None  # the highest first, in place of one queue for all topics
-        self.ranked: i64 = 0  # messages in memory there
         self.stage: int = 0  # changes of the priorities that it has behind it
-        self.inflight: dict[int, Delivery] = {}  # by packet id, in the order of sending
-        self.resend: Fifo[int] = Fifo()  # packet ids to send again after a reconnect
-        self.used: i64 = 0  # slots of the outgoing window taken on this connection
-        self.staged: i64 = 0
-        self.next_id: i64 = 0  # a counter; the packet id is next_id % 65535 + 1
-        self.id_end: i64 = 0x7FFFFFFFFFFF  # the counter's durable end
-        self.id_wanted: i64 = 0x7FFFFFFFFFFF  # asked for
-        self.id_block: i64 = ID_BLOCK  # how many at once
-        self.id_asked: i64 = 0  # gateway ms
+        self.inflight = Inflight()
+        self.packet_ids = PacketIds()
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
         self.awaiting_since: dict[int, int] = {}  # gateway ms; only while such ids are given up after a time
         self.incomplete: bool = False  # stored rows of it were lost: its client must subscribe again
@@ -342,18 +324,7 @@ class Session:
     def lags(self) -> bool:
         """Whether its client can take no further message now."""
         c = self.client
-        return c is not None and (c.congested or self.used >= c.window)
-
-    def let_go(self) -> None:
-        """It has ended: remembered routes may still know it for long, its messages must not stay with them."""
-        self.queue.clear()
-        self.queue0.clear()
-        self.ranks = None
-        self.ranked = 0
-        self.queue_bytes = 0
-        self.inflight = {}
-        self.resend.clear()
-        self.feeds.clear()
+        return c is not None and (c.congested or self.inflight.used >= c.window)
 
 
 @final
@@ -411,7 +382,7 @@ class Client:
         self.order: i64 = 0  # of its CONNECT among all of them
         self.seen: Seen | None = None  # what is remembered of it, from its CONNACK on
         self.connected: bool = False  # CONNACK is out
-        self.blocked: bool = False  # the driver must not decode further
+        self.gate = ReadGate()
         self.paused: Paused | None = None  # while it is under backpressure
         self.cut_off: bool = False  # it ended under backpressure: what else arrives is counted as dropped
         self.meter: Meter | None = None  # of its PUBLISHes, where they have a rate limit
@@ -424,9 +395,6 @@ class Client:
         self.unsent: i64 = 0  # bytes that the driver could not write yet
         self.in_sends: bool = False  # already in the list of those with something to send
         self.congested: bool = False
-        self.deaf: bool = False  # blocked because it does not read its answers
-        self.swamped: bool = False  # blocked because too many of its answers wait for the disk
-        self.owed: i64 = 0  # such answers
         self.behind0: bool = False  # QoS 0 waits that no other may overtake
         self.path: i64 = DIRECT
         self.gathers: bool = False  # its path has a say in when a PUBLISH leaves; else with the loop turn
@@ -458,6 +426,11 @@ class Client:
         self.heard: i64 = now
         self.opened: i64 = now
         self.watch: object = None  # the Watch of who probes this client
+
+    @property
+    def blocked(self) -> bool:
+        """Whether the driver must stop decoding packets."""
+        return self.gate.reasons != 0
 
     def take(self) -> bytes:
         """All bytes to write, once."""

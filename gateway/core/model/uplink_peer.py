@@ -20,6 +20,7 @@ class Remote:
     def __init__(self, login: Login, rules: list[Rule], origin: str, hops_max: int) -> None:
         self.login = login
         self.rules = rules
+        self.heartbeat_topic: bytes = login.beat_topic.encode()
         self.hops_max = hops_max
         self.mark: bytes = first_mark(origin)
         # the encoded properties, with their length, of a message that has none itself

@@ -85,7 +85,7 @@ def fills_window(c: Client, d: Delivery) -> bool:
     s = c.session
     if s is None or d.qos == 0:
         return False
-    return s.used + (0 if d.counted else 1) >= c.window
+    return s.inflight.used + (0 if d.counted else 1) >= c.window
 
 
 def gather_in_batch(core: Core, c: Client) -> None:
@@ -106,7 +106,7 @@ def hold_back(core: Core, c: Client, now: i64) -> None:
         core.touch(c)
     evicted = flush.overflow()
     if evicted is not None:
-        core.log.append(f"{EVICTED}: {core.limits.flush_cache_max}")
+        core.log_lines.append(f"{EVICTED}: {core.limits.flush_cache_max}")
         if evicted.waiting:
             core.touch(evicted)
     if flush.run_at != armed and flush.run_at:

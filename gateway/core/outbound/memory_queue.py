@@ -34,8 +34,15 @@ def deliver0(core: Core, s: Session, d: Delivery, now: i64) -> None:
 def offer(core: Core, s: Session, d: Delivery, now: i64) -> None:
     """QoS 1/2 in memory: into the window or the queue."""
     c = s.client
-    if c is not None and not s.queue and c.connected and not c.jammed() and s.used < c.window and not s.resend:
-        if s.ranked == 0 and start(core, s, c, d, now):
+    if (
+        c is not None
+        and not s.queue.qos12
+        and c.connected
+        and not c.jammed()
+        and s.inflight.used < c.window
+        and not s.inflight.resend
+    ):
+        if s.queue.prioritized == 0 and start(core, s, c, d, now):
             return
     enqueue(core, s, d, now)
 
@@ -44,12 +51,12 @@ def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
     """Into a memory session's queue; above its limits the oldest QoS 0 goes first, else the oldest."""
     limits = core.limits
     size = d.message.size
-    queue = s.queue
-    queue0 = s.queue0
+    queue = s.queue.qos12
+    queue0 = s.queue.qos0
     if s.ranks is not None:
         r = of(core, s, d.message.topic)
-        queue = r.queue
-        queue0 = r.queue0
+        queue = r.qos12
+        queue0 = r.qos0
     pushes = limits.mqueue_policy == PUSH_BACK
     if not pushes or d.qos == 0 or d.group is not None:  # else its publisher was held back while this was full
         while full(core, s, queue, queue0, size):
@@ -59,18 +66,10 @@ def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
             if limits.mqueue_policy == DROP_NEWEST or victims is None:
                 drop(core, s, d, QUEUE_FULL, now)
                 return
-            old = victims.popleft()
-            core.queued(s, -old.message.size)
-            if s.ranks is not None:
-                s.ranked -= 1
+            old = s.queue.pop(core, victims)
             drop(core, s, old, QUEUE_FULL, now)
-    core.queued(s, size)
-    if d.qos == 0:
-        queue0.append(d)
-    else:
-        queue.append(d)
+    s.queue.push(core, queue0 if d.qos == 0 else queue, d)
     if s.ranks is not None:
-        s.ranked += 1
         c = s.client
         if d.qos == 0 and c is not None:
             c.behind0 = True
@@ -84,19 +83,19 @@ def oldest(s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery]) -> Fifo[De
     if queue:
         return queue
     for r in reversed(s.ranks or []):
-        if r.queue0:
-            return r.queue0
-        if r.queue:
-            return r.queue
+        if r.qos0:
+            return r.qos0
+        if r.qos12:
+            return r.qos12
     return None
 
 
 def queue_full(core: Core, s: Session, topic: bytes, size: i64) -> bool:
     """A message of this topic has no room; with priorities each has its own count, and the bytes are those of all."""
     if s.ranks is None:
-        return full(core, s, s.queue, s.queue0, size)
+        return full(core, s, s.queue.qos12, s.queue.qos0, size)
     r = of(core, s, topic)
-    return full(core, s, r.queue, r.queue0, size)
+    return full(core, s, r.qos12, r.qos0, size)
 
 
 def full(core: Core, s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery], size: i64) -> bool:
@@ -105,15 +104,15 @@ def full(core: Core, s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery], 
     if n and len(queue) + len(queue0) >= n:
         return True
     most = limits.max_mqueue_bytes
-    if most and s.queue_bytes + size > most:
+    if most and s.queue.bytes + size > most:
         return True
     of_all = limits.waiting_bytes_max
-    return of_all != 0 and core.waiting + core.memory.held + size > of_all and s.queue_bytes + size > SHARE_BYTES
+    return of_all != 0 and core.waiting + core.memory.held + size > of_all and s.queue.bytes + size > SHARE_BYTES
 
 
 def waiting(core: Core, s: Session, topic: bytes) -> int:
     """Messages in the queue that one of this topic would join."""
     if s.ranks is None:
-        return len(s.queue) + len(s.queue0)
+        return len(s.queue.qos12) + len(s.queue.qos0)
     r = of(core, s, topic)
-    return len(r.queue) + len(r.queue0)
+    return len(r.qos12) + len(r.qos0)

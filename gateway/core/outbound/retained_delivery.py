@@ -104,7 +104,7 @@ def feed(core: Core, s: Session, now: i64) -> None:
 
 def batch_bytes(core: Core, s: Session) -> i64:
     """Return what a persistent session may take now: nothing until the last batch was sent."""
-    if no_room(core) or any(b.count > 0 and b.unsent(core.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
+    if no_room(core) or any(b.count > 0 and b.unsent(core.log.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
         return 0
     quota: i64 = core.limits.store_bytes_max
     if 0 < quota < 16 * BATCH_BYTES:
@@ -114,7 +114,7 @@ def batch_bytes(core: Core, s: Session) -> i64:
 
 def finish(core: Core, s: Session, f: Feed, now: i64) -> bool:
     if f.stored:
-        if s.fed_to and any(b.count > 0 and b.lowest(core.next_seq) <= s.fed_to for b in s.backlogs()):
+        if s.fed_to and any(b.count > 0 and b.lowest(core.log.next_seq) <= s.fed_to for b in s.backlogs()):
             return False
         store_row(core, s, f.subscription.filter, 0)
         core.lazy(now)
@@ -164,7 +164,7 @@ def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
     bytes_max: i64 = limits.max_mqueue_bytes
     if ahead >= (most // 2 if most else QUEUE_MESSAGES) or queue_full(core, s, m.topic, m.size):
         return False
-    return bytes_max == 0 or s.queue_bytes + m.size <= bytes_max // 2
+    return bytes_max == 0 or s.queue.bytes + m.size <= bytes_max // 2
 
 
 def one(core: Core, s: Session, sub: Subscription, kept: Message, now: i64) -> None:

@@ -7,7 +7,8 @@ The second gives up exactly once: a message whose PUBREL never came is taken for
 from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import RELEASED, SENT, Client, Session
+from gateway.core.model.inflight import RELEASED, SENT
+from gateway.core.model.session import Client, Session
 from gateway.core.outbound.send import write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL, V5
@@ -37,10 +38,10 @@ def check(core: Core, now: i64) -> None:
 
 def again(core: Core, c: Client, s: Session, now: i64) -> None:
     """PUBLISH with DUP, or PUBREL, in the order of the first sending."""
-    if s.resend or c.congested:
+    if s.inflight.resend or c.congested:
         return
     every: i64 = core.limits.retry_ms
-    for d in list(s.inflight.values()):
+    for d in list(s.inflight.by_id.values()):
         if now - d.sent_at < every or c.congested:
             continue
         packet_id: int = d.packet_id
@@ -57,7 +58,7 @@ def give_up(core: Core, s: Session, now: i64) -> None:
     """Ids whose PUBREL does not come; those of before a restart are counted from the first look at them."""
     limit: i64 = core.limits.await_rel_ms
     for packet_id, number in list(s.awaiting.items()):
-        if number > core.durable_commit:
+        if number > core.log.durable_commit:
             continue  # not answered yet
         since = s.awaiting_since.get(packet_id, 0)
         if since == 0:
@@ -69,4 +70,4 @@ def give_up(core: Core, s: Session, now: i64) -> None:
             if s.durable:
                 core.dirty_session(s)
                 core.lazy(now)
-            core.log.append(f"{s.client_id}: no PUBREL came for packet id {packet_id}: given up")
+            core.log_lines.append(f"{s.client_id}: no PUBREL came for packet id {packet_id}: given up")

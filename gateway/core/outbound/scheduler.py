@@ -8,19 +8,8 @@ from gateway.core.log.durable_queue import pop, settle
 from gateway.core.log.priority_queues import barrier, turn, zero_waits
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import (
-    APPLICATION,
-    BATCH_MAX,
-    DEVICE,
-    RELEASED,
-    SENT,
-    STAGED,
-    Backlog,
-    Client,
-    Delivery,
-    Rank,
-    Session,
-)
+from gateway.core.model.inflight import RELEASED, SENT, STAGED
+from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, Rank, Session
 from gateway.core.outbound.drain_limit import held_back, spend
 from gateway.core.outbound.flush_policy import beyond_limits, gather_in_batch
 from gateway.core.outbound.send import drop, start, start_again, write
@@ -30,19 +19,18 @@ from gateway.mqtt.packets import PUBREL
 
 def staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
     """Message and packet id of a QoS 2 delivery are on disk."""
-    d = s.inflight.get(packet_id)
+    d = s.inflight.by_id.get(packet_id)
     if d is None or d.state != STAGED:
         return
-    s.staged -= 1
-    d.state = SENT
+    s.inflight.unstage(d)
     c = s.client
     if c is None or not d.counted:
         if c is not None and c.connected:  # else the CONNACK sees to it
-            s.resend.append(packet_id)
+            s.inflight.schedule_resend(packet_id)
             pump(core, s, now)
         return
     write(core, c, d, False, now)
-    if s.staged == 0:
+    if s.inflight.staged == 0:
         pump(core, s, now)
 
 
@@ -51,7 +39,7 @@ def waits(s: Session) -> bool:
     b = s.backlog
     if b is not None and (b.ram or not b.live):
         return True
-    return bool(s.queue) or bool(s.queue0) or bool(s.resend) or s.ranks is not None
+    return bool(s.queue.qos12) or bool(s.queue.qos0) or bool(s.inflight.resend) or s.ranks is not None
 
 
 def pump(core: Core, s: Session, now: i64) -> None:
@@ -70,9 +58,9 @@ def pump(core: Core, s: Session, now: i64) -> None:
 
 def trickle(core: Core, s: Session, c: Client, now: i64) -> None:
     """To a congested connection that has room again: as many as slots are free, whatever the QoS."""
-    n: i64 = c.window - s.used
+    n: i64 = c.window - s.inflight.used
     high = core.high()
-    while n > 0 and not s.resend and c.unsent + c.out.size <= high and one(core, s, c, now):
+    while n > 0 and not s.inflight.resend and c.unsent + c.out.size <= high and one(core, s, c, now):
         n -= 1
 
 
@@ -81,8 +69,8 @@ def one(core: Core, s: Session, c: Client, now: i64) -> bool:
     ranks = s.ranks
     if ranks is not None:
         return one_ranked(core, s, c, ranks, now)
-    if s.queue0:
-        send0(core, s, c, s.queue0, now)
+    if s.queue.qos0:
+        send0(core, s, c, s.queue.qos0, now)
         return True
     b = s.backlog
     if b is not None:
@@ -90,7 +78,7 @@ def one(core: Core, s: Session, c: Client, now: i64) -> bool:
             refill(core, b)
         if b.ram:
             return send_head(core, s, c, b, now)
-    return bool(s.queue) and s.used < c.window and start_head(core, s, c, s.queue, now)
+    return bool(s.queue.qos12) and s.inflight.used < c.window and start_head(core, s, c, s.queue.qos12, now)
 
 
 def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
@@ -104,28 +92,27 @@ def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
 
 
 def pump_all(core: Core, s: Session, c: Client, now: i64) -> None:
-    if s.resend and not send_again(core, s, c, now):
+    if s.inflight.resend and not send_again(core, s, c, now):
         return
     ranks = s.ranks
     if ranks is not None:
         while not c.jammed() and one_ranked(core, s, c, ranks, now):
             pass
         return
-    while s.queue0:
-        send0(core, s, c, s.queue0, now)
+    while s.queue.qos0:
+        send0(core, s, c, s.queue.qos0, now)
         if c.jammed():
             return
     b = s.backlog
     if b is not None:
         pump_backlog(core, s, c, b, now)
-    while s.queue and s.used < c.window and not c.jammed():
-        if not start_head(core, s, c, s.queue, now):
+    while s.queue.qos12 and s.inflight.used < c.window and not c.jammed():
+        if not start_head(core, s, c, s.queue.qos12, now):
             break
 
 
 def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -> None:
-    d = queue0.popleft()
-    core.queued(s, -d.message.size)
+    d = s.queue.pop(core, queue0)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
     elif write(core, c, d, False, now):
@@ -136,13 +123,11 @@ def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -
 
 def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i64) -> bool:
     """The window has room for the first of a queue in memory; False when no packet id may be used."""
-    d = queue.popleft()
-    core.queued(s, -d.message.size)
+    d = s.queue.pop(core, queue)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
     elif not start(core, s, c, d, now):
-        queue.appendleft(d)
-        core.queued(s, d.message.size)
+        s.queue.put_back(core, queue, d)
         return False
     return True
 
@@ -160,9 +145,8 @@ def one_ranked(core: Core, s: Session, c: Client, ranks: list[Rank], now: i64) -
         return False
     zero = r.zero
     b = r.backlog
-    if r.queue0:
-        s.ranked -= 1
-        send0(core, s, c, r.queue0, now)
+    if r.qos0:
+        send0(core, s, c, r.qos0, now)
     elif zero is not None and ready(zero, before):
         if not send_head(core, s, c, zero, now):
             return False
@@ -173,10 +157,8 @@ def one_ranked(core: Core, s: Session, c: Client, ranks: list[Rank], now: i64) -
             return False
         if not b.live:
             refill(core, b)
-    elif r.queue and s.used < c.window:
-        s.ranked -= 1
-        if not start_head(core, s, c, r.queue, now):
-            s.ranked += 1
+    elif r.qos12 and s.inflight.used < c.window:
+        if not start_head(core, s, c, r.qos12, now):
             return False
     else:
         return False
@@ -204,7 +186,7 @@ def pump_backlog(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> Non
             if not send_head(core, s, c, b, now):
                 going = False
                 break
-        if b.at_end() or not refill(core, b) or s.used >= c.window or c.jammed() or s.staged:
+        if b.at_end() or not refill(core, b) or s.inflight.used >= c.window or c.jammed() or s.inflight.staged:
             return
 
 
@@ -215,7 +197,7 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
     """
     d = b.ram.head()
     if d.packet_id:
-        if d.state == SENT and s.used >= c.window:
+        if d.state == SENT and s.inflight.used >= c.window:
             return False
         pop(b)
         if d.state == SENT:
@@ -224,7 +206,7 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
         drop(core, s, pop(b), EXPIRED, now)
     elif c.path == DEVICE and (limited := beyond_limits(core, b, d.message, now)):
         drop(core, s, pop(b), limited, now)
-    elif d.qos and (s.used >= c.window or (d.qos == 1 and (s.staged or d.message.waits))):
+    elif d.qos and (s.inflight.used >= c.window or (d.qos == 1 and (s.inflight.staged or d.message.waits))):
         return False
     elif s.paced and held_back(core, s, now):
         return False
@@ -250,26 +232,25 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
 
 def send_again(core: Core, s: Session, c: Client, now: i64) -> bool:
     """What was in flight when the last connection ended: same ids, same order, DUP [MQTT-4.4.0-1]; True when done."""
-    while s.resend:
-        packet_id = s.resend.head()
-        d = s.inflight.get(packet_id)
+    while s.inflight.resend:
+        packet_id = s.inflight.resend.head()
+        d = s.inflight.by_id.get(packet_id)
         if d is None:
-            s.resend.popleft()
+            s.inflight.resent()
         elif d.state == SENT:
-            if s.used >= c.window or c.jammed():
+            if s.inflight.used >= c.window or c.jammed():
                 return False
-            s.resend.popleft()
+            s.inflight.resent()
             d.sent_at = now
             if write(core, c, d, True, now):
-                d.counted = True
-                s.used += 1
+                s.inflight.occupy(d)
             else:
-                del s.inflight[packet_id]
+                s.inflight.remove(d)
                 drop(core, s, d, TOO_LARGE, now)
         else:
             if c.jammed():
                 return False
-            s.resend.popleft()
+            s.inflight.resent()
             if d.state == RELEASED:
                 d.sent_at = now
                 pubrel_again(core, c, packet_id)

@@ -9,8 +9,9 @@ from gateway.core.base.loop_prevention import handed_on
 from gateway.core.log.durable_queue import hold, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
 from gateway.core.model.broker_state import IDS, STAGED_SEND, Core
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import ID_BLOCK, SENT, STAGED, Backlog, Client, Delivery, Session, Target
+from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
 from gateway.core.model.uplink_state import Dead
 from gateway.core.outbound.flush_policy import gather
 from gateway.core.outbound.uplink_encode import bare, encoded_there, unfit
@@ -18,9 +19,6 @@ from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
 
-ID_BLOCK_MAX: Final = 16_384  # a crash skips so many of 65,535: three in a row give none again
-ID_RUSH_MS: Final = 3000  # when half a block lasts no longer the next is twice as long: each costs a commit
-ID_REST_MS: Final = 60_000
 ALIASES_MAX: Final = 1024  # of one connection, whatever its client offers
 ALIAS_BYTES_MAX: Final = 256  # of a topic that gets one
 INFLIGHT_BYTES_MIN: Final = 131_072  # that a client may have inflight when memory is tight
@@ -154,20 +152,10 @@ def bury(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
 
 
 def reserve_ids(core: Core, s: Session, now: i64) -> None:
-    """Ask for the next block of packet ids in good time.
-
-    Ids of a durable session come from blocks that are on disk before they are used, so
-    that a late PUBACK of before a crash cannot settle another message.
-    """
-    if s.id_wanted - s.next_id < s.id_block // 2:  # enough for what goes out during a commit
-        if now - s.id_asked < ID_RUSH_MS:
-            s.id_block = min(s.id_block * 2, ID_BLOCK_MAX)
-        elif now - s.id_asked > ID_REST_MS:
-            s.id_block = ID_BLOCK
-        s.id_asked = now
-        s.id_wanted = s.next_id + s.id_block
+    """Persist the next block of packet ids before the current one runs out."""
+    if s.packet_ids.reserve(now):
         core.dirty_session(s)
-        core.wait(IDS, None, s, s.id_wanted, b"")
+        core.wait(IDS, None, s, s.packet_ids.wanted, b"")
 
 
 def take_id(core: Core, s: Session, now: i64) -> i64:
@@ -176,12 +164,11 @@ def take_id(core: Core, s: Session, now: i64) -> i64:
         return 0
     while True:
         reserve_ids(core, s, now)
-        if s.next_id >= s.id_end:
+        packet_id = s.packet_ids.take()
+        if not packet_id:
             core.commit.urgent = True
             return 0
-        packet_id: i64 = s.next_id % 65535 + 1
-        s.next_id += 1
-        if packet_id not in s.inflight:
+        if packet_id not in s.inflight.by_id:
             return packet_id
 
 
@@ -194,17 +181,15 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
     if not packet_id:
         return False
     d.packet_id = packet_id
-    d.counted = True
     d.sent_at = now
-    s.used += 1
-    s.inflight[packet_id] = d
-    if d.message.size * s.used > INFLIGHT_BYTES_MIN:
+    s.inflight.add(d)
+    s.inflight.occupy(d)
+    if d.message.size * s.inflight.used > INFLIGHT_BYTES_MIN:
         limit_inflight(core, s, c, d.message.size)
     if d.backlog is not None:
         hold(d.backlog, d)
         if d.qos == 2 and capped(c, d):
-            d.state = STAGED
-            s.staged += 1
+            s.inflight.stage(d)
             core.dirty_session(s)
             core.wait(STAGED_SEND, None, s, packet_id, b"")
             return True
@@ -219,7 +204,7 @@ def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
     if most == 0 or c.remote is not None:  # an uplink's window is the owner's setting
         return
     most = max(most // (256 if core.memory.tight else 4), INFLIGHT_BYTES_MIN)
-    if size * s.used > most:
+    if size * s.inflight.used > most:
         c.full_window = max(c.full_window, c.window)
         c.window = min(c.window, most // size + 1)
 
@@ -249,7 +234,15 @@ def capped(c: Client, d: Delivery) -> bool:
 def straight(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64) -> bool:
     """Most deliveries: nothing waits and the window has room. False: the message must join the queue."""
     c = s.client
-    if c is None or not c.connected or c.congested or c.closing or s.used >= c.window or s.staged or s.resend:
+    if (
+        c is None
+        or not c.connected
+        or c.congested
+        or c.closing
+        or s.inflight.used >= c.window
+        or s.inflight.staged
+        or s.inflight.resend
+    ):
         return False
     if not b.live or b.ram or m.qos != 1 or m.waits or t.qos == 0 or core.limits.upgrade_qos:
         return False
@@ -270,13 +263,11 @@ def start_again(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> Non
     b = d.backlog
     assert b is not None
     hold(b, d)
-    packet_id: int = d.packet_id
     d.sent_at = now
-    del s.inflight[packet_id]
+    s.inflight.remove(d)
     if write(core, c, d, True, now):
-        s.inflight[packet_id] = d  # at the end: in the order of sending
-        d.counted = True
-        s.used += 1
+        s.inflight.add(d)  # last in send order
+        s.inflight.occupy(d)
         limit_inflight(core, s, c, d.message.size)
     else:
         drop(core, s, d, TOO_LARGE, now)

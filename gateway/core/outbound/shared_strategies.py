@@ -18,7 +18,15 @@ def eligible(g: Group, s: Session) -> bool:
 def has_room(s: Session) -> bool:
     """It can take a QoS > 0 message at once."""
     c = s.client
-    if c is None or c.jammed() or s.used >= c.window or s.staged or s.queue or s.ranked or s.resend:
+    if (
+        c is None
+        or c.jammed()
+        or s.inflight.used >= c.window
+        or s.inflight.staged
+        or s.queue.qos12
+        or s.queue.prioritized
+        or s.inflight.resend
+    ):
         return False
     return True
 
@@ -62,7 +70,7 @@ def least_inflight(g: Group, room: bool) -> Session | None:
         s = g.members[at]
         if not eligible(g, s) or (room and not has_room(s)):
             continue
-        load: i64 = s.used + len(s.queue) + s.ranked
+        load: i64 = s.inflight.used + len(s.queue.qos12) + s.queue.prioritized
         if best is None or load < least:
             best = s
             best_at = at

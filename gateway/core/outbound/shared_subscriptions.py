@@ -9,10 +9,12 @@ from mypy_extensions import i64
 from gateway.core.base.counters import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2, TOO_LARGE
 from gateway.core.base.limits import HASH_TOPIC
 from gateway.core.log.durable_queue import add, delivery, give_back, online, pop, put_back, settle, take, unload
+from gateway.core.log.priority_queues import in_memory
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import SENT, Backlog, Client, Delivery, Group, Session, Target
+from gateway.core.model.session import Backlog, Client, Delivery, Group, Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, start, write
@@ -115,26 +117,21 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
     QoS 2 that was sent goes to nobody else [MQTT-4.8.2-5].
     """
     back: list[Delivery] = []
-    for d in list(s.inflight.values()):
+    for d in list(s.inflight.by_id.values()):
         g = d.group
         if g is None:
             continue
-        packet_id: int = d.packet_id
-        del s.inflight[packet_id]
+        s.inflight.remove(d)
         if d.qos == 2 and d.state == SENT:
             drop(core, s, d, SHARED_QOS2, now)
         elif d.state <= SENT:
             back.append(d)
-    for queue in [s.queue, *[r.queue for r in s.ranks or []]]:
-        mine = [d for d in queue if d.group is None]
-        back.extend([d for d in queue if d.group is not None])
-        queue.clear()
-        for d in mine:
-            queue.append(d)
+    shared = [d for d in in_memory(s) if d.qos and d.group is not None]
+    s.queue.remove(core, s.ranks, shared)
+    back.extend(shared)
     for d in back:
         g = d.group
         assert g is not None
-        d.counted = False
         if d.backlog is not None:
             give_back(core, d.backlog, d)
         else:

@@ -7,7 +7,8 @@ from gateway.core.base.identity import quoted
 from gateway.core.log.deferred_write import answered
 from gateway.core.log.durable_queue import settle
 from gateway.core.model.broker_state import RELEASE, Core
-from gateway.core.model.session import RELEASED, RELEASING, SENT, STAGED, Client, Delivery, Session
+from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
+from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.outbound.retained_delivery import feed
 from gateway.core.outbound.scheduler import pump, waits
 from gateway.core.outbound.send import drop
@@ -26,13 +27,9 @@ def complete(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 
 def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    packet_id: int = d.packet_id
-    del s.inflight[packet_id]
-    if d.counted:
-        d.counted = False
-        s.used -= 1
+    s.inflight.remove(d)
     c = s.client
-    if c is not None and c.full_window and s.used < c.window:
+    if c is not None and c.full_window and s.inflight.used < c.window:
         c.window = c.full_window  # the next large message narrows it again
         c.full_window = 0
     if d.qos == 2 and s.backlog is not None:
@@ -60,7 +57,9 @@ def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> No
         refused(core, s, d, reason, now)
         return
     topic = quoted(d.message.topic.decode())
-    core.log.append(f"subscriber {quoted(s.client_id)} refused a message on {topic} ({reason_name(reason)}): dropped")
+    core.log_lines.append(
+        f"subscriber {quoted(s.client_id)} refused a message on {topic} ({reason_name(reason)}): dropped"
+    )
     drop(core, s, d, REFUSED, now)
     if d.qos == 2:
         d.state = RELEASED
@@ -70,7 +69,7 @@ def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> No
 def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
     """Any reason code ends the message [MQTT-4.3.2]; an unknown id settles nothing."""
     core.ledger.puback_received += 1
-    d = s.inflight.get(p.packet_id)
+    d = s.inflight.by_id.get(p.packet_id)
     if d is None:
         return
     if d.qos != 1:
@@ -88,7 +87,7 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
 
 def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
     core.ledger.pubrec_received += 1
-    d = s.inflight.get(p.packet_id)
+    d = s.inflight.by_id.get(p.packet_id)
     if p.reason >= 0x80 and (d is None or d.state != SENT):
         return  # no PUBREL follows a failing PUBREC (section 4.3.3)
     if d is None or d.state == STAGED:
@@ -117,7 +116,7 @@ def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
 
 def released(core: Core, s: Session, packet_id: int, now: i64) -> None:
     """The PUBREC is on disk: its PUBREL may leave."""
-    d = s.inflight.get(packet_id)
+    d = s.inflight.by_id.get(packet_id)
     if d is None or d.state != RELEASING:
         return
     d.state = RELEASED
@@ -130,7 +129,7 @@ def released(core: Core, s: Session, packet_id: int, now: i64) -> None:
 
 def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
     core.ledger.pubcomp_received += 1
-    d = s.inflight.get(p.packet_id)
+    d = s.inflight.by_id.get(p.packet_id)
     if d is None:
         return
     if d.qos != 2:

@@ -12,7 +12,8 @@ from gateway.core.base.counters import REFUSED, TOO_LARGE
 from gateway.core.log.durable_queue import give_back
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import SENT, Client, Delivery, Session
+from gateway.core.model.inflight import SENT
+from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import bury
@@ -61,7 +62,7 @@ def thrown_out(core: Core, s: Session, code: int) -> None:
     """
     if code not in BAD_MESSAGE:
         return
-    flying = [d for d in s.inflight.values() if d.counted and d.state == SENT]
+    flying = [d for d in s.inflight.by_id.values() if d.counted and d.state == SENT]
     alone = core.uplinks.careful.pop(s.client_id, None) is not None and len(flying) == 1
     if flying and not alone:
         core.uplinks.careful[s.client_id] = s.settled + len(flying)
@@ -86,11 +87,7 @@ def too_large(core: Core, remote: Remote, p: Publish) -> None:
 
 def land(core: Core, s: Session, d: Delivery) -> None:
     """It is in flight no longer, but not settled."""
-    packet_id: int = d.packet_id
-    del s.inflight[packet_id]
-    if d.counted:
-        d.counted = False
-        s.used -= 1
+    s.inflight.remove(d)
     if d.qos == 2:
         core.dirty_session(s)
         core.commit.urgent = True
@@ -107,7 +104,7 @@ def pause(core: Core, s: Session, c: Client, remote: Remote, reason: int, now: i
     remote.progress = s.settled
     remote.until = now + remote.pause_ms
     c.window = 0
-    core.log.append(f"{s.client_id}: refused for now ({reason_name(reason)}): {remote.pause_ms} ms pause")
+    core.log_lines.append(f"{s.client_id}: refused for now ({reason_name(reason)}): {remote.pause_ms} ms pause")
 
 
 def resume(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:

@@ -9,7 +9,7 @@ from mypy_extensions import i64
 
 from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.group_commit import prune
-from gateway.core.log.segments import RECORD_BYTES, ROW_BYTES, seal
+from gateway.core.log.segments import RECORD_BYTES, ROW_BYTES
 from gateway.core.model.broker_state import Commit, Core
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
@@ -48,7 +48,7 @@ def candidates(core: Core, size: i64) -> list[Segment]:
 
 
 def _growing(core: Core, segment: Segment) -> bool:
-    return segment is core.newest and segment.bytes * 100 < core.limits.store_bytes_max
+    return segment is core.log.newest and segment.bytes * 100 < core.limits.store_bytes_max
 
 
 def _length(b: Backlog) -> int:
@@ -67,7 +67,7 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
     for b in queues:
         prune(core, b)
     for segment, parts in found:
-        if core.segments.get(segment.id) is not segment:
+        if core.log.segments.get(segment.id) is not segment:
             continue
         readers = {b.sid: b for b in queues if segment.id in b.owed}
         messages = segment.messages
@@ -86,7 +86,7 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
 def undo(core: Core, commit: Commit) -> None:
     """Take the rewrites out of a failed commit, so that its deletes get a chance. A later round makes them again."""
     for segment, messages, size in commit.shrunk:
-        if core.segments.get(segment.id) is segment:
+        if core.log.segments.get(segment.id) is segment:
             segment.messages += messages
             segment.bytes += size
             core.quota.log_bytes += size
@@ -126,7 +126,7 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     freed = before - _size(needed)
     if freed * WASTE < before:
         return before + ROW_BYTES
-    seal(core, segment)
+    core.log.seal(segment)
     core.unpacked.forget(id)
     if needed:
         core.commit.compacted.append(_pack(segment, id, needed))

@@ -13,11 +13,11 @@ from gateway.core.base.name_patterns import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
 from gateway.core.log import gaps
 from gateway.core.log.durable_queue import forget_inflight, in_ram, settle, take, unload, unreachable, write_off
-from gateway.core.log.segments import seal
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
-from gateway.core.model.session import SENT, Backlog, Delivery, Session
+from gateway.core.model.session import Backlog, Delivery, Session
 from gateway.core.outbound.client_policy import of_session
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
@@ -78,7 +78,7 @@ def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
     for b in h.queues:
         gaps.drop_all(core, b, EVICTED, now)
     for s in h.members:
-        for d in list(s.inflight.values()):
+        for d in list(s.inflight.by_id.values()):
             queue = d.backlog
             if size <= 0 or queue is None or queue not in h.queues or d.state != SENT or d.message.segment is None:
                 continue
@@ -110,7 +110,7 @@ def drop_unread(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
     if b.ram:
         unload(core, b)
     if segment.id in b.owed and not in_ram(b, segment):
-        seal(core, segment)
+        core.log.seal(segment)
         n = unreachable(core, b, segment, set())
         core.ledger.drop(b.sid, EVICTED, n)
         write_off(core, b, segment, n, now)

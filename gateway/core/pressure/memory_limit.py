@@ -11,8 +11,9 @@ from mypy_extensions import i64
 
 from gateway.core.log.durable_queue import put_back, unload
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import SENT, Backlog, Session
+from gateway.core.model.session import Backlog, Session
 from gateway.core.session.lifecycle import disconnect
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -40,7 +41,7 @@ class _Tally:
 
     def inflight(self, s: Session) -> i64:
         size: i64 = 0
-        for d in s.inflight.values():
+        for d in s.inflight.by_id.values():
             size += len(d.message.payload) - self.repeated(d.message.payload)
         return size
 
@@ -108,12 +109,12 @@ def _window(b: Backlog) -> i64:
 
 def _release_inflight(core: Core, s: Session) -> None:
     """Keep only the packet ids of an offline session's inflight messages; the log has the rest."""
-    if not s.inflight or s.staged:
+    if not s.inflight or s.inflight.staged:
         return
     for b in s.backlogs():
         held = list(b.held)
         if not held or not all(
-            d.state == SENT and s.inflight.get(d.packet_id) is d and _on_disk(d.message) for d in held
+            d.state == SENT and s.inflight.by_id.get(d.packet_id) is d and _on_disk(d.message) for d in held
         ):
             continue
         b.held.clear()

@@ -52,7 +52,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
 
 
 def _probe(core: Core, b: Backlog) -> None:
-    for segment in reversed(list(core.segments.values())):
+    for segment in reversed(list(core.log.segments.values())):
         if segment.committed:
             request(core, Reading(b, [segment], segment.upto, PROBE))
             return

@@ -37,7 +37,7 @@ def run(core: Core, now: i64) -> None:
     percent: i64 = replay_retention.SHARE if core.limits.log_keep_bytes else COMPACT_PERCENT
     if quota == 0 or q.used_bytes < quota // 100 * percent or core.stopping:
         return
-    if q.reading or core.durable_commit < q.awaited_commit or now < q.retry_at:
+    if q.reading or core.log.durable_commit < q.awaited_commit or now < q.retry_at:
         return
     full = q.fill(quota) >= quota
     if full:
@@ -129,7 +129,7 @@ def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None
                 elif b.bytes > goal:
                     drop_oldest(core, b, segment, parts, b.bytes - goal, EVICTED, now)
         q.sparse.pop(segment.id, None)
-        if (unreadable or segment.upto not in parts) and segment.id in core.segments:
+        if (unreadable or segment.upto not in parts) and segment.id in core.log.segments:
             q.sparse[segment.id] = segment
     compaction.compact(core, found)
     dropped = core.ledger.dropped(0) > before

@@ -93,7 +93,7 @@ def brought(core: Core, remote: Remote, topic: bytes) -> Route:
 
 def denied(core: Core, s: Session, route: Route) -> Route:
     """The route of a topic for one who may not publish there: its own, since others may."""
-    core.log.append(f"{s.client_id}: may not publish on {route.name}")
+    core.log_lines.append(f"{s.client_id}: may not publish on {route.name}")
     own = Route(route.topic, route.name, route.generation)
     own.closed = True
     own.special = True

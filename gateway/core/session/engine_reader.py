@@ -7,15 +7,14 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import UNSET
 from gateway.core.base.topics import Subscription, matches
 from gateway.core.log.durable_queue import delivery
-from gateway.core.log.priority_queues import of
+from gateway.core.log.priority_queues import in_memory, put
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED, Arrived
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Delivery, Outer, Session, Target
+from gateway.core.model.session import Backlog, Outer, Session, Target
 from gateway.core.outbound.client_policy import of_session, rule_of
 from gateway.core.outbound.memory_queue import deliver0
 from gateway.core.outbound.scheduler import pump
@@ -94,29 +93,13 @@ def withdraw(core: Core, s: Session) -> None:
     if o is None or not o.waiting:
         return
     b = o.backlog
-    gone = [packet_id for packet_id, d in s.inflight.items() if d.backlog is b]
-    for packet_id in gone:
-        d = s.inflight.pop(packet_id)
-        if d.counted:
-            s.used -= 1
-    s.queue = without(core, s, s.queue, b)
-    for r in s.ranks or []:
-        before = len(r.queue)
-        r.queue = without(core, s, r.queue, b)
-        s.ranked -= before - len(r.queue)
+    for sent in list(s.inflight.by_id.values()):
+        if sent.backlog is b:
+            s.inflight.remove(sent)
+    s.queue.remove(core, s.ranks, [d for d in in_memory(s) if d.backlog is b])
     s.matched -= o.waiting
     o.waiting = 0
     b.held.clear()
-
-
-def without(core: Core, s: Session, queue: Fifo[Delivery], b: Backlog) -> Fifo[Delivery]:
-    kept: Fifo[Delivery] = Fifo()
-    for d in queue:
-        if d.backlog is b:
-            core.queued(s, -d.message.size)
-        else:
-            kept.append(d)
-    return kept
 
 
 def target_of(core: Core, s: Session, o: Outer, topic: bytes) -> Target | None:
@@ -161,12 +144,7 @@ def bring(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
         d.qos = 1
         d.backlog = b
         o.waiting += 1
-        core.queued(s, m.size)
-        if s.ranks is None:
-            s.queue.append(d)
-        else:
-            of(core, s, topic).queue.append(d)
-            s.ranked += 1
+        put(core, s, d)
     pump(core, s, now)
 
 
@@ -174,7 +152,7 @@ def room(core: Core, s: Session, most: i64) -> i64:
     """How many messages of the engine it may be given now; those that wait for it in the log here go first."""
     o = s.outer
     c = s.client
-    if o is None or c is None or c.closing or s.queue_bytes >= core.limits.window_bytes:
+    if o is None or c is None or c.closing or s.queue.bytes >= core.limits.window_bytes:
         return 0
     if o.behind:
         b = s.backlog

@@ -18,7 +18,9 @@ from gateway.core.log.priority_queues import enable, in_memory, overtake, sids, 
 from gateway.core.model.broker_state import CONNACKED, Core
 from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
 from gateway.core.model.client_history import Seen, remember
-from gateway.core.model.session import RELEASED, SENT, Backlog, Client, Session
+from gateway.core.model.inflight import RELEASED, SENT
+from gateway.core.model.read_gate import CONNECTING
+from gateway.core.model.session import Backlog, Client, Session
 from gateway.core.outbound.client_policy import expect, is_internal
 from gateway.core.outbound.flush_policy import choose
 from gateway.core.outbound.retained_delivery import feed
@@ -83,7 +85,7 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
         c.closing = True
         core.touch(c)
         return
-    core.block(c)
+    c.gate.close(CONNECTING)
     core.door.asked += 1
     c.order = core.door.asked
     core.door.asking.append(c)
@@ -109,7 +111,7 @@ def refuse(core: Core, c: Client, reason: int, why: str) -> None:
     core.ledger.connections_refused += 1
     p = c.connect
     if p is not None:
-        core.log.append(f"refused {describe(c.peer, p.client_id, p.username or '')}: {why}")
+        core.log_lines.append(f"refused {describe(c.peer, p.client_id, p.username or '')}: {why}")
     code = reason if c.version == V5 else connack_v3(reason)
     data = fit(Connack(False, code), c.version, c.max_packet)
     if data:  # empty where 3.1.1 has no code for the reason
@@ -121,7 +123,7 @@ def refuse(core: Core, c: Client, reason: int, why: str) -> None:
 def turn_away(core: Core, c: Client, reason: int, why: str = "") -> None:
     """Refuse a connection that waits for its CONNACK. ``why`` is for the log."""
     if not c.closed and not c.closing:
-        core.unblock(c)
+        core.unblock(c, CONNECTING)
         refuse(core, c, reason, why or reason_name(reason))
 
 
@@ -227,7 +229,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
 def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
     if s.owed():
         who = describe(c.peer, s.client_id, p.username or "")
-        core.log.append(f"clean start of {who}: {s.owed()} queued messages dropped")
+        core.log_lines.append(f"clean start of {who}: {s.owed()} queued messages dropped")
 
 
 def note_connect(core: Core, c: Client, s: Session, p: Connect, rival: str, now: i64) -> None:
@@ -243,7 +245,7 @@ def taken_over(core: Core, seen: Seen, rival: str, peer: str, now: i64) -> None:
     """One or two are a client that comes back sooner than it is missed; what goes on is told ever more rarely."""
     before = seen.quarrels
     seen.taken(rival, now)
-    core.log.append(f"{seen.client_id}: {peer} takes over from {rival}")
+    core.log_lines.append(f"{seen.client_id}: {peer} takes over from {rival}")
     if seen.quarrels > before and str(seen.quarrels).rstrip("0") == "5":
         core.alarms.append(
             f"two clients have the client id {seen.client_id}: {rival} and {peer} have ended each other's connection "
@@ -256,11 +258,10 @@ def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
     core.sessions[client_id] = s
     core.by_sid[sid] = s
     if durable:
-        b = Backlog(sid, core.next_seq - 1)
+        b = Backlog(sid, core.log.next_seq - 1)
         b.session = s
         s.backlog = b
-        s.id_end = 0
-        s.id_wanted = 0
+        s.packet_ids.start_at(0)
         core.dirty_session(s)
     enable(core, s)
     return s
@@ -315,7 +316,7 @@ def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
     core.ledger.connections += 1
     if core.limits.log_connections:
         note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
-        core.log.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
+        core.log_lines.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
     core.send(c, data)
     stored_state.connected(core, s, now)
     go_on(core, c, s, now)
@@ -327,12 +328,12 @@ def go_on(core: Core, c: Client, s: Session, now: i64) -> None:
     c.heard = now
     c.behind0 = zero_waits(s)
     c.set_quick()
-    core.unblock(c)
-    for packet_id, d in s.inflight.items():
+    core.unblock(c, CONNECTING)
+    for packet_id, d in s.inflight.by_id.items():
         b = d.backlog
         waits = b is not None and b.session is s and not d.held  # its turn comes with the queue
         if d.state == RELEASED or (d.state == SENT and not waits):
-            s.resend.append(packet_id)
+            s.inflight.schedule_resend(packet_id)
     pump(core, s, now)
     pump_groups(core, s, now)
     feed(core, s, now)
@@ -388,14 +389,11 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = 
         c.seen.left(s.matched, now)
     if c.nodes:
         nodes_left(core, c, clean, now)
-    s.used = 0
-    s.resend.clear()
-    for d in s.inflight.values():
-        d.counted = False
+    s.inflight.disconnected()
     if s.outer is not None:
         engine_reader.left(core, s)
     if s.backlog is not None:
-        if core.hold:
+        if core.log.deferred:
             harvest(core, s.sid)
         for b in s.backlogs():
             unload(core, b)
@@ -418,7 +416,7 @@ def keep_offline(core: Core, s: Session, now: i64) -> None:
 
 def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
     if core.limits.log_connections and c.connected and not is_internal(s.client_id):
-        core.log.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
+        core.log_lines.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
 
 
 def end_session(core: Core, s: Session, now: i64) -> None:
@@ -454,7 +452,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
         core.commit.gone.extend([s.sid, *sids(s)])
         core.lazy(now)
     else:
-        n = len([d for d in s.inflight.values() if d.state <= SENT])
+        n = len([d for d in s.inflight.by_id.values() if d.state <= SENT])
         for d in in_memory(s):
             if d.group is None or d.qos:
                 n += 1
@@ -464,8 +462,11 @@ def end_session(core: Core, s: Session, now: i64) -> None:
             core.ledger.drop(s.sid, SESSION_END, n)
     for sid in [s.sid, *sids(s)]:
         core.ledger.forget(sid)
-    core.queued(s, -s.queue_bytes)
-    s.let_go()
+    # Cached routes can keep the session alive for long; they must not keep its messages.
+    s.queue.clear(core, s.ranks)
+    s.ranks = None
+    s.inflight.clear()
+    s.feeds.clear()
 
 
 def session_due(core: Core, sid: int, now: i64) -> None:
@@ -475,5 +476,5 @@ def session_due(core: Core, sid: int, now: i64) -> None:
     if s.deadline > now:
         core.timer(s.deadline, SESSION_TIMER, s.sid)
         return
-    core.log.append(f"session of {s.client_id} has expired")
+    core.log_lines.append(f"session of {s.client_id} has expired")
     end_session(core, s, now)

@@ -5,10 +5,10 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import DISCARDED
-from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import end, forget_inflight
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import SENT, Backlog, Session
+from gateway.core.model.inflight import SENT
+from gateway.core.model.session import Backlog, Session
 
 NO_QUEUE: Final = -1
 PRESENT: Final = -2  # what is on its way to it cannot be taken back
@@ -25,10 +25,9 @@ def discard(core: Core, s: Session, now: i64) -> int:
         dropped += end(core, b, DISCARDED, now)
         begin_anew(core, b)
         core.moved_on(b, now)
-    for d in list(s.inflight.values()):
+    for d in list(s.inflight.by_id.values()):
         if d.state <= SENT and d.group is None:
             forget_inflight(core, s, d)
-    s.resend = Fifo([packet_id for packet_id in s.resend if packet_id in s.inflight])
     core.dirty_session(s)
     core.commit.lazy_at = now  # a crash would bring them back
     if core.parked:
@@ -41,8 +40,8 @@ def begin_anew(core: Core, b: Backlog) -> None:
     b.ended = False
     b.history = None
     b.ahead = set()
-    b.loaded = core.next_seq - 1
-    b.read_to = core.next_segment - 1
+    b.loaded = core.log.next_seq - 1
+    b.read_to = core.log.next_segment - 1
     b.live = True
     b.ordered = True
     b.ram_bytes = 0

@@ -13,7 +13,8 @@ from gateway.core.base.counters import DAMAGED
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
 from gateway.core.log.durable_queue import by_sid, end
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import SENT, Session
+from gateway.core.model.inflight import SENT
+from gateway.core.model.session import Session
 
 VERSION_COUNTER: Final = "session.version"
 INFLIGHT_KEY: Final = "session.inflight"
@@ -44,10 +45,10 @@ def save_inflight(core: Core) -> None:
     entries: list[str] = []
     for s in core.by_sid.values():
         if s.durable:
-            for packet_id, d in s.inflight.items():
+            for packet_id, d in s.inflight.by_id.items():
                 b = d.backlog
                 if d.qos == 1 and d.state == SENT and b is not None and not b.ended:
-                    entries.append(f"{s.sid},{s.id_wanted},{packet_id},{b.sid},{d.message.seq}")
+                    entries.append(f"{s.sid},{s.packet_ids.wanted},{packet_id},{b.sid},{d.message.seq}")
     if entries:
         text = " ".join(entries)
         core.commit.meta[INFLIGHT_KEY] = f"{crc32(text.encode())} {text}"
@@ -78,9 +79,9 @@ def restore_inflight(core: Core, entry: str) -> None:
     s = core.by_sid.get(sid)
     b = by_sid(core, owner)
     # After a rollback the row is stale. A client that connected meanwhile has reserved new packet ids.
-    if s is not None and b is not None and s.id_end == id_end and seq > b.cursor and seq not in b.ahead:
+    if s is not None and b is not None and s.packet_ids.end == id_end and seq > b.cursor and seq not in b.ahead:
         core.sent_loads.append((s, -packet_id, owner, seq))  # negative: QoS 1
-        core.next_seq = max(core.next_seq, seq + 1)
+        core.log.skip_to(seq + 1)
 
 
 def drop_orphans(core: Core, now: i64) -> None:

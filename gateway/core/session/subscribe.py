@@ -82,7 +82,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     if share and f.no_local:
         raise ProtocolError("no local on a shared subscription")  # [MQTT-3.8.3-4]
     if s.rights is not None and not s.rights.may_subscribe(plain, share != ""):
-        core.log.append(f"{s.client_id}: may not subscribe to {f.filter}")
+        core.log_lines.append(f"{s.client_id}: may not subscribe to {f.filter}")
         return NOT_AUTHORIZED if version == V5 else 0x80
     by_client = s.client is not None and s.uplink is None  # the others come from the settings
     if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):
@@ -128,7 +128,7 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
         s.groups.append(g)
     g.options[s.sid] = sub
     if s.durable and g.backlog is None:
-        b = Backlog(g.sid, core.next_seq - 1)
+        b = Backlog(g.sid, core.log.next_seq - 1)
         b.group = g
         g.backlog = b
         core.commit.sessions[g.sid] = (g.sid, share, 1, 0, 0)

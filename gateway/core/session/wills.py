@@ -4,16 +4,16 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import ACL
 from gateway.core.base.identity import Identity
-from gateway.core.log.write_stall import overdrawn
+from gateway.core.inbound.publish import ingest
 from gateway.core.model.broker_state import WILL, Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_will
-from gateway.core.model.session import Route, Session
-from gateway.core.model.sparkplug_nodes import COMMAND, NDEATH, Source
+from gateway.core.model.session import Session
+from gateway.core.model.sparkplug_nodes import COMMAND, NDEATH
 from gateway.core.routing.authorize import may_publish_now
-from gateway.core.routing.fanout import deliver_kept, deliver_own, deliver_rest, lose, retain
+from gateway.core.routing.fanout import deliver_own, retain
 from gateway.core.routing.route_cache import route_of
-from gateway.core.sparkplug.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
+from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Will
 from sparkplug.aware import stamp_death
 
@@ -63,7 +63,7 @@ def publish_will(
     """Publication and removal of the pending will are one transaction. ``publisher`` defaults to the session's user."""
     route = route_of(core, w.topic.decode())
     if route.closed or not may_publish_now(core, client_id, publisher, route.name):
-        core.log.append(f"{client_id}: its will may no longer be published on {route.name}")
+        core.log_lines.append(f"{client_id}: its will may no longer be published on {route.name}")
         core.ledger.drop(0, ACL, 1)
         core.will_row(client_id, None)
         return
@@ -76,24 +76,10 @@ def publish_will(
         retain(core, route, m)
     source = route.source
     if source is not None and source.kind < COMMAND:
-        ingest_will(core, route, source, m, s, now)
+        if core.limits.bridge_death_time and source.kind == NDEATH:
+            m.payload = stamp_death(source.topic, m.payload, now + core.nodes.utc_offset_ms)
+        ingest(core, None, s, route, source, None, m, now)
     else:
         deliver_own(core, route, m, s, now)
     core.will_row(client_id, None)
     core.commit.urgent = True
-
-
-def ingest_will(core: Core, route: Route, source: Source, m: Message, s: Session | None, now: i64) -> None:
-    """The death of a Sparkplug node, as if it had published it itself."""
-    if core.limits.bridge_death_time and source.kind == NDEATH:
-        m.payload = stamp_death(source.topic, m.payload, now + core.nodes.utc_offset_ms)
-    late = arrive(core, None, source, m.payload, m.qos, now)
-    if late == REPEATED:
-        late = LIVE  # the same bytes as last time, but another connection has ended
-    if overdrawn(core):
-        lose(core, route, s)
-    elif route.durable:
-        kept = enclosed(core, m, late, now)
-        kept.promised = True
-        deliver_kept(core, route, kept, s, False, now)
-    deliver_rest(core, route, m, s, now)

@@ -103,10 +103,10 @@ def certify(core: Core, source: Source, payload: bytes) -> Message | None:
 
 def prune(core: Core, now: i64) -> None:
     """Let go of births that no queued message refers to any more."""
-    low: i64 = core.next_seq
+    low: i64 = core.log.next_seq
     for b in all_backlogs(core):
-        low = min(low, b.lowest(core.next_seq))
-    for segment in core.kept.segments.values():  # somebody may still begin with these
+        low = min(low, b.lowest(core.log.next_seq))
+    for segment in core.log.replayable.values():  # somebody may still begin with these
         low = min(low, segment.first)
     left: list[Source] = []
     for source in core.nodes.superseded:
@@ -145,7 +145,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         birth = Birth(int(id), received, b"")
         birth.cost = quota.row_cost(len(key) + len(data))
         core.quota.births.used += birth.cost
-        core.next_seq = max(core.next_seq, birth.id)
+        core.log.skip_to(birth.id)
         births = source.births
         if not births or birth.id > births[-1].id:
             if births:

@@ -43,8 +43,8 @@ AHEAD_MS: Final = 60_000  # what a node's clock may be ahead of ours
 
 def reserve(core: Core) -> None:
     """Ids come from blocks whose end is on disk before they are seen: a crash never gives one twice."""
-    if core.nodes.ids_wanted - core.next_seq < ID_BLOCK // 2:
-        core.nodes.ids_wanted = core.next_seq + ID_BLOCK
+    if core.nodes.ids_wanted - core.log.next_seq < ID_BLOCK // 2:
+        core.nodes.ids_wanted = core.log.next_seq + ID_BLOCK
         wanted: int = core.nodes.ids_wanted
         core.commit.meta[IDS_KEY] = wanted
         core.commit.ids_end = wanted

@@ -68,4 +68,4 @@ class BridgePort:
 
     def healthy(self) -> bool:
         """Whether the disk takes what is to be kept."""
-        return not self._core.error_since and (not self._core.quota.full or self._core.quota.evicting)
+        return not self._core.health.error_since and (not self._core.quota.full or self._core.quota.evicting)

@@ -8,7 +8,8 @@ from mypy_extensions import i64
 from gateway.core.base.limits import NEVER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import Seen
-from gateway.core.model.session import STAGED, Group, Route, Session, Target
+from gateway.core.model.inflight import STAGED
+from gateway.core.model.session import Group, Route, Session, Target
 from gateway.core.outbound.client_policy import of_session
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.engine_reader import target_of
@@ -81,7 +82,7 @@ def keeper_row(core: Core, s: Session, now: i64) -> Row:
     """A session, as somebody for whom messages may be kept."""
     seen = core.seen.get(s.client_id)
     unacked: i64 = 0
-    for d in s.inflight.values():
+    for d in s.inflight.by_id.values():
         if d.state >= STAGED and d.sent_at and d.counted:
             unacked = max(unacked, now - d.sent_at)
     c = s.client

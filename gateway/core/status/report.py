@@ -8,8 +8,9 @@ from mypy_extensions import i64
 from gateway.core.base.limits import NEVER
 from gateway.core.log.priority_queues import drops
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import LANE, SENT, ZERO, Backlog, Delivery, Group, Session
+from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Group, Session
 from gateway.core.outbound.drain_stats import eta_s, rate_of
 from gateway.core.outbound.flush_policy import NAMES
 from gateway.core.pressure import full_store
@@ -52,9 +53,9 @@ def status(core: Core, now: i64) -> Row:
         "parked": len(core.parked),
         "store": {
             **full_store.status(core),
-            "segments": len(core.segments),
-            "kept_bytes": core.kept.bytes,
-            "error": core.store_error or None,
+            "segments": len(core.log.segments),
+            "kept_bytes": core.log.replayable_bytes,
+            "error": core.health.error or None,
             "read_errors": core.read_errors.failed_at != 0,
             "unreadable_messages": sum([b.unreadable() for b in core.read_errors.gapped]),
         },
@@ -87,7 +88,7 @@ def drain_row(core: Core) -> Row:
 
 def queued(s: Session) -> int:
     own = s.backlogs()
-    waiting: int = len(s.queue) + len(s.queue0) + s.ranked
+    waiting: int = len(s.queue.qos12) + len(s.queue.qos0) + s.queue.prioritized
     if own:
         waiting += sum([b.count + b.unreadable() for b in own]) - len(in_flight(s, own))
     return waiting
@@ -95,7 +96,7 @@ def queued(s: Session) -> int:
 
 def queued_bytes(s: Session) -> int:
     own = s.backlogs()
-    size: int = s.queue_bytes
+    size: int = s.queue.bytes
     if own:
         size += waiting_bytes(own, in_flight(s, own))
     return size
@@ -103,7 +104,7 @@ def queued_bytes(s: Session) -> int:
 
 def in_flight(s: Session, of: list[Backlog]) -> list[Delivery]:
     """What these queues still owe, but what does not wait there."""
-    return [d for d in s.inflight.values() if d.state <= SENT and d.backlog in of]
+    return [d for d in s.inflight.by_id.values() if d.state <= SENT and d.backlog in of]
 
 
 def group_bytes(b: Backlog) -> int:
@@ -119,7 +120,7 @@ def rank_rows(core: Core, s: Session) -> list[Row]:
     """What waits under each priority, the highest first, and what was dropped there so far; 0 = topics without one."""
     rows: list[Row] = []
     for r in s.ranks or []:
-        memory = [*r.queue0, *r.queue]
+        memory = [*r.qos0, *r.qos12]
         n: int = len(memory)
         size: int = sum([d.message.size for d in memory])
         sid = s.sid + LANE * r.priority
@@ -135,7 +136,7 @@ def rank_rows(core: Core, s: Session) -> list[Row]:
 
 def oldest(core: Core, now: i64) -> int:
     """Age in ms of the oldest segment that somebody still needs."""
-    for segment in core.segments.values():
+    for segment in core.log.segments.values():
         return max(0, now - segment.since)
     return 0
 
@@ -174,7 +175,7 @@ def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Row:
     age: i64 = 0
     for b in s.backlogs():
         if b.owed:
-            age = max(age, now - core.segments[next(iter(b.owed))].since)
+            age = max(age, now - core.log.segments[next(iter(b.owed))].since)
     return {
         "client_id": s.client_id,
         "kind": "session",
@@ -224,7 +225,7 @@ def group_row(core: Core, g: Group, now: i64) -> Row:
     b = g.backlog
     age = 0
     if b is not None and b.owed:
-        age = now - core.segments[next(iter(b.owed))].since
+        age = now - core.log.segments[next(iter(b.owed))].since
     return {
         "client_id": g.share,
         "kind": "group",
@@ -297,7 +298,7 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
         "subscriptions/count": str(len(core.trie)),
         "shared_subscriptions/count": str(len(core.groups)),
         "store/used_bytes": str(core.quota.used_bytes),
-        "store/error": core.store_error,
+        "store/error": core.health.error,
     }
     for reason, count in ledger.drops(0).items():
         out["dropped/" + reason] = str(count)

@@ -22,7 +22,8 @@ from gateway.core.base.uplink_config import (
 from gateway.core.log.durable_queue import give_back
 from gateway.core.log.priority_queues import overtake
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import APPLICATION, SENT, STAGED, WAITING, Client, Delivery, Session
+from gateway.core.model.inflight import SENT, WAITING
+from gateway.core.model.session import APPLICATION, Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.outbound import flush_policy
 from gateway.core.outbound.send import reserve_ids
@@ -221,8 +222,8 @@ def unsubscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list
 
 def free_id(s: Session, remote: Remote) -> int:
     """A packet id far from those that PUBLISHes get meanwhile."""
-    packet_id: int = (s.next_id + 32_768) % 65_535 + 1
-    while packet_id in s.inflight or packet_id in remote.asked or packet_id in remote.forgetting:
+    packet_id: int = (s.packet_ids.counter + 32_768) % 65_535 + 1
+    while packet_id in s.inflight.by_id or packet_id in remote.asked or packet_id in remote.forgetting:
         packet_id = packet_id % 65_535 + 1
     return packet_id
 
@@ -332,18 +333,15 @@ def careful_no_more(core: Core, s: Session) -> bool:
 
 def begin_anew(core: Core, s: Session) -> None:
     """Call it while the session has no connection."""
-    for d in list(s.inflight.values()):
+    for d in list(s.inflight.by_id.values()):
         b = d.backlog
-        if d.state == STAGED:
-            s.staged -= 1
         if d.state > SENT:
             s.settled += 1
         elif b is not None and d.held:
             give_back(core, b, d)
         elif b is not None:
             forget_id(s, d)
-    s.inflight = {}
-    s.resend.clear()
+    s.inflight.clear()
     s.awaiting = {}
     s.awaiting_since = {}
     core.dirty_session(s)

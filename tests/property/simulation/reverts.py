@@ -12,12 +12,12 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gateway.core.inbound.backpressure import _gate
+from gateway.core.inbound.publish import ingest
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.readahead import placed
 from gateway.core.log.retention import drop_oldest
 from gateway.core.pressure.reclaim import arrived
 from gateway.core.session.purge import discard
-from gateway.core.session.wills import ingest_will
 from gateway.core.startup import finish
 from tests.property.simulation.run import Simulation
 
@@ -35,7 +35,7 @@ REVERTS = {
         "failing_reads", "dropped: damaged", placed, 'data.get(id, b"")', 'data.get(id) or b""'
     ),
     "repeated_will_corrupts_a_record": Revert(
-        "wills sparkplug", "dropped: damaged|index out of range", ingest_will, "late == REPEATED", "False"
+        "wills sparkplug", "dropped: damaged|index out of range", ingest, "LIVE if late == REPEATED else late", "late"
     ),
     "backpressure_pauses_acknowledgements": Revert("quota", "stuck:", _gate, "paused.goodbye is None", "False"),
     "purge_strands_shared_messages": Revert("purge shared", "stuck:", discard, " and d.group is None", ""),

@@ -22,7 +22,7 @@ def test_packet_ids_may_be_used_when_their_block_is_on_disk() -> None:
     b = broker()
     connect(b, "s")
     s = session_of(b, "s")
-    assert s.id_end == s.id_wanted > 0
+    assert s.packet_ids.end == s.packet_ids.wanted > 0
 
 
 def test_who_is_gone_meanwhile_gets_nothing() -> None:
@@ -33,4 +33,4 @@ def test_who_is_gone_meanwhile_gets_nothing() -> None:
     giver.publish("t")
     giver.drop()
     b.release()
-    assert core_of(b).durable_commit == b.store.numbers[-1]
+    assert core_of(b).log.durable_commit == b.store.numbers[-1]

@@ -89,7 +89,7 @@ def test_a_store_that_fails_for_long_gives_publishes_back(version: int) -> None:
     assert session_of(b, "p").awaiting == {}
     client.take_all()
     b.advance(2_000)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
     assert not b.store.segments
 
 
@@ -140,7 +140,7 @@ def test_a_delivery_whose_id_cannot_be_stored_waits_when_its_message_is_on_disk(
     b.hold()
     client.ack("PUBACK", first.pid)  # now the id of the second is to be stored
     publisher.publish("t", b"refused", 1)
-    assert session_of(b, "s").staged == 1
+    assert session_of(b, "s").inflight.staged == 1
     fail_for(b, 5_000)
     assert publisher.wait_for("PUBACK").reason == 0x97
     b.release()

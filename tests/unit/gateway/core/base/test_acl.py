@@ -216,7 +216,7 @@ def test_a_denied_publish_goes_nowhere_and_is_counted(version: int, qos: int) ->
     assert [got.payload for got in everything.take_all()] == [b"2"]
     assert core_of(b).ledger.drops(0) == {"acl": 2}
     assert core_of(b).retained.get("in/anna") is None
-    assert core_of(b).log == ["c: may not publish on in/anna"], "once for the topic, not for each message"
+    assert core_of(b).log_lines == ["c: may not publish on in/anna"], "once for the topic, not for each message"
     reader.disconnect()
 
 

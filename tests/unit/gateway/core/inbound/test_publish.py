@@ -148,11 +148,11 @@ def test_qos_0_for_some_offline_sessions_has_a_copy_each() -> None:
     core = core_of(b)
     queues = [q for name in ("one", "two", "three") for q in session_of(b, name).backlogs()]
     owed = sum(n for q in queues for n in q.owed.values())
-    assert sum(s.pending for s in core.segments.values()) == owed == 2
+    assert sum(s.pending for s in core.log.segments.values()) == owed == 2
     for name in ("one", "three"):
         assert connect(b, name).expect("PUBLISH").qos == 0
     b.advance(2000)
-    assert not core.segments
+    assert not core.log.segments
 
 
 def test_upgraded_messages_are_kept_for_durable_sessions() -> None:

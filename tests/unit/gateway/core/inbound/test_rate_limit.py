@@ -27,7 +27,7 @@ def test_what_is_too_much_waits_and_none_is_lost(version: int, qos: int) -> None
     assert core_of(b).ledger.snapshot()[f"received_qos{qos}"] == 20
     assert [got.payload for got in reader.take_all()] == [str(n).encode() for n in range(20)]
     assert core_of(b).ledger.drops(0) == {}
-    assert core_of(b).log == ["w: publishes faster than its rate limit: read more slowly"]
+    assert core_of(b).log_lines == ["w: publishes faster than its rate limit: read more slowly"]
 
 
 def test_others_go_on_meanwhile_and_keep_alive_does_not_count_against_who_is_held() -> None:

@@ -79,7 +79,7 @@ def test_prompt_receivers_need_no_disk(broker: MemoryBroker, version: int, qos: 
         assert len(acknowledged(sender)) == 1
     broker.advance(15_000)
     assert batches(broker) == before
-    assert broker.router.core.hold_bytes == 0
+    assert broker.router.core.log.deferred_bytes == 0
 
 
 def test_the_packet_ids_of_a_receiver_cost_few_commits(broker: MemoryBroker) -> None:
@@ -113,7 +113,7 @@ def test_the_acknowledgements_keep_their_order(broker: MemoryBroker) -> None:
     assert acknowledged(sender) == []
     station.puback(pids[0])
     assert acknowledged(sender) == sent
-    assert not broker.router.core.hold
+    assert not broker.router.core.log.deferred
 
 
 def test_the_publisher_waits_for_the_commit_when_no_acknowledgement_comes(broker: MemoryBroker) -> None:
@@ -152,7 +152,7 @@ def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: Memo
     row = broker.router.session("r", broker.now)
     assert row is not None
     assert row["drops"] == {"too_large": 1}
-    assert not broker.router.core.hold
+    assert not broker.router.core.log.deferred
 
 
 # The slow flag
@@ -362,7 +362,7 @@ def test_above_the_cap_in_bytes_nothing_is_held(broker: MemoryBroker) -> None:
     station.take()
     broker.release()
     assert len(acknowledged(sender)) == 6
-    assert broker.router.core.hold_bytes == 0
+    assert broker.router.core.log.deferred_bytes == 0
 
 
 def test_a_full_window_is_held_for_only_when_it_empties_fast_enough(broker: MemoryBroker) -> None:
@@ -487,7 +487,7 @@ def test_what_is_held_for_another_queue_stays_held(broker: MemoryBroker) -> None
     held = sender.publish("t/a", b"1")
     sender.publish("two/a", b"2", 2)
     core = broker.router.core
-    assert len(core.hold) == 1
+    assert len(core.log.deferred) == 1
     assert one.take() == [b"1"]
     assert acknowledged(sender) == [held]
-    assert core.hold_bytes == 0
+    assert core.log.deferred_bytes == 0

@@ -65,11 +65,11 @@ def test_one_message_that_is_never_acknowledged_lets_nothing_grow() -> None:
     durable_queue.hold(b, entry(1, written))
     for seq in range(2, 3 * AHEAD_MAX):
         d = entry(seq, written)
-        core.next_seq = seq + 1
+        core.log.next_seq = seq + 1
         b.loaded = seq
         durable_queue.hold(b, d)
         b.count += 1
         durable_queue.settle(core, b, d, 0)
         assert len(b.ahead) <= AHEAD_MAX + 1
     assert len(b.ahead) > 1
-    assert b.lowest(core.next_seq) == 1
+    assert b.lowest(core.log.next_seq) == 1

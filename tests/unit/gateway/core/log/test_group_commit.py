@@ -89,7 +89,7 @@ def test_the_state_row_says_what_is_settled() -> None:
     state = unpack_state(b.store.cursors[s.sid])
     assert len(state.ahead) == 1
     assert state.cursor == state.ahead[0] - 2
-    assert state.id_end >= s.next_id
+    assert state.id_end >= s.packet_ids.counter
 
 
 def test_targets_are_packed_with_their_owner() -> None:

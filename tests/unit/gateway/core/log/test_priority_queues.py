@@ -124,7 +124,7 @@ def test_a_reload_sorts_what_waits_in_memory_anew() -> None:
     b.limits.mqueue_priorities = TABLE
     b.router.reload(b.limits, b.now)
     s = session_of(b, "s")
-    assert len(in_memory(s)) == 6 and not s.queue
+    assert len(in_memory(s)) == 6 and not s.queue.qos12
     got = [one.topic for one in client.take_all()]
     assert got == ["first", "high", "high", "low", "low", "none", "none"]
 

@@ -29,7 +29,7 @@ def test_offline_nothing_stays_in_ram_and_all_comes_back_in_order() -> None:
     assert [int(client.take().payload) for _ in range(20)] == list(range(20))
     b.advance(2000)
     assert (queue.count, queue.bytes, queue.owed) == (0, 0, {})
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
     assert not b.store.segments
 
 
@@ -91,7 +91,7 @@ def test_a_damaged_segment_is_counted_and_passed() -> None:
     assert [int(client.take().payload) for _ in range(5)] == [0, 1, 3, 4, 5]
     assert core_of(b).ledger.drops(session_of(b, "s").sid) == {"damaged": 1}
     b.advance(2000)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
 
 
 def test_giving_up_a_damaged_segment_skips_nothing_else() -> None:
@@ -103,7 +103,7 @@ def test_giving_up_a_damaged_segment_skips_nothing_else() -> None:
         fill(b, "t", 1, start=n)
         b.advance(11_000)  # so that each has a segment of its own
     core = core_of(b)
-    fifth = list(core.segments.values())[4]
+    fifth = list(core.log.segments.values())[4]
     reading = readahead.request(core, Reading(None, [fifth], 0, "evicted"))
     core.reads.clear()
     b.router.on_segments(reading, [(fifth.id, b"")], b.now)
@@ -179,7 +179,7 @@ def test_what_is_in_flight_is_passed_and_may_still_come_back(seq: int) -> None:
     b = Backlog(1, 0)
     segment = Segment(1)
     segment.committed = True
-    core.segments[1] = segment
+    core.log.segments[1] = segment
     b.owed[1] = 3
     b.live, b.loaded = False, 1
     set_ = TargetSet(0, pack_target(1, 1, False, None), [])

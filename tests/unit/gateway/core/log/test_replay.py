@@ -87,7 +87,7 @@ def test_messages_that_are_not_on_disk_yet_belong_to_it() -> None:
         giver.publish("t", b"%d" % number)
     app = Station(b, "app2")
     b.release()
-    assert len(core_of(b).hold) == 4
+    assert len(core_of(b).log.deferred) == 4
     app = begun(b, "app")
     for number in range(4, 8):
         giver.publish("t", b"%d" % number)

@@ -45,13 +45,13 @@ def test_without_it_what_is_settled_is_gone() -> None:
 def test_settled_messages_stay_for_who_begins_with_them() -> None:
     b = rig(log_keep_bytes=1_000_000)
     settle(b, 10)
-    assert not core_of(b).segments
-    assert core_of(b).kept.bytes
+    assert not core_of(b).log.segments
+    assert core_of(b).log.replayable_bytes
     assert earliest(b, "app1") == list(range(10))
     b.advance(2000)
     b.crash()
     assert earliest(b, "app2") == list(range(10))
-    assert b.router.status(b.now)["store"]["kept_bytes"] == core_of(b).kept.bytes  # type: ignore[index]
+    assert b.router.status(b.now)["store"]["kept_bytes"] == core_of(b).log.replayable_bytes  # type: ignore[index]
 
 
 def test_then_prompt_receivers_do_not_spare_the_disk() -> None:
@@ -75,7 +75,7 @@ def test_what_everybody_has_before_its_commit_is_written_all_the_same() -> None:
     b.release()
     b.advance(2000)
     audit(core_of(b), b.store)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
     assert earliest(b, "app1") == [0, 1, 2, 3]
     b.crash()
     assert earliest(b, "app2") == [0, 1, 2, 3]
@@ -85,7 +85,7 @@ def test_the_oldest_go_by_bytes() -> None:
     b = rig(log_keep_bytes=2_000, store_bytes_max=30_000)
     for turn in range(20):
         settle(b, 5, start=5 * turn)
-    assert core_of(b).kept.bytes <= 2_000
+    assert core_of(b).log.replayable_bytes <= 2_000
     assert b.store.used_bytes() <= 2_000
     got = earliest(b, "app")
     assert 0 < len(got) < 100
@@ -107,7 +107,7 @@ def test_it_gives_way_before_publishers_are_held_back() -> None:
         settle(b, 20, start=20 * turn)
         assert not core_of(b).parked
         assert not core_of(b).quota.full
-    assert core_of(b).kept.bytes <= 9_000
+    assert core_of(b).log.replayable_bytes <= 9_000
 
 
 def test_a_reload_that_keeps_nothing_empties_it() -> None:
@@ -117,7 +117,7 @@ def test_a_reload_that_keeps_nothing_empties_it() -> None:
     b.router.reload(b.limits, b.now)
     b.advance(3000)
     assert not b.store.segments
-    assert not core_of(b).kept.segments
+    assert not core_of(b).log.replayable
 
 
 def test_a_message_settled_ahead_of_others_stays_settled_over_a_crash() -> None:

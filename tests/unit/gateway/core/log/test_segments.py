@@ -33,7 +33,7 @@ def test_small_commits_become_one_segment_and_leave_the_disk_together() -> None:
     fill(b, "t", 200)
     core = core_of(b)
     assert len(b.store.segments) == 200
-    assert len(core.segments) == 1
+    assert len(core.log.segments) == 1
     assert len(backlog_of(b, "s").owed) == 1
     audit(core, b.store)
     assert taken(b, "s") == list(range(200))
@@ -50,7 +50,7 @@ def test_they_are_one_after_a_start_too() -> None:
     b.advance(2000)
     b.crash()
     core = core_of(b)
-    assert len(core.segments) == 1
+    assert len(core.log.segments) == 1
     audit(core, b.store)
     got = taken(b, "s")
     assert got[-1] == 99
@@ -83,10 +83,10 @@ def test_messages_of_different_queues_share_a_segment() -> None:
     for number in range(10):
         fill(b, "xy"[number % 2], 1, start=number)
     core = core_of(b)
-    assert len(core.segments) == 1
+    assert len(core.log.segments) == 1
     assert taken(b, "x") == [0, 2, 4, 6, 8]
     audit(core, b.store)
-    assert len(core.segments) == 1
+    assert len(core.log.segments) == 1
     assert taken(b, "y") == [1, 3, 5, 7, 9]
     b.advance(2000)
     audit_idle(core, b.store)
@@ -117,7 +117,7 @@ def test_a_segment_stays_far_below_the_budget() -> None:
     b = broker(store_bytes_max=20_000, sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 50)
-    assert len(core_of(b).segments) > 5
+    assert len(core_of(b).log.segments) > 5
     assert taken(b, "s") == list(range(50))
 
 
@@ -151,7 +151,7 @@ def test_many_readers_read_and_unpack_a_part_once() -> None:
     b.store.read_now = counting  # type: ignore[method-assign, assignment]
     clients = [Station(b, name) for name in names]
     got: dict[str, list[int]] = {name: [] for name in names}
-    while any(core_of(b).segments.values()) and any(backlog_of(b, name).count for name in names):
+    while any(core_of(b).log.segments.values()) and any(backlog_of(b, name).count for name in names):
         for name, client in zip(names, clients, strict=True):
             got[name] += [int(payload) for payload in client.take()]
     assert all(numbers == list(range(300)) for numbers in got.values())

@@ -155,7 +155,7 @@ def test_a_session_that_ends_meanwhile_takes_its_share_along(broker: MemoryBroke
     assert drops(broker) == {"session_end": 1}
     room(broker)
     assert error(broker) is None
-    assert station.client_id not in broker.router.core.sessions or not broker.router.core.segments
+    assert station.client_id not in broker.router.core.sessions or not broker.router.core.log.segments
 
 
 def test_after_the_hold_they_are_given_back_and_the_trouble_is_over(broker: MemoryBroker) -> None:

@@ -1,8 +1,9 @@
 """Timers, and what makes a commit due."""
 
 from gateway.core.base.limits import Limits
-from gateway.core.model.broker_state import OWED_MAX, SESSION_END, Commit, Core
+from gateway.core.model.broker_state import SESSION_END, Commit, Core
 from gateway.core.model.message import PendingAck
+from gateway.core.model.read_gate import OWED_MAX
 from gateway.core.model.session import Session
 from gateway.mqtt.packets import PUBACK
 from tests.core_rig import broker, connect, core_of, session_of

@@ -46,6 +46,7 @@ def test_a_rule_by_user_name_holds_while_nobody_is_connected_and_after_a_crash()
         assert (s.max_bytes, s.max_age_ms) == (500, 7000)
         assert core_of(b).apps.bounded == {s: True}
         b.crash()
+    assert b.router.reassign("s", "", b.now) == ""
     connect(b, "s", username="other", password=b"x")
     s = session_of(b, "s")
     assert (s.max_bytes, s.max_age_ms) == (0, 0)

@@ -16,12 +16,12 @@ def test_the_queue_of_a_memory_session_drops_qos_0_first() -> None:
     client.stall()
     fill(b, "t", 6, qos=0)
     s = session_of(b, "s")
-    assert s.queue0
+    assert s.queue.qos0
     fill(b, "t", 2, qos=1, start=7)
-    assert len(s.queue) == 2
-    assert not s.queue0
+    assert len(s.queue.qos12) == 2
+    assert not s.queue.qos0
     fill(b, "t", 1, qos=1, start=9)
-    assert [d.message.payload for d in s.queue] == [b"8", b"9"]
+    assert [d.message.payload for d in s.queue.qos12] == [b"8", b"9"]
 
 
 def test_all_queues_in_memory_together_are_bounded_at_the_cost_of_the_long_ones() -> None:
@@ -37,7 +37,7 @@ def test_all_queues_in_memory_together_are_bounded_at_the_cost_of_the_long_ones(
         publisher.put("big/x", bytes(5000))
         publisher.put("small", str(number).encode())
         assert core_of(b).waiting <= 400_000 + 4 * SHARE_BYTES
-    assert core_of(b).waiting == sum(int(s.queue_bytes) for s in core_of(b).by_sid.values())
+    assert core_of(b).waiting == sum(int(s.queue.bytes) for s in core_of(b).by_sid.values())
     assert core_of(b).ledger.drops(session_of(b, "small").sid) == {}
     assert [int(got.payload) for got in small.take_all()] == list(range(100))
     for hog in hogs:
@@ -62,7 +62,7 @@ def test_the_bytes_of_a_session_count_over_its_priorities_and_the_lowest_gives_n
     s = session_of(b, "s")
     left = [(d.message.topic, len(d.message.payload)) for d in in_memory(s)]
     assert left == [(b"high", 1400), (b"other", 1000)], "its own oldest first, then that of the lowest"
-    assert s.queue_bytes <= 3000
+    assert s.queue.bytes <= 3000
 
 
 @pytest.mark.parametrize("version", [4, 5])

@@ -33,9 +33,9 @@ def subscribed(core: Core, qos: int) -> tuple[Session, Client]:
 def test_qos_1_fills_the_window_and_half_of_the_queue(core: Core) -> None:
     s, _ = subscribed(core, 1)
     retained_delivery.feed(core, s, 0)
-    assert len(s.inflight) == 3 and len(s.queue) == 5
+    assert len(s.inflight) == 3 and len(s.queue.qos12) == 5
     assert s.matched == 8 and core.ledger.dropped(1) == 0
-    s.queue.clear()
+    s.queue.qos12.clear()
     retained_delivery.feed(core, s, 0)
     assert s.matched == 13
 
@@ -45,7 +45,7 @@ def test_qos_0_stops_when_the_connection_is_congested(core: Core) -> None:
     s, c = subscribed(core, 0)
     retained_delivery.feed(core, s, 0)
     first = s.settled
-    assert 0 < first < 20 and c.congested and not s.queue0
+    assert 0 < first < 20 and c.congested and not s.queue.qos0
     while s.feeds:
         c.take()
         c.congested = False

@@ -37,7 +37,7 @@ def test_a_staged_delivery_goes_out_once_however_the_connection_changes() -> Non
     client.expect("CONNACK")
     client.expect("PUBLISH", payload=b"x")
     client.expect_nothing()
-    assert session_of(b, "s").used == 1
+    assert session_of(b, "s").inflight.used == 1
 
 
 def test_congestion_keeps_back_and_goes_on() -> None:
@@ -46,12 +46,12 @@ def test_congestion_keeps_back_and_goes_on() -> None:
     client.subscribe("t", qos=0)
     client.stall()
     fill(b, "t", 10, qos=0)
-    assert 0 < len(session_of(b, "s").queue0) < 10
+    assert 0 < len(session_of(b, "s").queue.qos0) < 10
     link = client.link
     assert hasattr(link, "read_on")
     link.read_on()
     assert [int(got.payload) for got in client.drain()] == list(range(10))
-    assert session_of(b, "s").queue_bytes == 0
+    assert session_of(b, "s").queue.bytes == 0
 
 
 def test_what_was_in_flight_before_a_crash_keeps_the_order_of_sending() -> None:

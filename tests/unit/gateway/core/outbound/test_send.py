@@ -1,7 +1,6 @@
 """The window, packet ids, topic aliases, and packets that are too large."""
 
-from gateway.core.model.session import ID_BLOCK
-from gateway.core.outbound.send import ID_BLOCK_MAX
+from gateway.core.model.packet_ids import ID_BLOCK, ID_BLOCK_MAX
 from tests.conformance.client import Client
 from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
@@ -58,8 +57,8 @@ def test_packet_ids_wait_for_their_block_and_never_come_again_after_a_crash() ->
     client = connect(b, "s")
     client.subscribe("t", qos=1)
     s = session_of(b, "s")
-    assert s.id_end == ID_BLOCK
-    s.next_id = ID_BLOCK - 2
+    assert s.packet_ids.end == ID_BLOCK
+    s.packet_ids.counter = ID_BLOCK - 2
     b.hold()
     publisher = connect(b, "p", clean=True, expiry=0)
     for n in range(4):
@@ -80,11 +79,11 @@ def test_three_crashes_in_a_row_at_the_highest_rate_give_no_packet_id_again() ->
     for _ in range(3):
         s = session_of(b, "s")
         for _ in range(10):  # half a block after the other, each in no time
-            s.next_id = s.id_end - s.id_block // 2 + 1
+            s.packet_ids.counter = s.packet_ids.end - s.packet_ids.block // 2 + 1
             publisher.publish("t", b"x", 1)
-        before = s.next_id
+        before = s.packet_ids.counter
         b.crash()
-        skipped += session_of(b, "s").next_id - before
+        skipped += session_of(b, "s").packet_ids.counter - before
         publisher = connect(b, "p", clean=True, expiry=0)
         connect(b, "s")
     assert 2 * ID_BLOCK_MAX < skipped < 65_535 - b.limits.max_inflight
@@ -95,7 +94,7 @@ def test_ids_that_are_free_again_wake_a_group() -> None:
     client = connect(b, "s")
     client.subscribe("$share/g/t", qos=1)
     s = session_of(b, "s")
-    s.next_id = s.id_end
+    s.packet_ids.counter = s.packet_ids.end
     fill_held = connect(b, "p", clean=True, expiry=0)
     b.hold()
     fill_held.publish("t", b"x", 1)

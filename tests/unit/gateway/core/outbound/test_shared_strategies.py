@@ -75,7 +75,7 @@ def test_hash_topic_passes_a_member_that_has_no_room_and_keeps_each_topic_in_ord
     mine = {topics[number] for number in got}
     assert got == [number for number in range(80) if topics[number] in mine]
     assert len(mine) < 8
-    for packet in list(core_of(b).sessions["m0"].inflight):
+    for packet in list(core_of(b).sessions["m0"].inflight.by_id):
         stuck.ack("PUBACK", packet)
     rest = first + numbers(stuck)
     assert rest == [number for number in range(80) if topics[number] not in mine]
@@ -165,4 +165,4 @@ def test_the_cursor_of_the_group_outlives_a_crash_and_every_member(strategy: int
     late.subscribe(SHARE, qos=1)
     assert numbers(late) == list(range(20))
     b.advance(2000)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments

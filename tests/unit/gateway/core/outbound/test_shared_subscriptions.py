@@ -29,9 +29,9 @@ def test_what_an_ended_member_had_goes_to_another_in_its_place() -> None:
     connect(b, "one", clean=True)  # its old session ends
     assert [got.payload for got in two.drain()] == [b"0", b"1"]
     books(b)
-    two.ack_many("PUBACK", list(session_of(b, "two").inflight))
+    two.ack_many("PUBACK", list(session_of(b, "two").inflight.by_id))
     b.advance(2000)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
 
 
 def test_what_came_back_and_was_acknowledged_out_of_order_comes_no_more() -> None:
@@ -83,7 +83,7 @@ def test_a_staged_qos_2_message_goes_to_another_member() -> None:
     b.release()
     two.take(payload=b"0")
     b.advance(2000)
-    assert not core_of(b).segments
+    assert not core_of(b).log.segments
 
 
 def test_who_joins_gets_what_waited_for_the_group() -> None:
@@ -101,7 +101,7 @@ def test_members_of_a_memory_group_take_over_what_waits() -> None:
     one = connect(b, "one", clean=True, expiry=0, receive_maximum=1)
     one.subscribe(SHARE, qos=1)
     fill(b, "t", 3)
-    assert len(session_of(b, "one").queue) == 2
+    assert len(session_of(b, "one").queue.qos12) == 2
     two = connect(b, "two", clean=True, expiry=0)
     two.subscribe(SHARE, qos=1)
     one.drop()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.model.session import RELEASED, RELEASING
+from gateway.core.model.inflight import RELEASED, RELEASING
 from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 
@@ -16,10 +16,10 @@ def test_pubrel_leaves_when_the_pubrec_is_on_disk() -> None:
     client.ack("PUBREC", pid)
     client.ack("PUBREC", pid)
     client.expect_nothing()
-    assert session_of(b, "s").inflight[pid].state == RELEASING
+    assert session_of(b, "s").inflight.by_id[pid].state == RELEASING
     b.release()
     client.expect("PUBREL", pid=pid)
-    assert session_of(b, "s").inflight[pid].state == RELEASED
+    assert session_of(b, "s").inflight.by_id[pid].state == RELEASED
     client.ack("PUBCOMP", pid)
     assert not session_of(b, "s").inflight
 
@@ -72,7 +72,7 @@ def test_a_refusal_ends_a_qos_2_message() -> None:
     client.ack("PUBREC", client.expect("PUBLISH").pid, 0x80)
     client.expect_nothing()
     s = session_of(b, "s")
-    assert (s.inflight, s.used, int(s.settled), backlog_of(b, "s").count) == ({}, 0, 0, 0)
+    assert (s.inflight.by_id, s.inflight.used, int(s.settled), backlog_of(b, "s").count) == ({}, 0, 0, 0)
     assert core_of(b).ledger.drops(s.sid) == {"refused": 1}
 
 

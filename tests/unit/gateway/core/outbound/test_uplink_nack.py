@@ -97,7 +97,7 @@ def test_never_is_counted_and_the_next_goes(code: int, qos: int) -> None:
     peer.send(Ack(4 if qos == 1 else PUBREC, peer.expect(Publish).packet_id, code))
     assert peer.take().payload == b"1"
     assert b.router.core.ledger.drops(s.sid) == {"refused": 1}
-    assert (s.owed(), len(s.inflight), s.used) == (0, 0, 0)
+    assert (s.owed(), len(s.inflight), s.inflight.used) == (0, 0, 0)
     assert (s.matched, s.settled) == (2, 1)
 
 

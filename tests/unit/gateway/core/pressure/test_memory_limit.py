@@ -7,7 +7,7 @@ from tests.pressure_rig import MIB, numbers, payload, send, status
 
 
 def inflight_bytes(b):
-    return sum(len(d.message.payload) for s in core_of(b).by_sid.values() for d in s.inflight.values())
+    return sum(len(d.message.payload) for s in core_of(b).by_sid.values() for d in s.inflight.by_id.values())
 
 
 @pytest.mark.parametrize("connected", [True, False])

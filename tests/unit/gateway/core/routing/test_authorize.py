@@ -139,7 +139,7 @@ def test_failing_puback_is_counted_and_logged(filter: str) -> None:
     client.send(b"\x40\x03" + client.expect("PUBLISH").pid.to_bytes(2) + b"\x97")
     assert b.router.status(b.now)["drops"] == {"refused": 1}
     assert session_of(b, "c").settled == 0
-    assert "subscriber 'c' refused a message on 't'" in core_of(b).log[-1]
+    assert "subscriber 'c' refused a message on 't'" in core_of(b).log_lines[-1]
 
 
 def test_will_obeys_the_level_limit_and_the_default_expiry() -> None:

@@ -36,7 +36,7 @@ def test_what_is_not_settled_when_it_goes_is_forgotten_and_comes_again_under_a_n
     client.ack("PUBACK", pids[0])
     client.drop()
     session = session_of(broker, "app-1")
-    assert (session.inflight, session.matched, session.settled) == ({}, 1, 1)
+    assert (session.inflight.by_id, session.matched, session.settled) == ({}, 1, 1)
     again = connect(broker, "app-1")
     again.expect_nothing()
     bring(broker, 2)
@@ -50,10 +50,10 @@ def test_what_waits_for_the_window_is_forgotten_too() -> None:
     broker = with_engine({"mqtt.max_inflight": 2})
     client = application(broker)
     bring(broker, 1, 2, 3, 4)
-    assert len(session_of(broker, "app-1").queue) == 2
+    assert len(session_of(broker, "app-1").queue.qos12) == 2
     client.drop()
     session = session_of(broker, "app-1")
-    assert (len(session.queue), session.queue_bytes, session.matched) == (0, 0, 0)
+    assert (len(session.queue.qos12), session.queue.bytes, session.matched) == (0, 0, 0)
 
 
 def test_with_priorities_as_well() -> None:
@@ -64,7 +64,7 @@ def test_with_priorities_as_well() -> None:
     bring(broker, 5, 6, 7)
     client.drop()
     session = session_of(broker, "app-1")
-    assert (session.ranked, session.queue_bytes, session.matched) == (0, 0, 4)
+    assert (session.queue.prioritized, session.queue.bytes, session.matched) == (0, 0, 4)
 
 
 def test_its_qos_is_at_most_1_and_what_it_did_not_ask_for_is_settled_at_once() -> None:

@@ -93,7 +93,7 @@ def test_a_takeover_moves_what_was_in_flight() -> None:
     assert new.connack.session_present
     assert new.take(dup=True).pid == pids[0]
     assert new.take(dup=True).pid == pids[1]
-    assert session_of(b, "s").used == 0
+    assert session_of(b, "s").inflight.used == 0
 
 
 def test_assigned_ids_are_told_and_differ() -> None:

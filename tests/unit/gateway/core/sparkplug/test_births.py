@@ -134,7 +134,7 @@ def test_ids_go_on_behind_the_births_that_are_kept() -> None:
     edge(b).publish(NBIRTH, nbirth(3))
     b.advance(2000)
     b.crash()
-    assert core_of(b).next_seq > source(b).births[0].id
+    assert core_of(b).log.next_seq > source(b).births[0].id
 
 
 @pytest.mark.parametrize(

@@ -186,11 +186,11 @@ def test_the_id_of_the_subscribe_is_none_that_is_in_flight() -> None:
     peer.accept()
     first = peer.grant().packet_id
     fill(b, "t", 1)
-    (d,) = s.inflight.values()
+    (d,) = s.inflight.by_id.values()
     peer.link.close()
-    del s.inflight[d.packet_id]
-    d.packet_id = (s.next_id + 32_768) % 65_535 + 1
-    s.inflight[d.packet_id] = d
+    del s.inflight.by_id[d.packet_id]
+    d.packet_id = (s.packet_ids.counter + 32_768) % 65_535 + 1
+    s.inflight.by_id[d.packet_id] = d
     peer = dial(b)
     peer.accept(True)
     assert peer.expect(Subscribe).packet_id == d.packet_id + 1

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.base.uplink_config import IN, OUT, Rule
-from gateway.core.model.session import RELEASED, SENT, STAGED
+from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack
 from tests.core_rig import connect, fill, session_of
 from tests.uplink_rig import dial, gateway, uplink
@@ -44,7 +44,7 @@ def test_what_was_in_flight_goes_again_as_new(qos: int, elsewhere: bool, crash: 
                 peer.send(Ack(PUBCOMP, p.packet_id))
     assert [p.payload for p in again] == [b"%d" % n for n in range(6)]
     s = session_of(b, SESSION)
-    assert (s.owed(), len(s.inflight), s.used, s.staged) == (0, 0, 0, 0)
+    assert (s.owed(), len(s.inflight), s.inflight.used, s.inflight.staged) == (0, 0, 0, 0)
     assert s.matched == s.settled == 6
 
 
@@ -58,7 +58,7 @@ def test_each_state_of_a_qos_2_delivery() -> None:
     peer.send(Ack(PUBREC, first.packet_id))
     peer.expect(Ack)
     s = session_of(b, SESSION)
-    assert [d.state for d in s.inflight.values()] == [RELEASED, SENT]
+    assert [d.state for d in s.inflight.by_id.values()] == [RELEASED, SENT]
     peer.link.close()
     peer = dial(b)
     peer.accept(False)
@@ -76,17 +76,17 @@ def test_staged_when_the_connection_went() -> None:
     publisher = connect(b, "p", clean=True, expiry=0)
     publisher.publish("t", b"x", 2)
     s = session_of(b, SESSION)
-    assert [d.state for d in s.inflight.values()] == [STAGED]
-    ids = set(s.inflight)
+    assert [d.state for d in s.inflight.by_id.values()] == [STAGED]
+    ids = set(s.inflight.by_id)
     peer.link.close()
     peer = dial(b)
     peer.accept(False)
-    assert (s.staged, len(s.inflight)) == (1, 1)  # with another id
-    assert not ids & set(s.inflight)
+    assert (s.inflight.staged, len(s.inflight)) == (1, 1)  # with another id
+    assert not ids & set(s.inflight.by_id)
     b.release()
     p = peer.take()
     assert (p.payload, p.dup, p.qos) == (b"x", False, 2)
-    assert (s.owed(), len(s.inflight), s.used, s.staged) == (0, 0, 0, 0)
+    assert (s.owed(), len(s.inflight), s.inflight.used, s.inflight.staged) == (0, 0, 0, 0)
 
 
 def test_ids_that_came_from_the_remote_mean_nothing_any_more() -> None:

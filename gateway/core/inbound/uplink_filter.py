@@ -1,0 +1,33 @@
+"""The uplinks' hook in the publish path: routing loops, oversized messages and heartbeats."""
+
+from gateway.core.base.counters import LOOP
+from gateway.core.base.loop_prevention import is_from
+from gateway.core.inbound.publisher_acks import acknowledge, again
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Client, Session
+from gateway.core.outbound.uplink_nack import too_large
+from gateway.mqtt.packets import Publish
+
+
+def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish) -> bool:
+    """Handle a PUBLISH that must not be routed; return False for any other."""
+    remote = c.remote
+    if remote is not None:
+        remote.received += 1
+    if not p.cut and (not p.props or not is_from(p.props, core.uplinks.mark)):
+        if remote is None or p.qos or topic != remote.heartbeat_topic:
+            return False
+        core.ledger.received_qos0 += 1
+        core.ledger.received_bytes_qos0 += len(p.frame) - p.body
+        core.uplinks.came_back(remote.login.uplink, p.payload)
+        return True
+    if p.qos == 2 and p.packet_id in s.awaiting:
+        again(core, c, s, p.packet_id)
+        return True
+    if p.cut and remote is not None:
+        too_large(core, remote, p)
+    else:
+        core.ledger.drop(0, LOOP, 1)
+    if p.qos:
+        acknowledge(core, c, s, p, False, 0)
+    return True

@@ -1,0 +1,88 @@
+"""The in-memory index of the message log: offsets, segments and deferred writes."""
+
+from typing import final
+
+from mypy_extensions import i64
+
+from gateway.core.base.fifo import Fifo
+from gateway.core.model.message import Message, Segment
+
+
+@final
+class MessageLog:
+    def __init__(self) -> None:
+        self.next_seq: i64 = 1  # log offset of the next message
+        self.next_segment: int = 1
+        self.durable_commit: int = 0  # number of the last commit on disk
+        self.segments: dict[int, Segment] = {}  # that a queue still needs
+        self.newest: Segment | None = None  # the next commit may be merged into it
+        self.replayable: dict[int, Segment] = {}  # that are retained only for replay
+        self.replayable_bytes: i64 = 0
+        self.deferred: Fifo[Message] = Fifo()  # delivered but not written, ordered by deadline
+        self.deferred_bytes: i64 = 0
+
+    def take_offset(self) -> i64:
+        self.next_seq += 1
+        return self.next_seq - 1
+
+    def skip_to(self, offset: i64) -> None:
+        self.next_seq = max(self.next_seq, offset)
+
+    def skip_segment(self, id: int) -> None:
+        self.next_segment = max(self.next_segment, id + 1)
+
+    def committed(self, number: int) -> None:
+        self.durable_commit = number
+
+    def new_segment(self) -> Segment:
+        segment = Segment(self.next_segment)
+        self.next_segment += 1
+        self.segments[segment.id] = segment
+        return segment
+
+    def load(self, segment: Segment) -> None:
+        self.segments[segment.id] = segment
+        self.newest = segment
+
+    def remove(self, segment: Segment) -> None:
+        self.segments.pop(segment.id, None)
+
+    def sort(self) -> None:
+        self.segments = dict(sorted(self.segments.items()))
+
+    def set_newest(self, segment: Segment) -> None:
+        self.newest = segment
+
+    def seal(self, segment: Segment) -> None:
+        """Let no later commit join this segment."""
+        if self.newest is segment:
+            self.newest = None
+
+    def keep_for_replay(self, segment: Segment) -> None:
+        self.replayable[segment.id] = segment
+        self.replayable_bytes += segment.bytes
+
+    def release(self, segment: Segment) -> None:
+        del self.replayable[segment.id]
+        self.replayable_bytes -= segment.bytes
+
+    def reactivate(self, segment: Segment) -> bool:
+        """Move a replayable segment back to ``segments``; return False if it is not replayable."""
+        if segment.id not in self.replayable:
+            return False
+        self.release(segment)
+        self.segments[segment.id] = segment
+        return True
+
+    def defer(self, m: Message) -> None:
+        self.deferred.append(m)
+        self.deferred_bytes += m.size
+
+    def pop_deferred(self) -> Message:
+        m = self.deferred.popleft()
+        self.deferred_bytes -= m.size
+        return m
+
+    def set_deferred(self, messages: list[Message]) -> None:
+        self.deferred = Fifo(messages)
+        self.deferred_bytes = sum([m.size for m in messages])

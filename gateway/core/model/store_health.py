@@ -1,0 +1,26 @@
+"""Whether the store accepts writes."""
+
+from typing import final
+
+from mypy_extensions import i64
+
+
+@final
+class StoreHealth:
+    def __init__(self) -> None:
+        self.error: str = ""  # the latest
+        self.error_since: i64 = 0  # monotonic ms, 0 = the store works
+        self.stall_at: i64 = 0  # monotonic ms until which commits leave out messages, 0 = no stall
+
+    def failed(self, error: str, now: i64) -> None:
+        self.error = error
+        if not self.error_since:
+            self.error_since = now
+
+    def stall(self, until: i64) -> None:
+        self.stall_at = until
+
+    def recovered(self) -> None:
+        self.error = ""
+        self.error_since = 0
+        self.stall_at = 0
