@@ -2,7 +2,10 @@
 
 from typing import Any
 
+from gateway.core.base.counters import Ledger
+from gateway.core.base.topics import Trie
 from gateway.core.model.broker_state import Core
+from gateway.core.model.retained import Retained
 from gateway.core.model.session import Backlog, Session
 from tests.conformance.client import Client
 from tests.memory import MemoryBroker
@@ -55,3 +58,25 @@ def pretend_usage(b: MemoryBroker, size: int) -> None:
     """Report that the log takes so many bytes, until the next commit."""
     b.router.core.quota.log_bytes = size
     b.router.on_store_usage(size, b.now)
+
+
+def trie_nodes(trie: Trie) -> int:
+    """How many nodes are held, the root and those without wildcards included; walks all of them."""
+    count = len(trie._exact)
+    open_nodes = [trie._root]
+    while open_nodes:
+        node = open_nodes.pop()
+        count += 1
+        open_nodes.extend(node.children.values())
+        if node.plus is not None:
+            open_nodes.append(node.plus)
+    return count
+
+
+def retained_levels(retained: Retained) -> int:
+    return len(retained._with_all_below([retained._root]))
+
+
+def unaccounted(ledger: Ledger, sid: int, matched: int, acknowledged: int, held: int) -> int:
+    """Count a session's messages that are neither acknowledged, inflight or queued (``held``), nor dropped."""
+    return matched - acknowledged - held - ledger.dropped(sid)

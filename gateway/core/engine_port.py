@@ -9,6 +9,7 @@ from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound.client_policy import apply
 from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.subscriber_acks import on_puback
 from gateway.core.session import engine_reader
 from gateway.core.session.internal import resident, subscribed
@@ -123,15 +124,7 @@ class EnginePort:
         c = core.engine.client
         if c is None or c.session is None:
             return
-        core.waiting += size - c.unsent
-        c.unsent = size
-        high = core.high()
-        if size > high and not c.congested:
-            c.congested = True
-            c.set_quick()
-        elif c.congested and size <= high // 2:
-            c.congested = False
-            c.set_quick()
+        if update_congestion(core, c, size, 0):
             pump(core, c.session, now)
 
     def kept(self, packet_ids: list[int], now: int) -> None:

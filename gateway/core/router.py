@@ -8,8 +8,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core import startup, timers
-from gateway.core import store_events as reads
+from gateway.core import startup, store_events, timers
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.core.engine_port import EnginePort
@@ -23,15 +22,15 @@ from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
 from gateway.core.outbound.retained_delivery import feed
 from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
-from gateway.core.pressure import full_store, memory_limit, reclaim
+from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
 from gateway.core.sparkplug.port import BridgePort
 from gateway.core.status import report
 from gateway.core.status.diagnostics import facts
-from gateway.core.store_events import committed
 from gateway.core.uplink import dead_letter, handshake
 from gateway.core.uplink.port import UplinkPort
 from gateway.mqtt.encode import encode
@@ -209,54 +208,42 @@ class Router:
         backpressure.count_unread(self.core, c)
 
     def on_writable(self, c: Client, unsent: int, now: int) -> None:
-        """After every write, and when the transport could write again: ``unsent`` bytes are still with it.
-
-        Who leaves too many of its answers there is read no further.
-        """
-        self.core.waiting += unsent - c.unsent
-        c.unsent = unsent
+        """Take the transport's count of ``unsent`` bytes, after every write and when it becomes writable again."""
+        core = self.core
         c.batch = 0
-        flush = self.core.flush
-        if flush is not None and c.waiting == 0:
-            flush.flushed(c, now)
-        high = self.core.high()
-        if unsent > high:
-            c.congested = True
-            c.set_quick()
-            # deliveries stop at ``high``, so the rest are answers that it asks for and does not read
-            limits = self.core.limits
-            if unsent > 2 * limits.out_high_bytes + limits.max_packet_bytes and c.connected:
+        if core.flush is not None and c.waiting == 0:
+            core.flush.flushed(c, now)
+        s = c.session
+        if update_congestion(core, c, unsent, c.out.size):
+            if s is not None:
+                pump(core, s, now)
+                pump_groups(core, s, now)
+                if core.parked:
+                    core.retry = True
+                feed(core, s, now)
+            core.unblock(c, OUTPUT_UNREAD)
+        elif c.congested:
+            # Deliveries stop at the high watermark, so the excess is responses that the client does not read.
+            if unsent > 2 * core.limits.out_high_bytes + core.limits.max_packet_bytes and c.connected:
                 c.gate.close(OUTPUT_UNREAD)
-        elif c.congested and unsent + c.out.size <= high // 2:
-            c.congested = False
-            c.set_quick()
-            s = c.session
-            if s is not None:
-                pump(self.core, s, now)
-                pump_groups(self.core, s, now)
-                if self.core.parked:
-                    self.core.retry = True
-                feed(self.core, s, now)
-            self.core.unblock(c, OUTPUT_UNREAD)
-        elif c.more and not c.congested:
+        elif c.more:
             c.more = False
-            s = c.session
             if s is not None:
-                pump(self.core, s, now)
-                pump_groups(self.core, s, now)
+                pump(core, s, now)
+                pump_groups(core, s, now)
 
     # in: the store
 
     def on_committed(self, number: int, now: int) -> None:
-        committed(self.core, number, now)
+        store_events.committed(self.core, number, now)
         if self.core.uplinks.buried:
             dead_letter.kept(self.core, now)
 
     def on_commit_failed(self, number: int, text: str, now: int) -> None:
-        timers.failed(self.core, text, now)
+        write_errors.failed(self.core, text, now)
 
     def on_segments(self, token: int, rows: list[ReadRow], now: int) -> None:
-        reads.arrived(self.core, token, rows, now)
+        store_events.arrived(self.core, token, rows, now)
 
     def on_store_usage(self, used_bytes: int, now: int) -> None:
         core = self.core

@@ -310,9 +310,7 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         gaps.save(core, now)
     for owner_session, packet_id, owner, seq in core.sent_loads:
         restore_sent(core, owner_session, packet_id, owner, seq, read)
-        if (
-            packet_id > 0 and packet_id not in owner_session.inflight.by_id
-        ):  # QoS 2, with a corrupt or unreadable record
+        if packet_id > 0 and packet_id not in owner_session.inflight.by_id:  # QoS 2 whose record is lost
             restore_released(owner_session, packet_id)
     for b in all_backlogs(core):
         b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest

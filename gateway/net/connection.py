@@ -5,8 +5,6 @@ import time
 from collections.abc import Callable
 from typing import Final, final
 
-from mypy_extensions import i64
-
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.uplink_config import Login
 from gateway.core.model.session import Client
@@ -16,10 +14,6 @@ from gateway.mqtt.errors import PacketError
 
 CLOSE_MS: Final = 5_000  # how long a peer may take to read its last bytes
 LINGER_MS: Final = 1_000  # how long it may take to close its side once they are on their way
-AWAKE_TURNS: Final = 16  # polls for more before the loop sleeps: some 40 us
-TRY_TURNS: Final = 256
-LUCK_MAX: Final = 8
-LONE_TURNS: Final = 4  # in a row with one read each: then no second one is waited for
 WRITE_BYTES: Final = 65_536  # of a large piece, given to the transport at a time
 READ_BYTES_MAX: Final = 262_144  # of one connection in a turn: uvloop would read eight megabytes before others
 
@@ -64,13 +58,6 @@ class Turn:
         self.number: int = 0  # of turns
         self.resting: list[Connection] = []  # read their share of this turn
         self.lingering: dict[Connection, int] = {}  # said their last word; aborted at that gateway time
-        self._last: dict[Connection, bool] = {}  # that drain: written to once in a turn, behind all others
-        self._reads: i64 = 0  # since the last turn
-        self._lone: i64 = 0  # turns in a row that had one read, among those that had any
-        self._empty: i64 = 0  # turns in a row in which nothing came
-        self._awake: bool = False  # polling instead of sleeping
-        self._luck: i64 = 0
-        self._turns: i64 = 0  # in which something came
         self._call_soon = call_soon
         self._scheduled: bool = False
         self._time: int = 0
@@ -90,22 +77,11 @@ class Turn:
             self._scheduled = True
             self._call_soon(self._run)
 
-    def heard(self, client: Client, now: int) -> None:
-        """The router has what one read brought. Where reads come one by one, what follows from it leaves at once."""
-        if not client.drains():
-            self._reads += 1
-            if self._lone >= LONE_TURNS and self._reads == 1:
-                self.flush(now)
-        self.touch()
-
     def flush(self, now: int) -> None:
         for client in self.router.take_sends():
             link = client.link
             assert isinstance(link, Connection)
-            if client.drains():
-                self._last[link] = True
-            else:
-                link.send(now)
+            link.send(now)
 
     def run(self) -> None:
         """Write what the router has for the sockets, let push-backed connections go on, then ``after``."""
@@ -114,11 +90,6 @@ class Turn:
         now = self.time()
         self._fresh = False
         self.flush(now)
-        last = self._last
-        if last:
-            self._last = {}
-            for connection in last:
-                connection.send(now)
         for client in self.router.take_resumed(now):
             link = client.link
             assert isinstance(link, Connection)
@@ -130,30 +101,8 @@ class Turn:
                 connection.read_on()
         if self.router.busy(now):
             self.after(now)
-        if self._stay_awake() or self.router.has_sends():
+        if self.router.has_sends():
             self.touch()
-
-    def _stay_awake(self) -> bool:
-        """Whether to poll once more instead of going to sleep.
-
-        Who publishes one message at a time answers within a few turns: being woken takes as long as all the rest.
-        Where it does not pay it is tried again only now and then.
-        """
-        if self._reads:
-            self._lone = self._lone + 1 if self._reads == 1 else 0
-            self._reads = 0
-            if self._empty:
-                self._luck = min(self._luck + 1, LUCK_MAX)
-                self._empty = 0
-            self._turns += 1
-            self._awake = self._luck > 0 or self._turns % TRY_TURNS == 0
-        elif self._awake:
-            self._empty += 1
-            if self._empty == AWAKE_TURNS:
-                self._awake = False
-                self._empty = 0
-                self._luck = max(self._luck - 2, 0)
-        return self._awake
 
     def sweep(self, now: int) -> None:
         """Close the connections that were given their last bytes; abort those that do not take them."""
@@ -210,7 +159,7 @@ class Connection:
         client.decoder.feed(data)
         now = turn.time()
         self._feed_core(client, now)
-        turn.heard(client, now)
+        turn.touch()
         turn.router.received(len(data))
         if turn.number != self._turn_number:
             self._turn_number = turn.number

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from gateway.core.base.topics import check_filter, matches
 from gateway.core.model.message import Message
 from gateway.core.model.retained import Retained
+from tests.core_rig import retained_levels
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=4).map("/".join).filter(bool)
@@ -37,4 +38,4 @@ def test_retained_is_a_dict_with_filters(steps: list[tuple[str, str, int]], filt
     for topic in list(model):
         assert retained.get(topic) is model[topic]
         retained.remove(topic)
-    assert retained.levels() == 1
+    assert retained_levels(retained) == 1

@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.core.base.topics import Subscription, Trie, check_filter, matches, split_share
+from tests.core_rig import trie_nodes
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS", "ä"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=5).map("/".join).filter(bool)
@@ -65,7 +66,7 @@ def test_trie_finds_what_the_naive_matcher_finds(changes: list[tuple[bool, str, 
     for filter, sid in model:
         trie.remove(filter, sid)
     assert len(trie) == 0
-    assert trie.nodes() == 1
+    assert trie_nodes(trie) == 1
 
 
 @given(st.text(st.sampled_from("a/+#$\0"), max_size=8))

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.base.topics import matches as filter_matches
+from gateway.core.base.topics import overlap
 
 READ: Final = 1  # subscribe, and get what the subscription matches
 WRITE: Final = 2  # publish, wills included
@@ -248,19 +249,3 @@ def covers(outer: str, inner: str) -> bool:
             return False
         i += 1
     return i == count
-
-
-def overlap(one: str, other: str) -> bool:
-    """Whether some topic is matched by both filters."""
-    if (one.startswith("$") and other.startswith(("+", "#"))) or (other.startswith("$") and one.startswith(("+", "#"))):
-        return False
-    a = one.split("/")
-    b = other.split("/")
-    i = 0
-    while i < len(a) and i < len(b):
-        if a[i] == "#" or b[i] == "#":
-            return True
-        if a[i] != "+" and b[i] != "+" and a[i] != b[i]:
-            return False
-        i += 1
-    return len(a) == len(b) or (i < len(a) and a[i] == "#") or (i < len(b) and b[i] == "#")

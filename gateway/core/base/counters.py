@@ -99,13 +99,6 @@ class Ledger:
         drops = self._session_drops.get(sid)
         return {} if drops is None else drops.copy()
 
-    def unaccounted(self, sid: int, matched: int, acknowledged: int, held: int) -> int:
-        """Messages of a session that are nowhere: 0, or the accounting (or worse) is broken.
-
-        ``held`` is in flight plus queued; ``matched`` and ``acknowledged`` count over the life of the session.
-        """
-        return matched - acknowledged - held - self.dropped(sid)
-
     def forget(self, sid: int) -> None:
         """The session is gone: its own counters go, the totals stay."""
         drops = self._session_drops.pop(sid, None)

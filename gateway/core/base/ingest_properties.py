@@ -4,17 +4,15 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.mqtt.user_properties import encode_pair
+
 PREFIX: Final = b"forebay-"
-
-
-def _pair(key: bytes, value: bytes) -> bytes:
-    return b"\x26" + len(key).to_bytes(2, "big") + key + len(value).to_bytes(2, "big") + value
 
 
 def _tails() -> list[bytes]:
     """By QoS, late and clock: the part that has few values."""
     return [
-        _pair(b"forebay-clock", clock) + _pair(b"forebay-late", late) + _pair(b"forebay-qos", qos)
+        encode_pair(b"forebay-clock", clock) + encode_pair(b"forebay-late", late) + encode_pair(b"forebay-qos", qos)
         for qos in (b"0", b"1", b"2")
         for late in (b"0", b"1")
         for clock in (b"unsynchronised", b"synchronised")

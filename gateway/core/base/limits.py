@@ -18,7 +18,6 @@ LEAST_INFLIGHT: Final = 1
 HASH_TOPIC: Final = 2
 STICKY: Final = 3
 
-SHARE: Final = 24  # messages that an application gets in a turn of the loop: all that comes meanwhile waits so long
 UNSET: Final = -1  # in a rule: what holds for all clients of the type holds for this one
 
 
@@ -34,38 +33,11 @@ class ClientRule(NamedTuple):
     drain_rate: int = UNSET  # messages/s from the queue; 0 = no limit
 
 
-class OutboundLimits:
-    """Of the ways out, and of the log that they are read from."""
-
-    def __init__(self) -> None:
-        self.client_types: list[ClientRule] = []  # first match
-        self.write_and_flush: bool = True  # direct
-        self.buffered_msg_count: int = 5
-        self.device_write_and_flush: bool = True
-        self.device_buffered_msg_count: int = 5
-        self.device_limit: int = 0  # messages that a device's queue keeps, the newest; 0 = all
-        self.device_ttl_s: int = 0  # for messages without an expiry of their own
-        self.app_write_and_flush: bool = False
-        self.app_buffered_msg_count: int = 10
-        self.app_start: int = 0  # 1 = earliest; this and the next three where an APPLICATION's rule says nothing
-        self.app_max_bytes: int = 0
-        self.app_max_age_s: int = 0
-        self.app_drain_rate: int = 0
-        self.log_keep_bytes: int = 0  # of the log that stays when all of it is settled; 0 = nothing
-        self.log_keep_age_s: int = 0
-        self.shared_strategy: int = ROUND_ROBIN
-        self.flush_cache_max: int = 10_000  # connections
-        self.flush_cache_expiration_ms: int = 300_000
-        self.flush_interval_ms: int = 100
-        self.flush_idle_ms: int = 200
-
-
 @final
-class Limits(OutboundLimits):
+class Limits:
     """Values as the settings table gives them; defaults are the product's."""
 
     def __init__(self) -> None:
-        super().__init__()
         self.acl: Acl | None = None  # None = everybody may do everything
         self.users = Users()
         self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS
@@ -125,3 +97,24 @@ class Limits(OutboundLimits):
         self.lazy_commit_ms: int = 1000  # what nobody waits for rides with a later commit, at most so late
         self.counter_commit_ms: int = 10_000
         self.sys_interval_ms: int = 10_000
+        # outbound paths
+        self.client_types: list[ClientRule] = []  # first match
+        self.write_and_flush: bool = True  # direct
+        self.buffered_msg_count: int = 5
+        self.device_write_and_flush: bool = True
+        self.device_buffered_msg_count: int = 5
+        self.device_limit: int = 0  # messages that a device's queue keeps, the newest; 0 = all
+        self.device_ttl_s: int = 0  # for messages without an expiry of their own
+        self.app_write_and_flush: bool = False  # accepted, like the next, but a batch is always one write
+        self.app_buffered_msg_count: int = 10
+        self.app_start: int = 0  # 1 = earliest; this and the next three where an APPLICATION's rule says nothing
+        self.app_max_bytes: int = 0
+        self.app_max_age_s: int = 0
+        self.app_drain_rate: int = 0
+        self.log_keep_bytes: int = 0  # of the log that stays when all of it is settled; 0 = nothing
+        self.log_keep_age_s: int = 0
+        self.shared_strategy: int = ROUND_ROBIN
+        self.flush_cache_max: int = 10_000  # connections
+        self.flush_cache_expiration_ms: int = 300_000
+        self.flush_interval_ms: int = 100
+        self.flush_idle_ms: int = 200

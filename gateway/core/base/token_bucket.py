@@ -1,8 +1,10 @@
 """How fast something may go on: token buckets, filled by time."""
 
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
+
+BURST_MS: Final = 20  # a drain catches up on no more than this, to spare live traffic
 
 
 @final
@@ -29,8 +31,14 @@ class Bucket:
             return 0
         return (self._cost - self._level + self._rate - 1) // self._rate
 
-    def spend(self) -> None:
-        self._level -= self._cost
+    def spend(self, tokens: i64 = 1) -> None:
+        """Take tokens; an overdraft lengthens the next wait."""
+        self._level -= self._cost * tokens
+
+    def limit_burst(self, ms: i64) -> None:
+        """Hold at most one token plus the refill of ``ms`` milliseconds."""
+        self._full = self._cost + self._rate * ms
+        self._level = self._full
 
 
 @final
@@ -60,3 +68,34 @@ class Meter:
             bucket.spend()
         if self._shared is not None:
             self._shared.spend()
+
+
+@final
+class DrainLimit:
+    """Limits a queue's drain to messages and bytes per second (0 = no limit)."""
+
+    def __init__(self, messages_s: int, bytes_s: int) -> None:
+        self.rates = (messages_s, bytes_s)
+        self._messages = _drain_bucket(messages_s)
+        self._bytes = _drain_bucket(bytes_s)
+
+    def wait(self, now: i64) -> i64:
+        """Return the milliseconds until the next message may be sent."""
+        wait: i64 = 0
+        if self._messages is not None:
+            wait = self._messages.wait(now)
+        return wait if self._bytes is None else max(wait, self._bytes.wait(now))
+
+    def spend(self, size: i64) -> None:
+        if self._messages is not None:
+            self._messages.spend()
+        if self._bytes is not None:
+            self._bytes.spend(size)
+
+
+def _drain_bucket(rate: int) -> Bucket | None:
+    if not rate:
+        return None
+    bucket = Bucket(rate, 1, 0)
+    bucket.limit_burst(BURST_MS)
+    return bucket

@@ -100,6 +100,22 @@ def matches(filter: str, topic: str) -> bool:
     return i == count
 
 
+def overlap(one: str, other: str) -> bool:
+    """Whether some topic is matched by both filters."""
+    if (one.startswith("$") and other.startswith(("+", "#"))) or (other.startswith("$") and one.startswith(("+", "#"))):
+        return False
+    a = one.split("/")
+    b = other.split("/")
+    i = 0
+    while i < len(a) and i < len(b):
+        if a[i] == "#" or b[i] == "#":
+            return True
+        if a[i] != "+" and b[i] != "+" and a[i] != b[i]:
+            return False
+        i += 1
+    return len(a) == len(b) or (i < len(a) and a[i] == "#") or (i < len(b) and b[i] == "#")
+
+
 @final
 class _Node:
     """One level of the filters with wildcards."""
@@ -131,18 +147,6 @@ class Trie:
 
     def __len__(self) -> int:
         return self._count
-
-    def nodes(self) -> int:
-        """How many nodes are held, the root and those without wildcards included; walks all of them."""
-        count = len(self._exact)
-        open_nodes = [self._root]
-        while open_nodes:
-            node = open_nodes.pop()
-            count += 1
-            open_nodes.extend(node.children.values())
-            if node.plus is not None:
-                open_nodes.append(node.plus)
-        return count
 
     def add(self, sub: Subscription) -> Subscription | None:
         """Takes a subscription in; the one that it replaces (same filter and sid) comes back [MQTT-3.8.4-3]."""

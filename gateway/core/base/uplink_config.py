@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.topics import matches
+from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # of the client id of its session; no client may come in with such a one
 DEAD_PREFIX: Final = "$dead/"  # of the client id of the session that holds a dead letter
@@ -113,24 +113,6 @@ class Event:
 def renamed(topic: str, prefix: str, other: str) -> str:
     """``topic`` with ``other`` in the place of ``prefix``."""
     return other + topic[len(prefix) :]
-
-
-def overlap(first: str, second: str) -> bool:
-    """Whether some topic matches both filters."""
-    a = first.split("/")
-    b = second.split("/")
-    at = 0
-    while at < len(a) and at < len(b):
-        x = a[at]
-        y = b[at]
-        if x == "#" or y == "#":
-            return not (at == 0 and (first if y == "#" else second).startswith("$"))
-        if x != y and x != "+" and y != "+":
-            return False
-        if at == 0 and "+" in (x, y) and (x.startswith("$") or y.startswith("$")):
-            return False
-        at += 1
-    return len(a) == len(b) or (a[at:] == ["#"] or b[at:] == ["#"])
 
 
 def looping(rules: list[Rule]) -> str:

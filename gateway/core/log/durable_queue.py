@@ -4,7 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import DAMAGED, DISK
 from gateway.core.log import gaps
-from gateway.core.log.group_commit import backlog_of, done, thin
+from gateway.core.log.group_commit import done, thin
 from gateway.core.log.segments import settle as settle_segment
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import Core
@@ -313,7 +313,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     b.ended = True
     for messages in (list(core.log.deferred), core.commit.messages):
         for m in messages:
-            if m.missing and b.sid not in (m.gone or ()) and any(backlog_of(t) is b for t in m.targets):
+            if m.missing and b.sid not in (m.gone or ()) and any(t.backlog is b for t in m.targets):
                 m.dropped = True
                 done(core, m, b.sid)
     b.owed = {}

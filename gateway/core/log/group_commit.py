@@ -33,10 +33,6 @@ def sid_of(t: Target) -> int:
     return g.sid
 
 
-def backlog_of(t: Target) -> Backlog | None:
-    return t.backlog
-
-
 def pack_targets(targets: list[Target]) -> bytes:
     """Many readers of one stream came one after the other: their sids are a run, which costs as much as one."""
     if len(targets) == 1:
@@ -259,7 +255,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
         segment.expires = expires
     for packed in open.sets.values():
         for t in packed.targets:
-            b = backlog_of(t)
+            b = t.backlog
             if b is not None and not b.ended:
                 b.owed[segment.id] = b.owed.get(segment.id, 0) + packed.messages
                 segment.pending += packed.messages

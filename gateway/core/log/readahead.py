@@ -8,7 +8,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.limits import SHARE
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import gaps
 from gateway.core.log.durable_queue import (
@@ -22,7 +21,7 @@ from gateway.core.log.durable_queue import (
     unreachable,
     write_off,
 )
-from gateway.core.log.group_commit import backlog_of, left, position
+from gateway.core.log.group_commit import left, position
 from gateway.core.log.segments import part_of, unread
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core, Reading, ReadRetry
 from gateway.core.model.log_row import Part
@@ -93,17 +92,7 @@ def fetch(core: Core, b: Backlog, after: int) -> None:
 def wants(core: Core, b: Backlog) -> bool:
     """Not with each acknowledgement: a slice costs little more than one message."""
     half: i64 = core.limits.window_messages // 2
-    return len(b.ram) <= half - min(slice_of(b), half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
-
-
-def paced(b: Backlog) -> bool:
-    """What is held to a rate is never in a hurry: its reads and its turns of the loop are short."""
-    s = b.session
-    return s is not None and s.paced
-
-
-def slice_of(b: Backlog) -> i64:
-    return SHARE if paced(b) else SLICE
+    return len(b.ram) <= half - min(SLICE, half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
 
 
 def has_room(core: Core, b: Backlog) -> bool:
@@ -132,7 +121,7 @@ def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
     """What it reads behind this stored id; none at the end of what is on disk."""
     ahead: list[Segment] = []
     size: i64 = 0
-    most: i64 = READ_BYTES // 4 if paced(b) or core.memory.tight else READ_BYTES
+    most: i64 = READ_BYTES // 4 if core.memory.tight else READ_BYTES
     for id in b.owed:
         segment = core.log.segments.get(id)
         if segment is None or segment.upto <= after:
@@ -153,7 +142,7 @@ def from_ram(core: Core, b: Backlog, messages: list[Message]) -> None:
         if not m.missing or m.seq <= b.loaded or m.seq in flying or m.seq in b.ahead:
             continue
         for t in left(m):
-            if backlog_of(t) is b:
+            if t.backlog is b:
                 push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
                 break
 
@@ -302,7 +291,7 @@ def placed(
 def take_in(core: Core, b: Backlog, now: i64) -> bool:
     """Into the window what comes next for this queue, as far as it is at hand; True when there was something."""
     before = len(b.ram)
-    most = before + slice_of(b)
+    most = before + SLICE
     flying = b.held.seqs() if b.held.highest > b.loaded else NONE
     while (segment := current(core, b)) is not None:
         id = b.read_to + 1

@@ -8,7 +8,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.log.group_commit import backlog_of
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, Commit, Core
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
@@ -64,7 +63,7 @@ def join(core: Core, open: Commit, segment: Segment) -> Segment:
         m.segment = before
     for packed in open.sets.values():
         for t in packed.targets:
-            b = backlog_of(t)
+            b = t.backlog
             if b is not None:
                 owed = b.owed.pop(segment.id, 0)
                 if owed:

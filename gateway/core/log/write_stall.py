@@ -8,7 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
-from gateway.core.log.group_commit import answer, backlog_of, close, pack, position, prune, rows, sid_of
+from gateway.core.log.group_commit import answer, close, pack, position, prune, rows, sid_of
 from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
@@ -125,7 +125,7 @@ def take_back(core: Core, open: Commit) -> None:
         return
     for packed in open.sets.values():
         for t in packed.targets:
-            b = backlog_of(t)
+            b = t.backlog
             if b is not None and not b.ended:
                 b.owed.pop(segment.id, 0)
                 prune(core, b)
@@ -145,7 +145,7 @@ def still_owed(core: Core, m: Message) -> None:
     seq: int = m.seq
     gone: list[int] = []
     for t in m.targets:
-        b = backlog_of(t)
+        b = t.backlog
         if b is None or b.ended or seq in b.ahead or seq <= b.cursor:
             gone.append(sid_of(t))
     m.gone = gone

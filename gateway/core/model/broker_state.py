@@ -184,7 +184,7 @@ class Applications:
 
     def __init__(self) -> None:
         self.bounded: dict[Session, bool] = {}  # whose unread messages may fall off
-        self.paced: dict[Session, bool] = {}  # that wait for their drain rate
+        self.paced: dict[Session, int] = {}  # throttled by their drain rate until this time
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
         self.histories: dict[Backlog, bool] = {}  # that began with the earliest and are not through with it
 

@@ -76,14 +76,6 @@ class Retained:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def levels(self) -> int:
-        """How many levels are held, the root included; walks all of them."""
-        return len(self._with_all_below([self._root]))
-
-    def deadlines(self) -> int:
-        """How many deadlines are held, those that no longer count included."""
-        return len(self._deadlines)
-
     def get(self, topic: str) -> Message | None:
         entry = self._entries.get(topic)
         return None if entry is None else entry.message

@@ -10,7 +10,7 @@ from mypy_extensions import i64, mypyc_attr
 from gateway.core.base.acl import Rights
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.identity import PASSWORD, UNRECORDED
-from gateway.core.base.token_bucket import Meter
+from gateway.core.base.token_bucket import DrainLimit, Meter
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import Uplink
 from gateway.core.model.client_history import Seen
@@ -289,11 +289,7 @@ class Session:
         self.full_bytes: i64 = 0  # that wait; above it what comes is dropped
         self.trimming: bool = False  # a read is under way for what falls off
         self.drain_rate: i64 = 0  # messages per second
-        self.credit: i64 = 0  # thousandths of a message that may be drained now
-        self.drain_bytes: i64 = 0  # bytes per second
-        self.credit_bytes: i64 = 0  # thousandths of a byte
-        self.credit_at: i64 = 0  # gateway ms
-        self.paced: bool = False  # one of the two rates is set
+        self.drain_limit: DrainLimit | None = None
         self.uplink: Uplink | None = None  # whose session it is
         self.loose: i64 = 0  # settled on disk, which its row does not say yet
         self.fastened_at: i64 = 0  # gateway ms at which that was last to be written
@@ -400,7 +396,6 @@ class Client:
         self.gathers: bool = False  # its path has a say in when a PUBLISH leaves; else with the loop turn
         self.buffer: i64 = 0  # direct and device: so many PUBLISHes leave together, 0 = each with its turn
         self.waiting: i64 = 0  # PUBLISHes in ``out`` for which no flush was asked yet
-        self.batch_flush: i64 = 0  # application: a flush after so many of a batch, 0 = after each
         self.in_batch: bool = False
         self.batch: i64 = 0  # what this turn of the loop has written in batches
         self.more: bool = False  # that is all it may
@@ -411,7 +406,6 @@ class Client:
         self.simple: bool = True  # no PUBLISH needs a look at size, alias or topic
         self.mark: bytes = b""  # it is the uplink of another gateway: what it gets bears our name
         self.remote: Remote | None = None  # the connection was dialled: what is at its other end
-        self.problem_information: bool = True
         self.aliases_in: dict[int, bytes] = {}
         self.aliases_out: dict[bytes, int] = {}
         self.alias_out_max: i64 = 0
@@ -440,11 +434,6 @@ class Client:
     def jammed(self) -> bool:
         """Congested, gone, or its batch full; a call, since every sending may change it."""
         return self.congested or self.closing or self.batch >= BATCH_MAX
-
-    def drains(self) -> bool:
-        """It has a drain rate, so it is in no hurry."""
-        s = self.session
-        return s is not None and s.paced
 
     def set_quick(self) -> None:
         held = self.congested or self.behind0

@@ -5,6 +5,8 @@ from typing import TYPE_CHECKING, Final, final
 from mypy_extensions import i64
 
 from sparkplug.scan import Scan
+from sparkplug.topic import Topic, TopicError
+from sparkplug.topic import parse as parse_topic
 
 if TYPE_CHECKING:
     from gateway.core.model.session import Client
@@ -173,15 +175,13 @@ class Event:
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:
     """Kind, group, edge node and device of a Sparkplug topic; None for any other [tck-id-topic-structure]."""
-    levels = topic.split("/")
-    count = len(levels)
-    if count < 4 or count > 5 or levels[0] != "spBv1.0" or levels[2] not in TYPES:
+    try:
+        found = parse_topic(topic)
+    except TopicError:
         return None
-    kind = TYPES.index(levels[2])
-    of_device = levels[2][0] == "D"
-    if of_device != (count == 5) or not levels[1] or not levels[3] or not levels[-1]:
+    if not isinstance(found, Topic):
         return None
-    return kind, levels[1], levels[3], levels[4] if of_device else ""
+    return TYPES.index(str(found.type)), found.id.group, found.id.node, found.device or ""
 
 
 def last_heard(node: Node) -> int:

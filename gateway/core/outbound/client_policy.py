@@ -4,6 +4,7 @@ from gateway.core.base.acl import Rights
 from gateway.core.base.identity import UNVERIFIED
 from gateway.core.base.limits import UNSET, ClientRule, Limits
 from gateway.core.base.name_patterns import matches
+from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
@@ -60,14 +61,14 @@ def apply(core: Core, s: Session) -> None:
     uplink = s.uplink
     s.rights = rights_of(core, s)
     rule = of_session(core, s) if uplink is None else None
-    s.drain_bytes = 0
+    drain_bytes = 0
     s.full_bytes = 0
     if uplink is not None:
         s.max_bytes = 0 if uplink.drop_newest else uplink.max_bytes
         s.full_bytes = uplink.max_bytes if uplink.drop_newest else 0
         s.max_age_ms = 1000 * uplink.max_age_s
         s.drain_rate = uplink.max_rate
-        s.drain_bytes = uplink.max_bytes_s
+        drain_bytes = uplink.max_bytes_s
     elif rule is None:
         s.max_bytes = 0
         s.max_age_ms = 0
@@ -76,7 +77,11 @@ def apply(core: Core, s: Session) -> None:
         s.max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
         s.max_age_ms = 1000 * (limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s)
         s.drain_rate = limits.app_drain_rate if rule.drain_rate == UNSET else rule.drain_rate
-    s.paced = s.drain_rate > 0 or s.drain_bytes > 0
+    drain_rate: int = s.drain_rate
+    if not drain_rate and not drain_bytes:
+        s.drain_limit = None
+    elif s.drain_limit is None or s.drain_limit.rates != (drain_rate, drain_bytes):
+        s.drain_limit = DrainLimit(drain_rate, drain_bytes)
     if s.max_bytes or s.max_age_ms:
         core.apps.bounded[s] = True
     else:

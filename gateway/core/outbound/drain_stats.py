@@ -6,7 +6,6 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core, Drain
 from gateway.core.model.session import Session
-from gateway.core.outbound.drain_limit import next_credit
 from gateway.core.outbound.scheduler import pump
 
 SMOOTH: Final = 0.3  # weight of the newest second
@@ -18,8 +17,8 @@ def run(core: Core, due: i64, now: i64) -> i64:
     core.apps.paced = {}
     for s in waiting:
         pump(core, s, now)
-    for s in core.apps.paced:
-        due = min(due, next_credit(s))
+    for at in core.apps.paced.values():
+        due = min(due, at)
     return due
 
 

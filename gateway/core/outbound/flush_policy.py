@@ -44,10 +44,7 @@ def settle(core: Core, c: Client) -> None:
     """What the limits say of its path. A count of 0 or 1 gathers nothing."""
     limits = core.limits
     c.buffer = 0
-    c.batch_flush = 0
-    if c.path == APPLICATION:
-        c.batch_flush = 0 if limits.app_write_and_flush else limits.app_buffered_msg_count
-    else:
+    if c.path != APPLICATION:
         direct = c.path == DIRECT
         count: i64 = limits.buffered_msg_count if direct else limits.device_buffered_msg_count
         at_once = limits.write_and_flush if direct else limits.device_write_and_flush
@@ -89,12 +86,9 @@ def fills_window(c: Client, d: Delivery) -> bool:
 
 
 def gather_in_batch(core: Core, c: Client) -> None:
-    if not c.in_batch:
-        core.touch(c)
-        return
-    c.batch += 1
-    if c.batch_flush == 0 or c.batch % c.batch_flush == 0:
-        core.touch(c)
+    if c.in_batch:
+        c.batch += 1
+    core.touch(c)
 
 
 def hold_back(core: Core, c: Client, now: i64) -> None:

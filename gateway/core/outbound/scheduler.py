@@ -10,7 +10,6 @@ from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, Rank, Session
-from gateway.core.outbound.drain_limit import held_back, spend
 from gateway.core.outbound.flush_policy import beyond_limits, gather_in_batch
 from gateway.core.outbound.send import drop, start, start_again, write
 from gateway.mqtt.encode import encode_ack
@@ -208,12 +207,12 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
         drop(core, s, pop(b), limited, now)
     elif d.qos and (s.inflight.used >= c.window or (d.qos == 1 and (s.inflight.staged or d.message.waits))):
         return False
-    elif s.paced and held_back(core, s, now):
+    elif throttled(core, s, now):
         return False
     elif d.qos == 0:
         pop(b)
-        if s.paced:
-            spend(s, d.message.size)
+        if s.drain_limit is not None:
+            s.drain_limit.spend(d.message.size)
         if write(core, c, d, False, now):
             s.settled += 1
             settle(core, b, d, now)
@@ -225,9 +224,20 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
             b.ram.appendleft(d)
             b.ram_bytes += d.message.size
             return False
-        if s.paced:
-            spend(s, d.message.size)
+        if s.drain_limit is not None:
+            s.drain_limit.spend(d.message.size)
     return True
+
+
+def throttled(core: Core, s: Session, now: i64) -> bool:
+    """Check the drain rate limit; a session that has to wait is resumed by a later tick."""
+    if s.drain_limit is None:
+        return False
+    wait = s.drain_limit.wait(now)
+    if wait:
+        core.apps.paced[s] = now + wait
+        core.wake(now + wait)
+    return wait != 0
 
 
 def send_again(core: Core, s: Session, c: Client, now: i64) -> bool:

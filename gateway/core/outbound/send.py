@@ -110,6 +110,21 @@ def congest(c: Client) -> None:
         c.set_quick()
 
 
+def update_congestion(core: Core, c: Client, unsent: i64, buffered: i64) -> bool:
+    """Apply the watermarks to the driver's ``unsent`` bytes; return True when congestion ends.
+
+    ``buffered`` bytes are still in the core and count only against the low watermark.
+    """
+    core.waiting += unsent - c.unsent
+    c.unsent = unsent
+    high = core.high()
+    relieved = c.congested and unsent + buffered <= high // 2
+    if relieved or unsent > high:
+        c.congested = not relieved
+        c.set_quick()
+    return relieved
+
+
 def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
     """It ends here, counted; a durable one is settled with the next commit."""
     g = d.group
@@ -234,15 +249,9 @@ def capped(c: Client, d: Delivery) -> bool:
 def straight(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64) -> bool:
     """Most deliveries: nothing waits and the window has room. False: the message must join the queue."""
     c = s.client
-    if (
-        c is None
-        or not c.connected
-        or c.congested
-        or c.closing
-        or s.inflight.used >= c.window
-        or s.inflight.staged
-        or s.inflight.resend
-    ):
+    if c is None or not c.connected or c.congested or c.closing:
+        return False
+    if s.inflight.used >= c.window or s.inflight.staged or s.inflight.resend:
         return False
     if not b.live or b.ram or m.qos != 1 or m.waits or t.qos == 0 or core.limits.upgrade_qos:
         return False

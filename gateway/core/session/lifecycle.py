@@ -60,7 +60,6 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
     c.version = p.version
     properties = p.properties
     if properties is not None:
-        c.problem_information = properties.request_problem_information != 0
         c.max_packet = max(properties.maximum_packet_size, 0)
         if properties.authentication_method is not None:
             refuse(core, c, BAD_AUTHENTICATION_METHOD, "enhanced authentication is not supported")
@@ -440,7 +439,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
     core.sessions.pop(s.client_id, None)
     core.by_sid.pop(s.sid, None)
     core.apps.bounded.pop(s, False)
-    core.apps.paced.pop(s, False)
+    core.apps.paced.pop(s, 0)
     core.apps.drains.pop(s, None)
     b = s.backlog
     if b is not None:

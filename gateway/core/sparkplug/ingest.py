@@ -11,7 +11,6 @@ from mypy_extensions import i64
 from gateway.core.base.ingest_properties import PREFIX, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.record_format import Corrupt, Reader
 from gateway.core.model.session import Client, Route
 from gateway.core.model.sparkplug_nodes import (
     BORN,
@@ -30,6 +29,7 @@ from gateway.core.model.sparkplug_nodes import (
     Node,
     Source,
 )
+from gateway.mqtt.user_properties import without_prefix
 
 LIVE: Final = 0
 LATE: Final = 1
@@ -58,36 +58,11 @@ def enclosed(core: Core, m: Message, late: i64, now: i64) -> Message:
     """
     reserve(core)
     qos: int = m.qos
-    made = Message(m.topic, m.payload, qos if qos else 1, m.retain, own_only(m.props), m.deadline)
+    made = Message(m.topic, m.payload, qos if qos else 1, m.retain, without_prefix(m.props, PREFIX), m.deadline)
     made.received = now + core.nodes.utc_offset_ms
     made.tail = tail_of(m.qos, late, core.nodes.utc_exact)
     made.waits = True
     return made
-
-
-def own_only(props: bytes) -> bytes:
-    """Without what a publisher may have written into the envelope itself."""
-    if not props or PREFIX not in props:
-        return props
-    out = b""
-    r = Reader(props)
-    try:
-        while r.more():
-            start = r.at
-            kind = r.u8()
-            ours = False
-            if kind == 1:
-                r.take(1)
-            elif kind == 0x26:
-                ours = r.take(r.u16()).startswith(PREFIX)
-                r.take(r.u16())
-            else:
-                r.take(r.u16())
-            if not ours:
-                out += props[start : r.at]
-    except Corrupt:  # the decoder has checked them
-        return b""
-    return out
 
 
 def arrive(core: Core, c: Client | None, source: Source, payload: bytes, qos: i64, now: i64) -> i64:

@@ -13,7 +13,8 @@ from gateway.core.model.session import Group, Route, Session, Target
 from gateway.core.outbound.client_policy import of_session
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.engine_reader import target_of
-from gateway.core.status.report import Row, group_bytes, queued, queued_bytes
+from gateway.core.status import report
+from gateway.core.status.report import Row
 
 TOPICS_MAX: Final = 2000  # looked up for one report; each costs a few microseconds of the event loop
 
@@ -48,7 +49,7 @@ def keeper_rows(core: Core, now: i64) -> Iterator[Row]:
     for share in list(core.groups):
         g = core.groups.get(share)
         if g is not None:
-            yield group_row(g)
+            yield group_row(core, g, now)
 
 
 def client_row(core: Core, seen: Seen, now: i64) -> Row:
@@ -85,26 +86,15 @@ def keeper_row(core: Core, s: Session, now: i64) -> Row:
     for d in s.inflight.by_id.values():
         if d.state >= STAGED and d.sent_at and d.counted:
             unacked = max(unacked, now - d.sent_at)
-    c = s.client
-    rule = of_session(core, s)
     return {
-        "client_id": s.client_id,
-        "kind": "session",
-        "connected": c is not None,
-        "persistent": s.durable,
-        "application": rule is not None,
+        **_shared_fields(report.session_row(core, s, now, True)),
+        "application": of_session(core, s) is not None,
         "expiry_s": None if s.expiry_s == NEVER else s.expiry_s,
         "granted_s": s.min_expiry_s,
         "subscriptions": {filter: sub.qos for filter, sub in s.subscriptions.items()},
         "members": [],
-        "inflight": len(s.inflight),
-        "window": c.window if c is not None else 0,
         "unacked_ms": unacked,
-        "queued": queued(s),
-        "queued_bytes": queued_bytes(s),
         "rate": rate_of(s, seen, now),
-        "max_bytes": s.max_bytes or None,
-        "max_age_s": s.max_age_ms // 1000 or None,
         "drops": core.ledger.drops(s.sid),
     }
 
@@ -119,26 +109,22 @@ def rate_of(s: Session, seen: Seen | None, now: i64) -> float | None:
     return 1000.0 * float(s.matched - seen.matched) / float(passed)
 
 
-def group_row(g: Group) -> Row:
-    b = g.backlog
+def _shared_fields(row: Row) -> Row:
+    """Take the fields that a keeper row has in common with a row of ``forebay sessions``."""
+    same = ["client_id", "kind", "connected", "persistent", "inflight", "window", "max_bytes", "max_age_s"]
+    return {**{key: row.get(key) for key in same}, "queued": row["queue_messages"], "queued_bytes": row["queue_bytes"]}
+
+
+def group_row(core: Core, g: Group, now: i64) -> Row:
     return {
-        "client_id": g.share,
-        "kind": "group",
-        "connected": len([s for s in g.members if s.client is not None]) > 0,
-        "persistent": b is not None,
+        **_shared_fields(report.group_row(core, g, now)),
         "application": False,
         "expiry_s": None,
         "granted_s": 0,
         "subscriptions": {g.filter: max([sub.qos for sub in g.options.values()]) if g.options else 0},
         "members": [s.client_id for s in g.members],
-        "inflight": len(b.held) if b is not None else 0,
-        "window": 0,
         "unacked_ms": 0,
-        "queued": b.count - len(b.held) if b is not None else 0,
-        "queued_bytes": group_bytes(b) if b is not None else 0,
         "rate": None,
-        "max_bytes": None,
-        "max_age_s": None,
         "drops": {},
     }
 

@@ -5,7 +5,6 @@ A copy is published below the uplink's dead topic, where a persistent session wa
 
 from mypy_extensions import i64
 
-from gateway.core.base.loop_prevention import pair
 from gateway.core.log.durable_queue import settle
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
@@ -15,6 +14,7 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.routing.fanout import deliver_all
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import grave
+from gateway.mqtt.user_properties import encode_pair
 
 
 def publish(core: Core, now: i64) -> None:
@@ -28,7 +28,7 @@ def publish(core: Core, now: i64) -> None:
         uplink = s.uplink
         m = one.delivery.message
         # a copy that its own rules lead to the remote, and that is refused as well, would be copied without end
-        if uplink is not None and uplink.dead_topic and pair(b"uplink", uplink.name.encode()) not in m.props:
+        if uplink is not None and uplink.dead_topic and encode_pair(b"uplink", uplink.name.encode()) not in m.props:
             name = f"{uplink.dead_topic}/{m.topic.decode()}"
             if len(name.encode()) <= 65_535:
                 grave(core, uplink)
@@ -42,7 +42,7 @@ def publish(core: Core, now: i64) -> None:
 def copy(core: Core, one: Dead, name: str, uplink: str, now: i64) -> None:
     m = one.delivery.message
     why = one.reason if one.code == 0 else f"0x{one.code:02X}"
-    props = m.forwarded() + pair(b"uplink", uplink.encode()) + pair(b"uplink-refused", why.encode())
+    props = m.forwarded() + encode_pair(b"uplink", uplink.encode()) + encode_pair(b"uplink-refused", why.encode())
     route = route_of(core, name)
     made = Message(route.topic, m.payload, max(m.qos, 1), False, props, 0)
     made.promised = True

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.model.record_format import unpack_state
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, session_of
+from tests.core_rig import backlog_of, broker, connect, core_of, session_of, unaccounted
 from tests.memory import MemoryBroker
 
 
@@ -85,7 +85,7 @@ def test_a_store_that_fails_for_long_gives_publishes_back(version: int) -> None:
     b.advance(5_000)
     s = session_of(b, "s")
     assert core_of(b).ledger.drops(s.sid).get("disk", 0) >= 1
-    assert core_of(b).ledger.unaccounted(s.sid, int(s.matched), int(s.settled), len(s.inflight)) == 0
+    assert unaccounted(core_of(b).ledger, s.sid, int(s.matched), int(s.settled), len(s.inflight)) == 0
     assert session_of(b, "p").awaiting == {}
     client.take_all()
     b.advance(2_000)

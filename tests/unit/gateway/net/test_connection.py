@@ -7,15 +7,11 @@ from typing import cast, final
 import pytest
 
 from gateway.core.base.limits import Limits
-from gateway.core.outbound.drain_limit import SHARE
+from gateway.core.model.session import BATCH_MAX
 from gateway.core.router import Router
 from gateway.net.connection import (
-    AWAKE_TURNS,
     CLOSE_MS,
-    LONE_TURNS,
-    LUCK_MAX,
     READ_BYTES_MAX,
-    TRY_TURNS,
     Clock,
     Connection,
     Turn,
@@ -161,35 +157,14 @@ def test_many_packets_of_one_turn_are_one_write(loop: Loop) -> None:
     assert transport.writes == [mqtt.publish("t", b"1") + mqtt.publish("t", b"2") + mqtt.publish("t", b"3")]
 
 
-def one_by_one(loop: Loop) -> tuple[Connection, Transport]:
-    """A connection whose reads have each had a turn to themselves."""
-    connection, transport = loop.connect("lone", 5)
-    for _ in range(LONE_TURNS):
-        connection.data_received(PING)
-        loop.run()
-    transport.writes.clear()
-    return connection, transport
-
-
-def test_reads_that_come_one_by_one_are_answered_at_once_until_a_turn_has_more(loop: Loop) -> None:
-    connection, transport = one_by_one(loop)
-    for expected in ([PONG, 2 * PONG], [3 * PONG]):
-        transport.writes.clear()
-        for _ in range(3):
-            connection.data_received(PING)
-        assert transport.writes == expected[:-1]
-        loop.run()
-        assert transport.writes == expected
-
-
-def test_a_paced_drain_gets_one_share_in_a_turn_and_others_do_not_wait_for_it() -> None:
+def test_a_paced_drain_gets_one_batch_in_a_turn_and_others_do_not_wait_for_it() -> None:
     sets = ("client_type=app=application", "application_log.drain_rate=1000000", "mqtt.max_inflight=1000")
     loop = Loop(load(Sources(sets=sets), {}).limits())
     app, _ = loop.open()
     app.data_received(mqtt.connect("app", clean=False) + mqtt.subscribe([("t", 1)], 1))
     loop.run()
     loop.lose(app)
-    live, heard = one_by_one(loop)
+    live, heard = loop.connect("lone", 5)
     for _ in range(3000):
         live.data_received(mqtt.publish("t", b"x", 1, pid=1, version=5))
         loop.run()
@@ -200,26 +175,24 @@ def test_a_paced_drain_gets_one_share_in_a_turn_and_others_do_not_wait_for_it() 
     order = drained.writes = heard.writes = []
     app.data_received(PING)
     live.data_received(PING)
-    assert order == [PONG]
-    live.data_received(PING)
     loop.soon.pop()()
-    assert [data.count(b"\x32\x06\0\x01t") for data in order] == [0, 0, SHARE]
-    assert order[2].endswith(PONG)
+    assert PONG in order
+    assert sorted(data.count(b"\x32\x06\0\x01t") for data in order) == [0, BATCH_MAX]
 
 
 def test_what_waits_for_the_disk_is_not_answered_at_once(loop: Loop) -> None:
-    connection, transport = one_by_one(loop)
+    connection, transport = loop.connect("lone", 5)
     connection.data_received(mqtt.frame(0x33, b"\0\x01t\0\x07\0retained"))
     assert transport.writes == []
     loop.run()
     assert [data[0] for data in transport.writes] == [0x40]
 
 
-def test_who_gets_its_last_word_at_once_is_read_on_until_it_closes(loop: Loop) -> None:
-    connection, transport = one_by_one(loop)
+def test_who_gets_its_last_word_is_read_on_until_it_closes(loop: Loop) -> None:
+    connection, transport = loop.connect("lone", 5)
     connection.data_received(b"\x30" + b"\xff" * READ_BYTES_MAX)
-    assert transport.ended
     loop.run()
+    assert transport.ended
     assert transport.is_reading()
 
 
@@ -365,34 +338,8 @@ def test_who_does_not_read_its_answers_is_read_no_further() -> None:
     assert transport.is_reading()
 
 
-def exchange(loop: Loop, connection: Connection, empty: int) -> int:
-    """A packet, its turn, then ``empty`` more if the loop wants them; the number that it took of these."""
+def test_the_loop_sleeps_after_its_writes(loop: Loop) -> None:
+    connection, transport = loop.connect("one")
     connection.data_received(PING)
     loop.soon.pop()()
-    taken = 0
-    while taken < empty and loop.soon:
-        taken += 1
-        loop.soon.pop()()
-    return taken
-
-
-def test_the_loop_stays_awake_for_who_answers_within_a_few_turns(loop: Loop) -> None:
-    connection, _ = loop.connect("one")
-    before = [exchange(loop, connection, 3) for _ in range(TRY_TURNS)]
-    assert sorted(set(before)) == [0, 3], "tried, and left again"
-    for _ in range(LUCK_MAX):
-        assert exchange(loop, connection, 3) == 3
-    assert exchange(loop, connection, AWAKE_TURNS + 5) == AWAKE_TURNS, "then it sleeps"
-    assert loop.soon == []
-
-
-def test_the_loop_sleeps_when_staying_awake_does_not_pay(loop: Loop) -> None:
-    connection, _ = loop.connect("slow")
-    taken = [exchange(loop, connection, AWAKE_TURNS + 5) for _ in range(4 * TRY_TURNS)]
-    assert sorted(set(taken)) == [0, AWAKE_TURNS]
-    assert taken.count(AWAKE_TURNS) == 4
-    exchange(loop, connection, 0)  # the tries fall on those that pay
-    for _ in range(10 * TRY_TURNS):  # half of the waits pay
-        exchange(loop, connection, AWAKE_TURNS + 5)
-        taken.append(exchange(loop, connection, 3))
-    assert 0 < taken.count(3) < 2 * TRY_TURNS
+    assert (transport.writes[-1], loop.soon) == (PONG, [])

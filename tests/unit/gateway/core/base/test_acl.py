@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
-from gateway.core.base.acl import READ, ROLES, WRITE, Acl, Rights, Rule, covers, expand, overlap
+from gateway.core.base.acl import READ, ROLES, WRITE, Acl, Rights, Rule, covers, expand
 from gateway.core.base.limits import ClientRule
-from gateway.core.base.topics import matches
+from gateway.core.base.topics import matches, overlap
 from tests.conformance.client import Client
 from tests.core_rig import broker, connect, core_of, fill, session_of
 from tests.memory import MemoryBroker

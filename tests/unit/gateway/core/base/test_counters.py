@@ -1,5 +1,6 @@
 from gateway.core.base import counters
 from gateway.core.base.counters import Ledger
+from tests.core_rig import unaccounted
 
 
 def test_drops_count_for_the_session_and_in_total() -> None:
@@ -28,9 +29,9 @@ def test_what_is_handed_out_is_a_copy() -> None:
 def test_a_message_that_is_nowhere_shows() -> None:
     book = Ledger()
     book.drop(4, counters.QUEUE_FULL, 3)
-    assert book.unaccounted(4, matched=20, acknowledged=10, held=7) == 0
-    assert book.unaccounted(4, matched=20, acknowledged=9, held=7) == 1
-    assert book.unaccounted(4, matched=20, acknowledged=11, held=7) == -1
+    assert unaccounted(book, 4, matched=20, acknowledged=10, held=7) == 0
+    assert unaccounted(book, 4, matched=20, acknowledged=9, held=7) == 1
+    assert unaccounted(book, 4, matched=20, acknowledged=11, held=7) == -1
 
 
 def test_changes_are_absolute_and_taken_once() -> None:

@@ -1,6 +1,7 @@
 import pytest
 
 from gateway.core.base.topics import Subscription, Trie, check_filter, check_name_levels, matches, split_share
+from tests.core_rig import trie_nodes
 
 
 def found(trie: Trie, topic: str) -> list[tuple[str, int]]:
@@ -176,19 +177,19 @@ def test_remove_prunes_what_is_empty_and_nothing_else() -> None:
     trie = Trie()
     for filter in ("a/+/c/#", "a/+", "a/+/c/d/+"):
         trie.add(Subscription(1, filter, 0))
-    before = trie.nodes()
+    before = trie_nodes(trie)
     trie.add(Subscription(2, "a/+/c/d/+/e/f/#", 0))
     trie.add(Subscription(2, "x/y/+", 0))
     trie.add(Subscription(2, "x/y/z", 0))
-    assert trie.nodes() == before + 6
+    assert trie_nodes(trie) == before + 6
     trie.remove("a/+/c/d/+/e/f/#", 2)
     trie.remove("x/y/+", 2)
     trie.remove("x/y/z", 2)
-    assert trie.nodes() == before
+    assert trie_nodes(trie) == before
     assert found(trie, "a/b/c/d/e") == [("a/+/c/#", 1), ("a/+/c/d/+", 1)]
     for filter in ("a/+", "a/+/c/#", "a/+/c/d/+"):
         trie.remove(filter, 1)
-    assert trie.nodes() == 1
+    assert trie_nodes(trie) == 1
 
 
 def test_the_longest_topic_needs_no_recursion() -> None:
@@ -203,7 +204,7 @@ def test_the_longest_topic_needs_no_recursion() -> None:
     assert len(trie.match(topic + "/")) == 2
     trie.remove(every_level, 1)
     trie.remove(parents, 1)
-    assert trie.nodes() == 2
+    assert trie_nodes(trie) == 2
     assert len(trie.match(topic)) == 2
     trie.add(Subscription(1, every_level, 0))
     del trie

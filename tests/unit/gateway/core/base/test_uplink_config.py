@@ -2,8 +2,8 @@
 
 import pytest
 
-from gateway.core.base.topics import matches
-from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule, Uplink, looping, overlap, renamed, rule_for
+from gateway.core.base.topics import matches, overlap
+from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule, Uplink, looping, renamed, rule_for
 
 
 def test_a_prefix_stands_in_the_place_of_the_other() -> None:

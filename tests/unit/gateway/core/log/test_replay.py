@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.base.limits import ClientRule
 from tests import wire_format as mqtt
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
 from tests.memory import MemoryBroker
 from tests.property.audit import audit, audit_idle
 from tests.station import Station
@@ -186,7 +186,7 @@ def test_retention_holds_for_the_time_before_too() -> None:
     app = Station(b, "app")
     rest = taken(app)
     assert rest
-    assert core_of(b).ledger.unaccounted(session.sid, session.matched, session.settled, 0) == 0
+    assert unaccounted(core_of(b).ledger, session.sid, session.matched, session.settled, 0) == 0
 
 
 def test_shared_subscriptions_alone_reach_nowhere() -> None:

@@ -89,9 +89,9 @@ def test_who_has_too_many_answers_waiting_for_the_disk_is_read_no_further() -> N
     client.send(b"".join(client.wire.ack("PUBREL", pid) for pid in range(1, 9_001)))
     served = session_of(b, "s").client
     assert served is not None
-    assert (bool(served.blocked), served.owed <= OWED_MAX + 1) == (True, True)
+    assert (bool(served.blocked), served.gate._pending <= OWED_MAX + 1) == (True, True)
     b.release()
     assert bool(served.blocked) is False
     answers = [got for got in client.drain() if got.type == "PUBCOMP"]
     assert [got.pid for got in answers] == list(range(1, 9_001))
-    assert served.owed == 0
+    assert served.gate._pending == 0

@@ -2,6 +2,7 @@ import pytest
 
 from gateway.core.model.message import Message
 from gateway.core.model.retained import Retained
+from tests.core_rig import retained_levels
 
 
 def message(topic: str, payload: bytes = b"x", deadline: int = 0, props: bytes = b"") -> Message:
@@ -122,7 +123,7 @@ def test_a_topic_set_over_and_over_does_not_pile_up_deadlines() -> None:
         retained.set(f"still/{i}", message("still/0", deadline=1_000_000 + i * 37 % 100))
     for deadline in range(1, 5000):
         retained.set("busy", message("busy", deadline=deadline))
-    assert retained.deadlines() < 300
+    assert len(retained._deadlines) < 300
     assert retained.expired(4998) == []
     assert retained.expired(4999) == ["busy"]
     for now in range(100):
@@ -135,8 +136,8 @@ def test_the_longest_topic_needs_no_recursion() -> None:
     assert topics(retained, "#") == [topic]
     assert topics(retained, "+" + "/+" * 65_535) == [topic]
     assert topics(retained, "/" * 65_535) == [topic]
-    assert retained.levels() == 65_537
+    assert retained_levels(retained) == 65_537
     retained.remove(topic)
-    assert retained.levels() == 1
+    assert retained_levels(retained) == 1
     retained.set(topic, message(topic))
     del retained

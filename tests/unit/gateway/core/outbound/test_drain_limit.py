@@ -1,21 +1,22 @@
 """Credit for a drain rate."""
 
 from gateway.core.base.limits import Limits
+from gateway.core.base.token_bucket import BURST_MS, DrainLimit
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
-from gateway.core.outbound.drain_limit import BURST_MS, MESSAGE, held_back, next_credit
+from gateway.core.outbound.scheduler import throttled
 
 
 def rig(rate: int) -> tuple[Core, Session]:
     s = Session(1, "s")
-    s.drain_rate = rate
+    s.drain_limit = DrainLimit(rate, 0)
     return Core(Limits(), 0, 1), s
 
 
 def drained(core: Core, s: Session, now: int) -> int:
     n = 0
-    while not held_back(core, s, now):
-        s.credit -= MESSAGE
+    while not throttled(core, s, now):
+        s.drain_limit.spend(1)
         n += 1
     return n
 
@@ -23,7 +24,7 @@ def drained(core: Core, s: Session, now: int) -> int:
 def test_the_rate_holds_over_time() -> None:
     for rate in (1, 7, 100, 5000):
         core, s = rig(rate)
-        s.credit_at = 1000
+        drained(core, s, 1000)
         got = sum(drained(core, s, now) for now in range(1000, 11_001, 10))
         assert abs(got - 10 * rate) <= 1, rate
 
@@ -35,17 +36,17 @@ def test_a_pause_is_made_good_for_a_moment_only() -> None:
 
 def test_who_is_held_back_is_looked_at_again_in_time() -> None:
     core, s = rig(3)
-    s.credit_at = 1000
-    assert held_back(core, s, 1001)
-    at = next_credit(s)
-    assert core.apps.paced == {s: True}
+    drained(core, s, 1000)
+    assert throttled(core, s, 1001)
+    at = 1001 + s.drain_limit.wait(1001)
+    assert core.apps.paced == {s: at}
     assert core.wake_at == at
-    assert held_back(core, s, at - 1)
-    assert not held_back(core, s, at)
+    assert throttled(core, s, at - 1)
+    assert not throttled(core, s, at)
 
 
 def test_a_rate_that_was_taken_back_asks_for_no_time() -> None:
     core, s = rig(1)
-    assert held_back(core, s, 0)
-    s.drain_rate = 0
-    assert next_credit(s) == 0
+    drained(core, s, 0)
+    s.drain_limit = None
+    assert not throttled(core, s, 0)

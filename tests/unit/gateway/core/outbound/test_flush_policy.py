@@ -7,7 +7,6 @@ import pytest
 from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import APPLICATION, Client
-from gateway.core.outbound.drain_limit import SHARE
 from gateway.core.outbound.flush_policy import flush_cache, gather_in_batch, settle
 from tests import wire_format as mqtt
 from tests.core_rig import core_of, session_of
@@ -296,22 +295,14 @@ def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> No
         assert numbers(c.come()) == [25, 26]
 
 
-def test_a_count_calls_for_a_flush_within_the_batch_and_begins_anew_with_the_next() -> None:
+def test_only_packets_within_a_batch_count_against_it() -> None:
     core, c = Core(Limits(), 0, 0), Client(object(), "peer", 1000, 0)
     c.path = APPLICATION
     settle(core, c)
-    calls = []
-    for batch in range(2):
-        c.in_batch, c.batch = True, 0
-        for number in range(25 - batch * 10):
-            gather_in_batch(core, c)
-            if c.in_sends:
-                calls.append(number)
-            c.in_sends = False
-    assert calls == [9, 19, 9]
-    c.in_batch = False
-    gather_in_batch(core, c)
-    assert c.in_sends  # outside a batch it leaves with its turn
+    for in_batch, count in ((True, 1), (True, 2), (False, 2)):
+        c.in_batch, c.in_sends = in_batch, False
+        gather_in_batch(core, c)
+        assert (c.in_sends, c.batch) == (True, count)
 
 
 def writes(b: MemoryBroker, name: str) -> list[list[int]]:
@@ -348,15 +339,14 @@ def test_a_batch_holds_200_and_the_next_follows_behind_its_write() -> None:
         assert [number for one in found for number in one] == list(range(450))
 
 
-def test_what_is_held_to_a_rate_gets_small_shares_of_many_turns() -> None:
-    """However much it may have at once: what comes from others meanwhile waits for the end of a turn."""
+def test_a_rate_limited_drain_uses_the_same_batch_size() -> None:
     b = broker({**APPLICATIONS, "mqtt.max_inflight": 65_535, "application_log.drain_rate": 20_000})
     taker(b, "app", 1).disconnect()
     publish(Station(b, "p", persistent=False), 250, 1)
     b.hold()
     Station(b, "app")
     found = writes(b, "app")
-    assert [len(one) for one in found] == [SHARE] * 10 + [10]
+    assert [len(one) for one in found] == [200, 50]
     assert [number for one in found for number in one] == list(range(250))
 
 

@@ -1,8 +1,9 @@
 """A PUBLISH as it leaves over an uplink."""
 
-from gateway.core.base.loop_prevention import first_mark, handed_on, pair
+from gateway.core.base.loop_prevention import first_mark, handed_on
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
 from gateway.mqtt.packets import Publish
+from gateway.mqtt.user_properties import encode_pair
 from tests.core_rig import connect, session_of
 from tests.memory import MemoryBroker
 from tests.uplink_rig import Peer, dial, gateway, uplink
@@ -46,7 +47,7 @@ def test_the_properties_of_the_publisher_and_the_rest_of_the_expiry_go_along() -
     connect(b, "p").put("t", b"x", 1, content_type="text", message_expiry_interval=100, user_property=("k", "v"))
     p = peer.take()
     assert p.expiry == 100
-    assert p.props == b"\x03\x00\x04text" + pair(b"k", b"v") + MARK
+    assert p.props == b"\x03\x00\x04text" + encode_pair(b"k", b"v") + MARK
     peer.link.close()
     connect(b, "p").put("t", b"y", 1, message_expiry_interval=100)
     b.advance(40_000)
@@ -118,7 +119,7 @@ def test_what_has_come_a_long_way_goes_no_further() -> None:
             value = [("uplink-origin", "g0"), ("uplink-hops", str(n))]
             publisher.put("t", b"%d" % n, qos, user_property=value)
     found = peer.publishes()
-    props = pair(b"uplink-origin", b"g0") + pair(b"uplink-hops", b"1")
+    props = encode_pair(b"uplink-origin", b"g0") + encode_pair(b"uplink-hops", b"1")
     assert [(p.payload, p.qos, p.props) for p in found] == [(b"1", qos, handed_on(props, MARK)) for qos in (0, 1)]
     assert b.router.core.ledger.drops(session_of(b, "$uplink/up").sid) == {"loop": 4}
 

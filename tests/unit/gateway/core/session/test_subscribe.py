@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.log.durable_queue import drop_entry
 from tests import wire_format
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
 
 
 def test_suback_waits_for_the_disk_and_retained_messages_follow_it() -> None:
@@ -42,7 +42,7 @@ def test_a_retained_qos_0_message_for_a_session_that_has_gone_is_counted() -> No
     client.drop()
     b.release()
     s = session_of(b, "s")
-    assert core_of(b).ledger.unaccounted(s.sid, int(s.matched), int(s.settled), 0) == 0
+    assert unaccounted(core_of(b).ledger, s.sid, int(s.matched), int(s.settled), 0) == 0
 
 
 def test_a_raised_retained_message_goes_through_the_log() -> None:

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from gateway.core.model import sparkplug_nodes
-from gateway.core.sparkplug.ingest import ID_BLOCK, IDS_KEY, own_only
+from gateway.core.sparkplug.ingest import ID_BLOCK, IDS_KEY
+from gateway.mqtt.user_properties import without_prefix
 from tests.core_rig import broker, connect, core_of
 from tests.plant import TOPIC, Plant, T, envelope, late
 from tests.spb_bytes import data, metric, nbirth, ndeath, payload
@@ -42,11 +43,11 @@ def test_what_a_publisher_writes_into_the_envelope_is_taken_out() -> None:
     assert got.props["content_type"] == "x"
 
 
-def test_own_only_leaves_all_else_as_it_is() -> None:
+def test_removing_ingest_properties_keeps_the_others() -> None:
     pair = b"\x26\x00\x01a\x00\x08forebay-"
     props = b"\x01\x01\x03\x00\x01t\x08\x00\x01r\x09\x00\x02cd" + pair
-    assert own_only(props) == props
-    assert own_only(b"\x26\x00\x08forebay-\x00\x00" + pair) == pair
+    assert without_prefix(props, b"forebay-") == props
+    assert without_prefix(b"\x26\x00\x08forebay-\x00\x00" + pair, b"forebay-") == pair
 
 
 def test_a_message_leaves_when_it_is_on_disk_and_not_before() -> None:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from gateway.core.base.loop_prevention import pair
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
 from gateway.mqtt.packets import Publish
+from gateway.mqtt.user_properties import encode_pair
 from tests.core_rig import backlog_of, broker, connect, fill, session_of
 from tests.uplink_rig import configure, dial, gateway, uplink
 
@@ -147,7 +147,7 @@ def test_the_name_of_a_copy_may_become_too_long() -> None:
 
 
 def test_pairs_are_user_properties() -> None:
-    assert pair(b"k", b"v") == b"\x26\x00\x01k\x00\x01v"
+    assert encode_pair(b"k", b"v") == b"\x26\x00\x01k\x00\x01v"
     assert broker().router.core.uplinks.dead == []
 
 

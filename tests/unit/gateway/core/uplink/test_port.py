@@ -50,11 +50,11 @@ def test_limits_are_those_of_the_session() -> None:
     up.max_bytes, up.max_age_s, up.max_rate, up.max_bytes_s = 1000, 60, 5, 700
     b = gateway(up)
     s = session_of(b, SESSION)
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_bytes, s.paced) == (1000, 60_000, 5, 700, True)
+    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit.rates) == (1000, 60_000, 5, (5, 700))
     b.router.reload(b.limits, b.now)
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_bytes, s.paced) == (1000, 60_000, 5, 700, True)
+    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit.rates) == (1000, 60_000, 5, (5, 700))
     configure(b, uplink(Rule(OUT, "t")))
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_bytes, s.paced) == (0, 0, 0, 0, False)
+    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit) == (0, 0, 0, None)
 
 
 def test_a_crash_repeats_what_was_settled_last_and_the_window() -> None:
