@@ -22,3 +22,8 @@ def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) 
     Simulation(1, tracing=True).run()
     assert "collector <- PUBLISH" in trace
     assert capsys.readouterr().out == trace
+
+
+@pytest.mark.parametrize("seed", [6240, 6854, 8754])
+def test_seeds_that_found_faults_in_log_gaps(seed: int) -> None:
+    Simulation(seed).run()

@@ -1,7 +1,7 @@
 """The gaps of durable queues, and their record in the store.
 
 A queue's cursor moves past a gap, so the gaps are stored beside it, in the same commit. The record has one line per
-gap: ``sid after last count;row ids;settled offsets``.
+gap: ``sid after last count corrupt;row ids;settled offsets``.
 """
 
 from typing import Final
@@ -56,7 +56,7 @@ def save(core: Core, now: i64) -> None:
     lines: list[str] = []
     for b in core.read_errors.gapped:
         for gap in of(b):
-            fields = [[b.sid, gap.after, gap.last, gap.count], list(gap.rows), sorted(gap.settled)]
+            fields = [[b.sid, gap.after, gap.last, gap.count, int(gap.corrupt)], list(gap.rows), sorted(gap.settled)]
             lines.append(";".join([" ".join([str(n) for n in field]) for field in fields]))
     core.commit.meta[META_KEY] = "\n".join(lines)
     core.lazy(now)
@@ -68,11 +68,12 @@ def stored(core: Core, meta: dict[str, int | str]) -> dict[int, dict[int, Gap]]:
     for line in str(meta.get(META_KEY, "")).splitlines():
         try:
             head, ids, settled = [[int(word) for word in field.split()] for field in line.split(";")]
-            sid, after, last, count = head
+            sid, after, last, count, corrupt = head
         except ValueError:
             core.alarms.append("the record of an unreadable log range is damaged: its messages are lost")
             continue
         gap = Gap(after, last, set(settled), count)
+        gap.corrupt = corrupt != 0
         for id in ids:
             found.setdefault(id, {})[sid] = gap
     return found

@@ -17,7 +17,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
-from gateway.core.model.session import Backlog, Delivery, Session
+from gateway.core.model.session import Backlog, Delivery, Gap, Session
 from gateway.core.outbound.client_policy import of_session
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
@@ -37,8 +37,15 @@ class Holder:
         self.bytes: i64 = 0
         for b in queues:
             self.bytes += b.bytes + b.count * MESSAGE_BYTES
-            if b.gaps:
-                self.bytes += sum([one.bytes for one in {gap.rows[id] for id, gap in b.gaps.items()}])
+            for gap in gaps.of(b):
+                self.bytes += _gap_bytes(gap)
+
+
+def _gap_bytes(gap: Gap) -> int:
+    """Estimate a gap's part of its segments, which may mostly hold other queues' messages."""
+    segments = set(gap.rows.values())
+    count = max(gap.count, 1)  # an unknown count still pins its segments
+    return sum([one.bytes for one in segments]) * count // max(sum([one.messages for one in segments]), count)
 
 
 def is_declared(core: Core, s: Session) -> bool:
@@ -76,7 +83,9 @@ def _order(h: Holder) -> tuple[bool, int]:
 def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
     """Evict what is older than anything queued: gaps, and up to ``size`` bytes of unacknowledged deliveries."""
     for b in h.queues:
-        gaps.drop_all(core, b, EVICTED, now)
+        # While the queue still reads a segment, only the gap keeps those rows from being settled twice.
+        if not any(gap.rows[id].id in b.owed for id, gap in b.gaps.items()):
+            gaps.drop_all(core, b, EVICTED, now)
     for s in h.members:
         for d in list(s.inflight.by_id.values()):
             queue = d.backlog
