@@ -1,4 +1,4 @@
-"""What the engine's driver has of the core: messages for the engine come out, its own go in, and who reads what."""
+"""The core's interface to the driver of an external log (NATS or Kafka)."""
 
 from typing import final
 
@@ -12,8 +12,8 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.subscriber_acks import on_puback
 from gateway.core.session import engine_reader
-from gateway.core.session.internal import resident, subscribed
-from gateway.core.session.lifecycle import detach, disconnect, end_session, go_on
+from gateway.core.session.internal import ensure_session, set_subscriptions
+from gateway.core.session.lifecycle import detach, disconnect, end_session, resume_session
 from gateway.core.status import report
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.packets import PUBACK, V5, Ack, Filter, Publish
@@ -22,15 +22,15 @@ from gateway.mqtt.reasons import SESSION_TAKEN_OVER
 
 @final
 class EnginePort:
-    """``now`` is gateway time in ms. The engine is a session of the core, there from configure() on, up or not."""
+    """From configure() on, the engine is an internal session, whether it is reachable or not."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
 
     def configure(self, on: bool, capture: list[str], now: int) -> None:
-        """Whether APPLICATIONs get the topics of these filters from an engine; called once, before anybody comes in.
+        """Route the ``capture`` filters to APPLICATIONs through an engine. Call once, before clients connect.
 
-        What waited for the engine when there was one still waits, and is told in an alarm where there is none.
+        Messages queued for an engine that is no longer configured stay queued and raise an alarm.
         """
         core = self._core
         core.engine.on = on
@@ -40,30 +40,28 @@ class EnginePort:
         if on:
             self._write(now)
         elif s is not None:
-            subscribed(core, s, [], now)
+            set_subscriptions(core, s, [], now)
             if s.owed():
-                core.alarms.append(f"{s.owed()} messages wait for an engine, and none is configured")
+                core.alarms.append(f"{s.owed()} messages are queued for an engine, but none is configured")
             else:
                 end_session(core, s, now)
         for one in list(core.by_sid.values()):
-            engine_reader.known(core, one)
+            engine_reader.announce(core, one)
         core.trie.generation += 1
 
     def _write(self, now: i64) -> None:
-        """The session that writes to the engine."""
+        """Set up the session that writes to the engine."""
         core = self._core
-        s = resident(core, ENGINE_ID)
+        s = ensure_session(core, ENGINE_ID)
         s.packet_ids.stop_reserving()  # no acknowledgement from the engine survives a crash
         core.engine.writer = s
         core.engine.recorded = core.engine.drained
-        subscribed(core, s, [Filter(filter, 1, False, True, 2) for filter in core.engine.capture], now)
+        set_subscriptions(core, s, [Filter(filter, 1, False, True, 2) for filter in core.engine.capture], now)
 
-    # what the engine takes
+    # writing
 
     def attach(self, link: object, name: str, window: int, largest: int, now: int) -> None:
-        """The engine takes messages from now on, ``window`` at a time; larger PUBLISHes than ``largest`` bytes are
-        dropped, counted (0 = no limit).
-        """
+        """Start sending, with ``window`` messages inflight. Drop PUBLISHes above ``largest`` bytes (0 = no limit)."""
         core = self._core
         s = core.engine.writer
         if s is None or s.client is not None:
@@ -75,16 +73,16 @@ class EnginePort:
         c.window = window
         c.max_packet = largest
         c.simple = largest == 0 or largest >= core.limits.max_packet_bytes
-        c.in_sends = True  # no socket: the driver takes what it gets after each turn
+        c.in_sends = True  # no socket: the driver polls after each loop iteration
         s.client = c
         s.version = V5
         s.slow = False
         apply(core, s)
         core.engine.client = c
-        go_on(core, c, s, now)
+        resume_session(core, c, s, now)
 
     def detach(self, now: int) -> None:
-        """It takes none: what it has not acknowledged goes to the store here, and waits for attach()."""
+        """Stop sending; unacknowledged messages wait in the local store until attach()."""
         core = self._core
         c = core.engine.client
         core.engine.client = None
@@ -99,12 +97,12 @@ class EnginePort:
 
     @property
     def attached(self) -> bool:
-        """False as well when an operator has ended the session: detach() and attach() make it anew."""
+        """False also after an operator removed the session; detach() and attach() restore it."""
         c = self._core.engine.client
         return c is not None and not c.closing
 
     def take(self) -> list[Publish]:
-        """What the engine is to get next, in its order; those with a packet id want kept()."""
+        """Return the next messages for the engine; acknowledge those with a packet id through kept()."""
         out: list[Publish] = []
         c = self._core.engine.client
         if c is None or c.out.size == 0:
@@ -119,7 +117,7 @@ class EnginePort:
                 out.append(p)
 
     def unsent(self, size: int, now: int) -> None:
-        """So many bytes of what was taken wait with the driver: too many, and no more comes."""
+        """Take the number of bytes buffered in the driver, for congestion control."""
         core = self._core
         c = core.engine.client
         if c is None or c.session is None:
@@ -128,7 +126,7 @@ class EnginePort:
             pump(core, c.session, now)
 
     def kept(self, packet_ids: list[int], now: int) -> None:
-        """The engine has these for good."""
+        """Acknowledge messages that the engine has persisted."""
         core = self._core
         c = core.engine.client
         s = c.session if c is not None else None
@@ -138,10 +136,10 @@ class EnginePort:
             on_puback(core, s, Ack(PUBACK, packet_id, 0), now)
 
     def repeats(self) -> int:
-        """How many messages of the store here a crash would give the engine again; 0 while the disk takes nothing."""
+        """Count the stored messages that a crash would redeliver to the engine; 0 while the disk fails."""
         core = self._core
-        flying = core.flying
-        if core.health.error_since or (flying is not None and flying.hangs):
+        committing = core.committing
+        if core.health.error_since or (committing is not None and committing.hangs):
             return 0
         return core.engine.drained - core.engine.recorded
 
@@ -152,61 +150,60 @@ class EnginePort:
         engine.news = False
         return news
 
-    # who reads
+    # reading
 
     def take_events(self) -> list[EngineEvent]:
-        """What happened to APPLICATIONs since the last call, in its order."""
         engine = self._core.engine
         events = engine.events
         engine.events = []
         return events
 
     def room(self, client_id: str, most: int) -> int:
-        """How many messages it may be given, of at most so many that are not settled; 0 while it is not there."""
+        """Return how many more messages the client can take, out of ``most`` pending ones; 0 while offline."""
         s = self._core.sessions.get(client_id)
         if s is None:
             return 0
         return engine_reader.room(self._core, s, most)
 
     def bring(self, client_id: str, arrived: list[Arrived], now: int) -> None:
-        """The next messages of its cursor."""
+        """Deliver the next messages from the client's cursor in the engine."""
         s = self._core.sessions.get(client_id)
         if s is not None:
-            engine_reader.bring(self._core, s, arrived, now)
+            engine_reader.deliver(self._core, s, arrived, now)
 
     def taken(self, client_id: str, now: int) -> None:
-        """It reads at another gateway now."""
+        """Disconnect a client whose session another gateway has taken over."""
         s = self._core.sessions.get(client_id)
         if s is not None and s.client is not None:
             disconnect(self._core, s.client, SESSION_TAKEN_OVER, now)
 
     def drain_rate(self, client_id: str) -> int:
-        """Messages/s that it is to get at most, 0 = no limit."""
+        """Return the client's limit in messages/s, 0 = none."""
         s = self._core.sessions.get(client_id)
         if s is None:
             return 0
         return s.drain_rate
 
     def earliest(self, client_id: str) -> bool:
-        """Whether it begins with what the log still has, when it is new."""
+        """Tell whether a new session of this client replays from the earliest message."""
         s = self._core.sessions.get(client_id)
         return s is not None and engine_reader.earliest(self._core, s)
 
     def take_settled(self) -> list[tuple[str, int]]:
-        """Client id and position of what is over and done with: acknowledged, dropped, or not asked for."""
+        """Return (client id, offset) of the messages that were acknowledged, dropped or not subscribed to."""
         engine = self._core.engine
         settled = engine.settled
         engine.settled = []
         return settled
 
-    # what is shown
+    # administration
 
     def row(self, now: int) -> dict[str, object] | None:
-        """What ``forebay sessions`` shows of the session that writes."""
+        """Return the writer's row of ``forebay sessions``."""
         s: Session | None = self._core.engine.writer
         return None if s is None else report.session_row(self._core, s, now, True)
 
     def removed(self, client_id: str, now: int) -> None:
-        """An operator has ended this session: that of the engine begins anew, with nothing that waits."""
+        """Recreate the engine's session, empty, after an operator removed it."""
         if self._core.engine.on and client_id == ENGINE_ID:
             self._write(now)

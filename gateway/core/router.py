@@ -1,6 +1,6 @@
-"""The face of the core: packets, commits, reads and time go in; bytes, batches and closes are taken out.
+"""The core's entry point: takes packets, store results and ticks; yields output, batches and closes.
 
-No I/O, no clock: ``now`` is gateway time in ms. Nothing here raises for what a peer does wrong.
+The core has no I/O and no clock: ``now`` is monotonic time in ms. A peer's errors never raise out of the router.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.read_gate import OUTPUT_UNREAD
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
-from gateway.core.outbound.retained_delivery import feed
+from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
@@ -56,7 +56,13 @@ from gateway.mqtt.packets import (
     Subscribe,
     Unsubscribe,
 )
-from gateway.mqtt.reasons import PROTOCOL_ERROR, SERVER_SHUTTING_DOWN, UNSUPPORTED_PROTOCOL_VERSION, reason_name
+from gateway.mqtt.reasons import (
+    ADMINISTRATIVE_ACTION,
+    PROTOCOL_ERROR,
+    SERVER_SHUTTING_DOWN,
+    UNSUPPORTED_PROTOCOL_VERSION,
+    reason_name,
+)
 
 FLUSH_BYTES: Final = 4_194_304
 
@@ -79,12 +85,12 @@ class Router:
         self.engine = EnginePort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
-        self.core.door.meter = rate_limit.shared_meter(self.core, now)
+        self.core.admission.meter = rate_limit.shared_meter(self.core, now)
         self.version = version
         if snapshot is not None:
             startup.load(self.core, snapshot, now)
 
-    # at the start
+    # start-up
 
     def needed_segments(self) -> list[int]:
         """Segments whose records finish_load() must see."""
@@ -105,7 +111,7 @@ class Router:
         return c
 
     def on_packet(self, c: Client, p: Packet, now: i64) -> None:
-        """A packet that the decoder yielded; while ``c.blocked`` the driver brings no more."""
+        """Handle a decoded packet. The driver must not call this while ``c.blocked``."""
         core = self.core
         if c.closing:
             return
@@ -122,7 +128,7 @@ class Router:
             elif s is not None:
                 self._on_other(c, s, p, now)
             elif c.remote is not None:
-                handshake.on_first(core, c, c.remote, p, now)
+                handshake.on_connack(core, c, c.remote, p, now)
             else:
                 raise PacketError(PROTOCOL_ERROR, "CONNECT must come first")  # [MQTT-3.1.0-1]
         except PacketError as e:
@@ -163,14 +169,14 @@ class Router:
             raise PacketError(PROTOCOL_ERROR, "a client must not send this packet")
 
     def on_bad_packet(self, c: Client, reason: int, text: str, now: int) -> None:
-        """The peer broke a rule: v5 is told, and the connection ends."""
+        """Close the connection after a protocol violation; MQTT 5 clients get the reason code."""
         if c.closing:
             return
         core = self.core
         name = c.session.client_id if c.session is not None else c.peer
         core.log_lines.append(f"{name}: {text} ({reason_name(reason)}): closed")
         if c.remote is not None:
-            c.remote.last_word = text
+            c.remote.close_reason = text
         if not c.connected and c.session is None:
             if reason == UNSUPPORTED_PROTOCOL_VERSION:
                 core.send(c, encode(Connack(False, 1), 4))
@@ -182,7 +188,6 @@ class Router:
         lifecycle.on_authenticated(self.core, c, ok, now)
 
     def on_closed(self, c: Client, now: int) -> None:
-        """The socket is gone."""
         core = self.core
         c.closed = True
         core.waiting -= c.unsent
@@ -218,9 +223,9 @@ class Router:
             if s is not None:
                 pump(core, s, now)
                 pump_groups(core, s, now)
-                if core.parked:
+                if core.paused_clients:
                     core.retry = True
-                feed(core, s, now)
+                pump_retained(core, s, now)
             core.unblock(c, OUTPUT_UNREAD)
         elif c.congested:
             # Deliveries stop at the high watermark, so the excess is responses that the client does not read.
@@ -236,8 +241,8 @@ class Router:
 
     def on_committed(self, number: int, now: int) -> None:
         store_events.committed(self.core, number, now)
-        if self.core.uplinks.buried:
-            dead_letter.kept(self.core, now)
+        if self.core.uplinks.copying:
+            dead_letter.settle_copied(self.core, now)
 
     def on_commit_failed(self, number: int, text: str, now: int) -> None:
         write_errors.failed(self.core, text, now)
@@ -256,9 +261,9 @@ class Router:
 
     def on_tick(self, now: int) -> int:
         core = self.core
-        core.told = 0
+        core.tick_at = 0
         due = timers.tick(core, now)
-        core.told = due
+        core.tick_at = due
         if core.limits.sys_interval_ms and now >= core.sys_at:
             core.sys_at = now + core.limits.sys_interval_ms
             report.publish_sys(core, self.version, now)
@@ -269,12 +274,12 @@ class Router:
         return len(self.core.apps.paced) > 0
 
     def wake_at(self) -> int:
-        """Gateway ms of something due earlier than the last on_tick() said, told once; 0 = nothing."""
+        """Return, once, a deadline earlier than the last on_tick() result; 0 = none."""
         core = self.core
         at = core.wake_at
         core.wake_at = 0
         if at:
-            core.told = at
+            core.tick_at = at
         return at
 
     def reload(self, limits: Limits, now: int) -> None:
@@ -293,7 +298,7 @@ class Router:
             regroup(self.core, g, now)
 
     def shutdown(self, now: int) -> None:
-        """Every connection ends; what waits goes with the last commits."""
+        """Close all connections and schedule the final commit."""
         core = self.core
         core.stopping = True
         for c in list(core.clients):
@@ -336,25 +341,25 @@ class Router:
         return reads
 
     def take_auth(self) -> list[Client]:
-        auth = self.core.door.asking
-        self.core.door.asking = []
+        auth = self.core.admission.pending
+        self.core.admission.pending = []
         return auth
 
     def take_resumed(self, now: int) -> list[Client]:
-        """Clients that may go on; those that waited for room are tried again here."""
+        """Retry paused publishers, and return the connections that may be read again."""
         core = self.core
         if memory_limit.audit_due(core):
             memory_limit.audit(core, now)
         if core.retry:
             core.retry = False
-            self._retry_parked(now)
+            self._retry_paused(now)
         resumed = core.resumed
         core.resumed = []
         return resumed
 
-    def _retry_parked(self, now: int) -> None:
+    def _retry_paused(self, now: int) -> None:
         core = self.core
-        for c in list(core.parked):
+        for c in list(core.paused_clients):
             s = c.session
             paused = c.paused
             if s is None or paused is None:
@@ -367,45 +372,45 @@ class Router:
                 self.on_bad_packet(c, e.reason, e.text, now)
 
     def take_alarms(self) -> list[str]:
-        """What an operator should know: trouble with the disk, messages lost, and their end."""
+        """Return the operator alarms: disk trouble, message loss and recovery."""
         alarms = self.core.alarms
         self.core.alarms = []
         return alarms
 
     def busy(self, now: i64) -> bool:
-        """Whether the driver should ask for more than sends; spares it the questions in most turns."""
+        """Tell whether there is work other than sends; lets the driver skip its polling in most iterations."""
         core = self.core
-        if core.door.asking or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
+        if core.admission.pending or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
             return True
         if core.uplinks.events or (core.engine.on and core.engine.busy()):
             return True
-        flying = core.flying
-        if flying is not None:
-            return not flying.submitted
+        committing = core.committing
+        if committing is not None:
+            return not committing.submitted
         commit = core.commit
         return commit.urgent or (commit.lazy_at != 0 and now >= commit.lazy_at)
 
     def take_log(self) -> list[str]:
-        """What peers cause, at any rate."""
+        """Return the log lines caused by peers; they are not rate-limited."""
         log = self.core.log_lines
         self.core.log_lines = []
         return log
 
-    # out: what it says of itself
+    # status and administration
 
     def status(self, now: int) -> dict[str, object]:
         return report.status(self.core, now)
 
     def sessions(self, now: int) -> Iterator[dict[str, object]]:
-        """Good for use over many turns."""
+        """Iterate over the sessions; safe across event-loop iterations."""
         return report.session_rows(self.core, now)
 
     def longest(self, most: int, now: int) -> list[dict[str, object]]:
-        """At most so many sessions and groups, those with the longest queues first, in brief."""
+        """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)
 
     def facts(self, now: int) -> dict[str, object]:
-        """What is known of clients and flows, for who judges them."""
+        """Return the client and flow data for the doctor."""
         return facts(self.core, now)
 
     def session(self, client_id: str, now: int) -> dict[str, object] | None:
@@ -416,13 +421,13 @@ class Router:
         return report.group_row(self.core, g, now) if g is not None else None
 
     def remove_session(self, client_id: str, now: int) -> bool:
-        """The operator ends a session, connected or not; what waited for it is dropped and counted."""
+        """End a session, connected or not; its queued messages are dropped and counted."""
         core = self.core
         s = core.sessions.get(client_id)
         if s is None:
             return False
         if s.client is not None:
-            lifecycle.disconnect(core, s.client, 0x98, now)  # administrative action
+            lifecycle.disconnect(core, s.client, ADMINISTRATIVE_ACTION, now)
         s = core.sessions.get(client_id)
         if s is not None:
             lifecycle.end_session(core, s, now)
@@ -435,7 +440,7 @@ class Router:
         return owners.reassign(self.core, client_id, user, now)
 
     def discard(self, client_id: str, now: int) -> int:
-        """The operator drops what waits for a session that is away: how many messages, NO_QUEUE or PRESENT."""
+        """Purge an offline session's queue; return the number of messages, NO_QUEUE or PRESENT."""
         s = self.core.sessions.get(client_id)
         if s is None or s.backlog is None:
             return NO_QUEUE
@@ -445,7 +450,7 @@ class Router:
 
     @property
     def meta(self) -> dict[str, int | str]:
-        """Goes with the next commit."""
+        """The meta rows of the next commit."""
         return self.core.commit.meta
 
     def received(self, n: int) -> None:

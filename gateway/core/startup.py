@@ -1,4 +1,4 @@
-"""From what the store holds to a running core: sessions, groups, wills, retained messages, and who is owed what."""
+"""Restore the core from a store snapshot: sessions, groups, queues, wills and retained messages."""
 
 from bisect import bisect_left, bisect_right
 
@@ -14,7 +14,7 @@ from gateway.core.log.durable_queue import all_backlogs, by_sid, delivery
 from gateway.core.log.priority_queues import enable, find, restored
 from gateway.core.log.readahead import target_of
 from gateway.core.log.replay import resume
-from gateway.core.log.segments import RECORD_BYTES, absorb, fits, part_of, settle
+from gateway.core.log.segments import RECORD_BYTES, absorb, can_merge, part_of, retire
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.log_row import Part
@@ -43,7 +43,7 @@ from gateway.core.sparkplug.ingest import IDS_KEY
 
 
 def load(core: Core, snapshot: Snapshot, now: int) -> None:
-    """All but what needs records of the log: finish() does that once needed segments were read."""
+    """Restore everything that needs no log records; finish() does the rest."""
     core.alarms.extend(snapshot.damage)
     core.ledger.load(snapshot.counters)
     ids = snapshot.meta.get(IDS_KEY)
@@ -73,7 +73,7 @@ def load_sessions(core: Core, snapshot: Snapshot) -> None:
             try:
                 _, plain = split_share(client_id)
             except ValueError:
-                core.alarms.append(f"stored group {client_id!r} is not a shared subscription: left out")
+                core.alarms.append(f"stored group {client_id!r} is not a shared subscription: skipped")
                 continue
             g = new_group(core, sid, client_id, plain)
             g.backlog = b
@@ -102,7 +102,7 @@ def load_states(core: Core, snapshot: Snapshot) -> None:
         try:
             state = unpack_state(data)
         except Corrupt:
-            core.alarms.append(f"stored state of session {sid} is damaged: all that the log holds for it is sent again")
+            core.alarms.append(f"stored state of session {sid} is damaged: its messages in the log will be redelivered")
             continue
         b.cursor = state.cursor
         b.ahead = set(state.ahead)
@@ -183,7 +183,7 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
             add_segment(core, part)
             core.needed[id] = part
             load_gaps(core, stored_gaps, id, part, 0)
-            core.half.update({(b, id): 0 for b in all_backlogs(core) if b.cursor < last and id not in b.gaps})
+            core.partial_rows.update({(b, id): 0 for b in all_backlogs(core) if b.cursor < last and id not in b.gaps})
             continue
         part.since = part.time
         part.messages = sum([stored.messages for stored in sets])
@@ -201,9 +201,9 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
                     continue
                 first = part.first
                 if owed.cursor < first and not [a for a in owed.ahead if first <= a <= last]:
-                    owe(owed, segment, stored.messages, stored.bytes)
+                    add_pending(owed, segment, stored.messages, stored.bytes)
                 else:
-                    core.half[owed, id] = core.half.get((owed, id), 0) + stored.messages
+                    core.partial_rows[owed, id] = core.partial_rows.get((owed, id), 0) + stored.messages
                     core.needed[id] = segment
         if sent and bisect_left(sent, part.first) < bisect_right(sent, last):
             core.needed[id] = segment
@@ -234,16 +234,16 @@ def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
 
 
 def add_segment(core: Core, part: Segment) -> Segment:
-    """What is stored under one id; it may join the one before."""
+    """Index a stored row, merging it into the previous segment if possible."""
     before = core.log.newest
-    if before is not None and fits(core, before, part):
+    if before is not None and can_merge(core, before, part):
         absorb(before, part)
         return before
     core.log.load(part)
     return part
 
 
-def owe(b: Backlog, segment: Segment, messages: int, size: int) -> None:
+def add_pending(b: Backlog, segment: Segment, messages: int, size: int) -> None:
     b.count += messages
     b.bytes += size
     b.owed[segment.id] = b.owed.get(segment.id, 0) + messages
@@ -255,24 +255,24 @@ def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
         try:
             m = read_message(Reader(data))
         except Corrupt:
-            core.alarms.append(f"retained message of {topic} is damaged: left out")
+            core.alarms.append(f"retained message of {topic} is damaged: skipped")
             continue
         if m.deadline and m.deadline <= now:
             core.commit.retained[topic] = None
-            core.lazy(now)
+            core.commit_lazily(now)
         else:
             core.retained.set(topic, m)
 
 
 def load_deadline(core: Core, s: Session, now: i64) -> None:
-    """One that was connected when the broker stopped has all of its expiry before it."""
+    """Schedule session expiry; a session that was connected at shutdown gets its full interval."""
     if s.expiry_s == NEVER:
         s.deadline = 0
         return
     if s.deadline == 0:
         s.deadline = now + s.expiry_s * 1000
         core.session_row(s, s.deadline)
-        core.lazy(now)
+        core.commit_lazily(now)
     core.timer(s.deadline, SESSION_END, s.sid)
 
 
@@ -284,7 +284,7 @@ def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
             w, at = unpack_will(data)
             publisher = will_publisher(data)
         except Corrupt:
-            core.alarms.append(f"stored will of {client_id} is damaged: left out")
+            core.alarms.append(f"stored will of {client_id} is damaged: skipped")
             core.will_row(client_id, None)
             continue
         s = core.sessions.get(client_id)
@@ -297,15 +297,15 @@ def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
 
 
 def finish(core: Core, rows: list[ReadRow], now: int) -> None:
-    """With the records of the needed segments: exact counts, and QoS 2 deliveries that were in flight."""
+    """Use the requested records to complete the queue counts and restore inflight deliveries."""
     data = dict(rows)
     read = {id: part_of(core, segment, id, data.get(id, b""), None) for id, segment in core.needed.items()}
     for id, part in read.items():
         if part.all() is None and part.damaged:
             part.segment.damaged = True
             core.alarms.append(f"segment {id} of the log is damaged")
-    for (b, id), total in core.half.items():
-        count_half(core, b, id, read[id], total)
+    for (b, id), total in core.partial_rows.items():
+        count_partial_row(core, b, id, read[id], total)
     if core.read_errors.gapped:
         gaps.save(core, now)
     for owner_session, packet_id, owner, seq in core.sent_loads:
@@ -325,8 +325,8 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         )
     resume(core, now)
     for segment in [one for one in core.log.segments.values() if one.pending == 0]:
-        settle(core, segment, now)
-    core.half = {}
+        retire(core, segment, now)
+    core.partial_rows = {}
     core.sent_loads = []
     core.needed = {}
     apply_all(core)
@@ -338,13 +338,13 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         end_group(core, g, now)
 
 
-def count_half(core: Core, b: Backlog, id: int, part: Part, total: int) -> None:
+def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -> None:
     """Count what a queue still needs of a row that has ``total`` messages for it (0 = unknown)."""
     segment = part.segment
     own = [e.message for e in part.intact() if target_of(e.targets, b.sid) is not None]
     for m in own:
         if m.seq > b.cursor and m.seq not in b.ahead:
-            owe(b, segment, 1, m.size)
+            add_pending(b, segment, 1, m.size)
     missing: int = min(total - len(own), segment.last - int(b.cursor))  # at most: some may have been settled
     if part.unreadable:
         b.loaded = b.cursor
@@ -366,7 +366,7 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
         if t is None and same and b.history is not None:
             t = b.history.target(same[0].message, owner)
             if t is not None:
-                owe(b, core.needed[id], 1, same[0].message.size)  # it will not be counted
+                add_pending(b, core.needed[id], 1, same[0].message.size)  # it will not be counted
         if t is None:
             continue
         e = same[0]

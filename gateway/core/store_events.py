@@ -1,4 +1,4 @@
-"""A commit is on disk: what waited for it goes on."""
+"""Handle completed commits and reads."""
 
 from mypy_extensions import i64
 
@@ -6,7 +6,7 @@ from gateway.core.base.store_batch import ReadRow
 from gateway.core.inbound.publisher_acks import release_acks
 from gateway.core.log import readahead, replay, retention
 from gateway.core.log.segments import written
-from gateway.core.log.write_stall import worked
+from gateway.core.log.write_stall import clear_error
 from gateway.core.model.broker_state import (
     CONNACKED,
     HISTORY,
@@ -22,20 +22,19 @@ from gateway.core.model.broker_state import (
 from gateway.core.model.message import Message, PendingAck
 from gateway.core.model.session import Client, Group, Session
 from gateway.core.outbound import retained_delivery, subscriber_acks
-from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.scheduler import staged as sent_on
+from gateway.core.outbound.scheduler import pump, send_staged
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, pump_owner
 from gateway.core.pressure import read_errors, reclaim
 from gateway.core.session import lifecycle, subscribe
 
 
 def committed(core: Core, number: int, now: i64) -> None:
-    commit = core.flying
+    commit = core.committing
     assert commit is not None and commit.number == number
-    core.flying = None
+    core.committing = None
     if commit.hangs:
-        core.alarms.append("the disk answers again")
-    worked(core, commit.whole)
+        core.alarms.append("the disk is responding again")
+    clear_error(core, commit.whole)
     written(core, commit, now)
     if core.read_errors.closing:
         read_errors.close_recovered(core, now)
@@ -53,14 +52,14 @@ def committed(core: Core, number: int, now: i64) -> None:
         if not c.closed and not c.closing:
             release_acks(core, c)
     if commit.staged:
-        release(core, commit.staged, now)
+        release_staged(core, commit.staged, now)
     for w in commit.waiters:
-        go_on(core, w, now)
+        run_commit_waiter(core, w, now)
     core.retry = True
 
 
-def release(core: Core, staged: list[Message], now: i64) -> None:
-    """These are on disk: they may leave."""
+def release_staged(core: Core, staged: list[Message], now: i64) -> None:
+    """Send the messages that had to wait for their commit."""
     sessions: dict[int, Session] = {}
     groups: dict[int, Group] = {}
     for m in staged:
@@ -78,20 +77,20 @@ def release(core: Core, staged: list[Message], now: i64) -> None:
         pump_group(core, g, now)
 
 
-def go_on(core: Core, w: Waiter, now: i64) -> None:
+def run_commit_waiter(core: Core, w: Waiter, now: i64) -> None:
     c = w.client
     s = w.session
     if w.kind == SEND:
         if c is not None:
-            core.answered(c)
+            core.response_sent(c)
             if not c.closed and not c.closing:
                 core.send(c, w.data)
     elif w.kind == CONNACKED:
         assert c is not None
-        lifecycle.connacked(core, c, w.data, now)
+        lifecycle.send_connack(core, c, w.data, now)
     elif s is not None:
         if w.kind == STAGED_SEND:
-            sent_on(core, s, w.value, now)
+            send_staged(core, s, w.value, now)
         elif w.kind == RELEASE:
             subscriber_acks.released(core, s, w.value, now)
         elif w.kind == RETAINED:

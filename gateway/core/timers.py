@@ -1,4 +1,4 @@
-"""What time brings: timers, keep alive, a full or failing disk, publishers that wait."""
+"""The tick: timers, keep alive and periodic checks."""
 
 from heapq import heappop
 from typing import Final
@@ -25,7 +25,7 @@ ALARM_MS: Final = 60_000  # between two alarms on one subject
 
 
 def tick(core: Core, now: i64) -> i64:
-    """Do what is due; returns when the next thing is, at most a second ahead (gateway ms)."""
+    """Run the due work; return the next wake-up time, at most a second ahead."""
     run_timers(core, now)
     core.wake_at = 0
     if core.log.deferred:
@@ -40,9 +40,9 @@ def tick(core: Core, now: i64) -> i64:
         due = min(due, core.log.deferred.head().until)
     if core.commit.lazy_at:
         due = min(due, core.commit.lazy_at)
-    flying = core.flying
-    if flying is not None and flying.retry_at:
-        due = min(due, flying.retry_at)
+    committing = core.committing
+    if committing is not None and committing.retry_at:
+        due = min(due, committing.retry_at)
     if core.health.stall_at > now:
         due = min(due, core.health.stall_at)
     if core.apps.paced:
@@ -71,8 +71,8 @@ def run_timers(core: Core, now: i64) -> None:
 
 
 def check(core: Core, now: i64) -> None:
-    """What is looked at once a second."""
-    if core.parked:
+    """Run the once-a-second checks."""
+    if core.paused_clients:
         core.retry = True  # a wait that lasts changes how the connection is read
     check_clients(core, now)
     retransmit.check(core, now)
@@ -95,7 +95,7 @@ def check(core: Core, now: i64) -> None:
     if core.alarmed:
         core.alarmed = {subject: at for subject, at in core.alarmed.items() if now - at < ALARM_MS}
     if core.ledger.has_drops() and now >= core.counters_at + core.limits.counter_commit_ms:
-        core.lazy(now)
+        core.commit_lazily(now)
 
 
 def held_up(c: Client) -> bool:
@@ -114,11 +114,11 @@ def check_clients(core: Core, now: i64) -> None:
     for c in silent:
         if c.connected:
             name = c.session.client_id if c.session is not None else c.peer
-            core.log_lines.append(f"{name} was silent for longer than its keep alive allows: closed")
+            core.log_lines.append(f"{name}: keep alive timeout: closed")
             if c.seen is not None:
-                c.seen.silences += 1
+                c.seen.timeouts += 1
         if c.remote is not None:
-            c.remote.last_word = "silent for longer than the keep alive allows"
+            c.remote.close_reason = "keep alive timeout"
         disconnect(core, c, KEEP_ALIVE_TIMEOUT, now)
 
 
@@ -126,4 +126,4 @@ def expire_retained(core: Core, now: i64) -> None:
     for topic in core.retained.expired(now):
         core.commit.retained[topic] = None
         core.ledger.drop(0, EXPIRED, 1)
-        core.lazy(now)
+        core.commit_lazily(now)

@@ -1,7 +1,6 @@
-"""Bodies of all packets but PUBLISH: what stands after the fixed header, decoded.
+"""Decode the bodies of all packets except PUBLISH.
 
-Each function takes a Reader over the body, leaves nothing unread, and raises
-PacketError where the standard says malformed or protocol error.
+Each function consumes a whole Reader, and raises PacketError for a malformed packet or protocol error.
 """
 
 from gateway.mqtt import packets
@@ -47,7 +46,7 @@ def read_version(reader: Reader) -> int:
     level = reader.u8()
     if (name == b"MQTT" and (level == V311 or level == V5)) or (name == b"MQIsdp" and level == V31):
         return level
-    raise PacketError(UNSUPPORTED_PROTOCOL_VERSION, f"protocol {name[:16]!r} level {level} is not spoken here")
+    raise PacketError(UNSUPPORTED_PROTOCOL_VERSION, f"protocol {name[:16]!r} level {level} is not supported")
 
 
 def read_connect(reader: Reader, version: int) -> packets.Connect:
@@ -147,7 +146,7 @@ def read_subscribe(reader: Reader, version: int) -> packets.Subscribe:
 
 
 def read_filter(reader: Reader) -> str:
-    """A topic filter; where its wildcards may stand is checked when it is subscribed to."""
+    """Read a topic filter; wildcard positions are checked on subscription."""
     text = reader.text()
     if not text:
         raise ProtocolError("topic filter is empty")  # [MQTT-4.7.3-1]

@@ -12,7 +12,7 @@ from gateway.mqtt.packets import V5, V31, Packet, Publish
 from gateway.mqtt.properties import scan_message
 from gateway.mqtt.reasons import PACKET_TOO_LARGE
 
-# what only a server sends: a bit for each packet type
+# bit set of the packet types that only servers send
 _FROM_SERVER: Final = 1 << packets.CONNACK | 1 << packets.SUBACK | 1 << packets.UNSUBACK | 1 << packets.PINGRESP
 # the types whose fixed header flags are 0010 [MQTT-2.1.3-1]
 _FLAGS_2: Final = 1 << packets.PUBREL | 1 << packets.SUBSCRIBE | 1 << packets.UNSUBSCRIBE
@@ -20,17 +20,14 @@ _FLAGS_2: Final = 1 << packets.PUBREL | 1 << packets.SUBSCRIBE | 1 << packets.UN
 
 @final
 class Decoder:
-    """The packets in a stream of bytes that arrives in any chunks.
+    """An incremental packet decoder. After an error it discards all input.
 
-    ``max_packet_bytes`` counts the whole packet with its fixed header, 0 = no
-    limit. ``version`` 0 is a server's side: the first packet must be CONNECT
-    [MQTT-3.1.0-1], which sets ``version``, and what only servers send is a
-    protocol error. A client gives the version that it sent. After an error
-    the decoder is dead: it holds nothing, takes nothing and yields nothing.
+    ``max_packet_bytes`` includes the fixed header; 0 = no limit. ``version`` 0 selects the server side: the first
+    packet must be CONNECT [MQTT-3.1.0-1], which sets the version, and server-only packets are protocol errors. A client
+    passes the version that it sent.
 
-    With ``passes_over`` a PUBLISH above the limit is no error: it comes without
-    its payload (``Publish.cut``), which is read and forgotten. For a peer that
-    cannot be told of the limit, and would send it again and again.
+    With ``passes_over``, an oversized PUBLISH is returned without its payload (``Publish.cut``) instead of raising.
+    This is for peers that cannot learn the limit and would retransmit forever.
     """
 
     def __init__(self, max_packet_bytes: int, version: int = 0) -> None:
@@ -41,10 +38,10 @@ class Decoder:
         self._data: bytes = b""
         self._pos: i64 = 0
         self._size: i64 = 0  # of _data
-        self._later = bytearray()  # what came after _data
-        self._more: i64 = 0  # its size: compiled, to ask a bytearray is a call
+        self._later = bytearray()  # received after _data
+        self._more: i64 = 0  # its size; len() of a bytearray is slow when compiled
         self.passes_over: bool = False
-        self._skip: i64 = 0  # bytes to come of a payload that is passed over
+        self._skip: i64 = 0  # remaining bytes of a skipped payload
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
 
     @property
@@ -53,7 +50,6 @@ class Decoder:
         return self._size - self._pos + self._more
 
     def feed(self, data: bytes) -> None:
-        """Take received bytes."""
         if self._dead:
             return
         if self._skip > 0:
@@ -141,7 +137,7 @@ class Decoder:
         return self._body(first, Reader(data, at, end))
 
     def _wait(self, need: i64) -> None:
-        """Keep the start of a packet, and nothing of what came before it."""
+        """Buffer an incomplete packet and release the bytes before it."""
         self._need = need
         if self._pos > 0 and not self._more:
             self._data = self._data[self._pos :]
@@ -149,7 +145,7 @@ class Decoder:
             self._pos = 0
 
     def _check_first(self, first: i64) -> None:
-        """Refuse what cannot be right whatever follows, before waiting for it."""
+        """Reject an invalid first byte without waiting for the rest of the packet."""
         packet_type = first >> 4
         if self.version == 0:
             if packet_type != packets.CONNECT:
@@ -158,7 +154,7 @@ class Decoder:
             if packet_type == packets.CONNECT:
                 raise ProtocolError("second CONNECT")  # [MQTT-3.1.0-2]
             if _FROM_SERVER >> packet_type & 1:
-                raise ProtocolError(f"packet type {packet_type} is for servers to send")
+                raise ProtocolError(f"packet type {packet_type} may only be sent by a server")
         if packet_type == 0 or (packet_type == packets.AUTH and self.version != V5):
             raise MalformedPacket(f"packet type {packet_type} is reserved")
         flags = first & 0x0F
@@ -169,7 +165,7 @@ class Decoder:
             raise MalformedPacket(f"fixed header flags {flags} of packet type {packet_type}")  # [MQTT-2.1.3-1]
 
     def _pass_over(self, first: i64, start: i64, at: i64, end: i64) -> Publish | None:
-        """A PUBLISH of 3.1.1 without its payload, once topic and packet id are here."""
+        """Decode an oversized 3.1.1 PUBLISH without its payload, once topic and packet id have arrived."""
         data = self._data
         size = self._size
         head = at + 2

@@ -1,4 +1,4 @@
-"""Packets to bytes, for every version, and the small pieces that the sending path puts together itself."""
+"""Encode packets for every protocol version, and the fragments that the send path assembles."""
 
 from typing import Final
 
@@ -109,13 +109,11 @@ def make_publish(
 
 
 def fit(packet: Packet, version: int, max_bytes: int, problem_information: bool = True) -> bytes | None:
-    """The bytes of ``packet`` within the peer's Maximum Packet Size (0 = none given), None where it cannot fit.
+    """Encode within the peer's Maximum Packet Size (0 = none); return None if the packet cannot fit.
 
-    Whether and how much the reason string and then the user properties are
-    left out is decided here, for all packets but PUBLISH: where the packet
-    would be too large [MQTT-3.2.2-19], and, but for CONNACK and DISCONNECT,
-    where the client asked for no problem information [MQTT-3.1.2-29]. What
-    is left out is gone from the packet's properties too.
+    Except in PUBLISH, the reason string and then the user properties are omitted if the packet is too large
+    [MQTT-3.2.2-19]. Except in CONNACK and DISCONNECT, they are also omitted if the client declined problem information
+    [MQTT-3.1.2-29]. Omitted properties are removed from ``packet`` too.
     """
     props = _explanation(packet)
     if props is not None and not problem_information and packet.type not in (packets.CONNACK, packets.DISCONNECT):

@@ -1,4 +1,4 @@
-"""What the decoder raises; nothing else in the gateway raises on a peer's input."""
+"""The exceptions raised for a peer's invalid input."""
 
 from gateway.mqtt.reasons import MALFORMED_PACKET, PROTOCOL_ERROR
 

@@ -1,4 +1,4 @@
-"""The data types that packets are made of [MQTT-1.5], read from received bytes and written."""
+"""Read and write the MQTT data types [MQTT-1.5]."""
 
 from typing import Final, final
 
@@ -19,7 +19,7 @@ def text_of(raw: bytes) -> str:
     except UnicodeDecodeError:
         raise MalformedPacket("string is not valid UTF-8") from None
     if "\0" in text:
-        raise MalformedPacket("string holds U+0000")
+        raise MalformedPacket("string contains U+0000")
     return text
 
 
@@ -27,14 +27,14 @@ def check_topic_name(topic: bytes) -> str:
     """The topic name of a PUBLISH or will as text.
 
     Raises MalformedPacket where it is no UTF-8 string, ProtocolError where it
-    is empty [MQTT-4.7.3-1], PacketError 0x90 where it holds a wildcard
+    is empty [MQTT-4.7.3-1], PacketError 0x90 where it contains a wildcard
     [MQTT-3.3.2-2].
     """
     text = text_of(topic)
     if not text:
         raise ProtocolError("topic name is empty")
     if "+" in text or "#" in text:
-        raise PacketError(TOPIC_NAME_INVALID, "topic name holds a wildcard")
+        raise PacketError(TOPIC_NAME_INVALID, "topic name contains a wildcard")
     return text
 
 
@@ -96,7 +96,7 @@ class Reader:
     def finish(self) -> None:
         """Raises MalformedPacket when bytes are left over."""
         if self.pos != self.end:
-            raise MalformedPacket("packet holds bytes after its last field")
+            raise MalformedPacket("packet has bytes after its last field")
 
 
 def u16(value: int) -> bytes:
@@ -118,7 +118,7 @@ def varint(value: int) -> bytes:
     if 0 <= value < 0x80:
         return BYTE[value]
     if value < 0 or value > VARINT_MAX:
-        raise ValueError(f"{value} is no variable byte integer")
+        raise ValueError(f"{value} is out of range for a variable byte integer")
     out = b""
     while value >= 0x80:
         out += BYTE[value & 0x7F | 0x80]
@@ -134,5 +134,5 @@ def binary(value: bytes) -> bytes:
 def text(value: str) -> bytes:
     """A UTF-8 string with its length; ValueError when it cannot be one [MQTT-1.5.4]."""
     if "\0" in value:
-        raise ValueError("a string holds U+0000")
+        raise ValueError("a string contains U+0000")
     return binary(value.encode("utf-8"))

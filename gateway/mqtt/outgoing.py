@@ -1,4 +1,4 @@
-"""The bytes that wait to be written to one connection; the commonest packets are encoded in place."""
+"""A connection's output buffer; the most common packets are encoded in place."""
 
 from typing import Final, final
 
@@ -7,10 +7,10 @@ from mypy_extensions import i16, i32, i64
 
 from gateway.mqtt.fields import varint
 
-COPY_MAX: Final = 2048  # larger pieces are kept as they are
+COPY_MAX: Final = 2048  # larger pieces are not copied
 SHARED_MIN: Final = 32_768  # a piece this large is not copied for each connection that is to get it
-NEAR_MAX: Final = 32_768  # copied bytes that may stand together: a larger buffer costs more to grow than to start anew
-KEEP_MAX: Final = 1024  # a buffer that held more is not kept
+NEAR_MAX: Final = 32_768  # largest contiguous buffer; starting another is cheaper than growing it
+KEEP_MAX: Final = 1024  # a larger buffer is not reused
 
 
 def _write_u16(near: BytesWriter, n: i64) -> None:
@@ -19,13 +19,13 @@ def _write_u16(near: BytesWriter, n: i64) -> None:
 
 @final
 class Outgoing:
-    """Small pieces are copied together as they come, which costs a fraction of a list of them."""
+    """Copies small pieces into one buffer, which is much cheaper than a list of them."""
 
     def __init__(self) -> None:
         self.size: i64 = 0  # bytes
         self.shares: bool = False  # it holds such a piece
         self._near = BytesWriter()
-        self._parts: list[bytes] = []  # what comes before it
+        self._parts: list[bytes] = []  # earlier output
 
     def write(self, data: bytes) -> None:
         """Bytes that are encoded already."""
@@ -60,12 +60,12 @@ class Outgoing:
         self.write(payload)
 
     def write_puback(self, packet_id: i64) -> None:
-        """One that says success."""
+        """Write a PUBACK with reason Success."""
         self.size += 4
         write_i32_be(self._near, i32(0x40020000 | packet_id))
 
     def take(self) -> bytes:
-        """All of it, once."""
+        """Return all bytes and empty the buffer."""
         near = self._near
         self.size = 0
         data = near.getvalue()

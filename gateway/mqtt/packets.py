@@ -178,7 +178,7 @@ class Publish(Packet):
 
     @property
     def cut(self) -> bool:
-        """It was larger than is taken: the frame ends where the payload would begin, ``body`` is how large it was."""
+        """Whether the payload was skipped as oversized; ``body`` is then the original size."""
         return self.body > len(self.frame)
 
 

@@ -53,7 +53,7 @@ def _identifier(reader: Reader, carries: i64, seen: i64, repeatable: i64) -> i64
     if identifier > 42 or carries >> identifier & 1 == 0:
         raise MalformedPacket(f"property {identifier} does not belong in this packet")
     if seen >> identifier & 1 != 0 and repeatable >> identifier & 1 == 0:
-        raise ProtocolError(f"property {identifier} comes twice")
+        raise ProtocolError(f"property {identifier} is repeated")
     return identifier
 
 
@@ -84,7 +84,7 @@ def _number(reader: Reader, identifier: i64, data_type: int) -> int:
 def _text(reader: Reader, identifier: i64) -> str:
     value = reader.text()
     if identifier == RESPONSE_TOPIC and ("+" in value or "#" in value):  # [MQTT-3.3.2-14]
-        raise ProtocolError("response topic holds a wildcard")
+        raise ProtocolError("response topic contains a wildcard")
     return value
 
 
@@ -181,12 +181,11 @@ def _set_number(props: Properties, identifier: i64, value: int) -> None:
 def scan_message(
     data: bytes, pos: i64, end: i64, packet_type: int, strict: bool = True
 ) -> tuple[bytes, int, int, list[int] | None]:
-    """What a server needs of the properties of a PUBLISH or WILL in ``data[pos:end]``, without a Properties.
+    """Scan the PUBLISH or will properties in ``data[pos:end]`` without building a Properties object.
 
-    (the properties that are forwarded unaltered as received, message expiry
-    in seconds or -1, topic alias of a PUBLISH or delay of a will in seconds
-    (0 = absent), subscription identifiers or None). Checks and raises as
-    decode_properties does; ``strict`` also refuses an empty Response Topic.
+    Return the forwardable bytes, the message expiry in seconds or -1, the topic alias or will delay (0 = absent), and
+    the subscription identifiers or None. Raises like decode_properties; ``strict`` also refuses an empty Response
+    Topic.
     """
     reader = Reader(data, pos, end)
     carries: i64 = CARRIES[packet_type]

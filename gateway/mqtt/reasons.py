@@ -133,7 +133,7 @@ def allowed(packet_type: int, code: int) -> bool:
 
 
 def to_server(reason: int) -> int:
-    """What a client may say, of what happens here, in its DISCONNECT; the will is to be published in any case."""
+    """Map a reason to one that a client may send in DISCONNECT and that still triggers the will."""
     return reason if reason in _TO_SERVER else DISCONNECT_WITH_WILL_MESSAGE
 
 

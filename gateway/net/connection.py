@@ -1,4 +1,4 @@
-"""One network connection: bytes in, packets to the core; bytes of the core out, together for a loop turn."""
+"""The asyncio protocol of one connection: feeds packets to the core, and writes once per event-loop iteration."""
 
 import asyncio
 import time
@@ -13,14 +13,14 @@ from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
 
 CLOSE_MS: Final = 5_000  # how long a peer may take to read its last bytes
-LINGER_MS: Final = 1_000  # how long it may take to close its side once they are on their way
+LINGER_MS: Final = 1_000  # how long it may take to close its side after that
 WRITE_BYTES: Final = 65_536  # of a large piece, given to the transport at a time
-READ_BYTES_MAX: Final = 262_144  # of one connection in a turn: uvloop would read eight megabytes before others
+READ_BYTES_MAX: Final = 262_144  # per connection and iteration; uvloop would read 8 MB before serving others
 
 
 @final
 class Clock:
-    """Gateway time, compiled: each turn asks for it, and after a sleep the interpreter's code is in no cache."""
+    """Monotonic time. Compiled, because every iteration reads it, often with cold CPU caches."""
 
     def __init__(self) -> None:
         self.offset_ms: int = 0
@@ -28,17 +28,16 @@ class Clock:
         self._which: int = time.CLOCK_BOOTTIME
 
     def now(self) -> int:
-        """Milliseconds since the machine started, and the offset."""
+        """Return the milliseconds since boot plus the offset."""
         return self._read(self._which) // 1_000_000 + self.offset_ms
 
 
 @final
 class Turn:
-    """What all connections of one event loop share, and what happens once at the end of a loop turn.
+    """The work at the end of each event-loop iteration, shared by all connections.
 
-    ``now`` gives the gateway time in milliseconds. ``after(now)`` runs behind
-    the writes of each turn (disk, authentication, log). ``fault`` is told of an
-    exception that only a defect can cause; the connection is aborted.
+    ``now`` returns monotonic ms. ``after(now)`` runs after the writes (disk, authentication, log). ``fault`` receives
+    exceptions caused by bugs; the connection is then aborted.
     """
 
     def __init__(
@@ -55,9 +54,9 @@ class Turn:
         self.fault = fault
         self.open_connections: int = 0
         self.high_water_bytes: int = 65_536
-        self.number: int = 0  # of turns
-        self.resting: list[Connection] = []  # read their share of this turn
-        self.lingering: dict[Connection, int] = {}  # said their last word; aborted at that gateway time
+        self.number: int = 0  # of iterations
+        self.resting: list[Connection] = []  # reached READ_BYTES_MAX in this iteration
+        self.lingering: dict[Connection, int] = {}  # closing; aborted at this time
         self._call_soon = call_soon
         self._scheduled: bool = False
         self._time: int = 0
@@ -65,14 +64,14 @@ class Turn:
         self._run: Callable[[], None] = self.run
 
     def time(self) -> int:
-        """Gateway ms of this loop turn: asking the clock costs more than most packets."""
+        """Return this iteration's cached time; reading the clock costs more than most packets."""
         if not self._fresh:
             self._time = self.now()
             self._fresh = True
         return self._time
 
     def touch(self) -> None:
-        """The router was called: run its output once when this turn's reads are through."""
+        """Schedule run() once, after this iteration's reads."""
         if not self._scheduled:
             self._scheduled = True
             self._call_soon(self._run)
@@ -84,7 +83,7 @@ class Turn:
             link.send(now)
 
     def run(self) -> None:
-        """Write what the router has for the sockets, let push-backed connections go on, then ``after``."""
+        """Write the router's output, resume paused connections, then call ``after``."""
         self._scheduled = False
         self.number += 1
         now = self.time()
@@ -105,7 +104,7 @@ class Turn:
             self.touch()
 
     def sweep(self, now: int) -> None:
-        """Close the connections that were given their last bytes; abort those that do not take them."""
+        """Close the lingering connections that are flushed; abort the overdue ones."""
         for connection, deadline in list(self.lingering.items()):
             if deadline <= now:
                 connection.abort()
@@ -115,10 +114,9 @@ class Turn:
 
 @final
 class Connection:
-    """The protocol object that the event loop drives (the methods of asyncio.Protocol, duck-typed).
+    """A duck-typed asyncio.Protocol.
 
-    ``anonymous`` tells whether its listener admits a client without a user name. With ``login`` it was dialled from
-    here, for an uplink.
+    ``anonymous``: the listener admits clients without a user name. ``login`` is set for an outbound uplink connection.
     """
 
     def __init__(self, turn: Turn, peer: str, anonymous: bool, login: Login | None = None) -> None:
@@ -126,7 +124,7 @@ class Connection:
         self.peer = peer
         self.anonymous = anonymous
         self._login = login
-        self._client: Client | None = None  # None before the start and after the last word
+        self._client: Client | None = None  # None before connection_made() and once closing
         self._transport: asyncio.Transport | None = None
         self._paused: bool = False
         self._cut_off: Client | None = None  # ended under backpressure: what it had sent is still to be counted
@@ -152,10 +150,10 @@ class Connection:
         if client is None:
             if self._cut_off is not None:
                 self.turn.router.on_unread(self._cut_off, data)
-            return  # after the last word the peer is read only to see it close
+            return  # a closing connection is read only to detect EOF
         turn = self.turn
         if client.congested:
-            self._report_unsent()  # what it acknowledges may find room by now
+            self._report_unsent()  # the congestion may have ended
         client.decoder.feed(data)
         now = turn.time()
         self._feed_core(client, now)
@@ -193,7 +191,7 @@ class Connection:
         self.turn.touch()
 
     def send(self, now: int) -> None:
-        """Write what waits for this connection; close it when the core has said its last word."""
+        """Write pending output, and close the connection if the core asks for it."""
         client = self._client
         transport = self._transport
         if client is None or transport is None:
@@ -215,7 +213,7 @@ class Connection:
                 congested = client.congested
                 router.on_writable(client, transport.get_write_buffer_size() + self._unwritten, now)
                 if (congested and not client.congested) or client.in_sends:
-                    self.turn.touch()  # what had to wait may follow
+                    self.turn.touch()  # queued messages may follow
                 if client.blocked != self._paused:
                     self._pause(client.blocked)
         except Exception as e:
@@ -244,14 +242,14 @@ class Connection:
             transport.write(memoryview(piece)[start:end])
 
     def resume(self, now: int) -> None:
-        """The core takes packets of this connection again."""
+        """Continue decoding after the read gate has opened."""
         client = self._client
         if client is not None:
             self._feed_core(client, now)
             self.turn.touch()
 
     def read_on(self) -> None:
-        """A new turn has begun."""
+        """Resume reading after READ_BYTES_MAX paused it."""
         client = self._client
         if client is not None and self._paused and not client.blocked:
             self._pause(False)
@@ -269,12 +267,12 @@ class Connection:
             transport.abort()
 
     def certificate(self) -> object:
-        """The client's certificate as ``ssl`` tells it, a false value where it gave none."""
+        """Return the client certificate in the format of ``ssl``; falsy if there is none."""
         transport = self._transport
         return None if transport is None else transport.get_extra_info("peercert")
 
     def replace_transport(self, transport: asyncio.Transport) -> asyncio.Transport | None:
-        """Write to this one alone from now on; gives back the one before, None when the connection has ended."""
+        """Swap the transport; return the old one, or None if the connection has ended."""
         before = self._transport
         if before is not None:
             self._transport = transport
@@ -295,7 +293,7 @@ class Connection:
                     self.turn.flush(now)
         except PacketError as bad:
             router.on_bad_packet(client, bad.reason, bad.text, now)
-        except Exception as e:  # a name of its own: compiled, one name has one type
+        except Exception as e:  # not ``bad``: mypyc allows one type per name
             self.turn.fault(self.peer, e)
             self.abort()
         if client.blocked != self._paused and self._client is not None:
@@ -320,10 +318,8 @@ class Connection:
     def _finish(self, client: Client, transport: asyncio.Transport, last_word: bool, now: int) -> None:
         """Flush, then close.
 
-        A last word (CONNACK or DISCONNECT with a reason) would be lost with a
-        plain close when the peer is still sending: unread bytes turn the close
-        into a reset. So only the sending side is shut, and the peer is read,
-        and thrown away, until it closes too.
+        Closing with unread input sends a TCP reset, which could lose a final CONNACK or DISCONNECT. In that case, shut
+        down only the sending side and discard input until the peer closes.
         """
         turn = self.turn
         self._client = None
@@ -334,7 +330,7 @@ class Connection:
             try:
                 transport.write_eof()
                 self._pause(False)
-            except OSError:  # the peer was quicker
+            except OSError:  # the peer closed first
                 transport.abort()
         else:
             transport.close()

@@ -1,7 +1,7 @@
 """What must hold of the core's books at any moment, recounted from the store and the open commits."""
 
 from gateway.core.log.durable_queue import all_backlogs
-from gateway.core.log.group_commit import left, sid_of
+from gateway.core.log.group_commit import pending_targets, sid_of
 from gateway.core.log.priority_queues import drops, in_memory
 from gateway.core.log.readahead import target_of
 from gateway.core.model.broker_state import Core
@@ -23,11 +23,15 @@ def log_of(core: Core, store: DictStore) -> dict[int, list[Place]]:
                     for sid in [stored.sid for stored in e.targets] + reached_back(core, e):
                         found.setdefault(sid, []).append((int(e.message.seq), id, int(e.message.size)))
     waiting = [*core.commit.messages, *core.log.deferred]
-    if core.flying is not None and core.flying.segment is not None and core.flying.segment.id not in store.segments:
-        waiting += core.flying.messages
+    if (
+        core.committing is not None
+        and core.committing.segment is not None
+        and core.committing.segment.id not in store.segments
+    ):
+        waiting += core.committing.messages
     for m in waiting:
         id = m.segment.id if m.segment is not None else 0
-        for t in left(m):
+        for t in pending_targets(m):
             found.setdefault(sid_of(t), []).append((int(m.seq), id, int(m.size)))
     return found
 
@@ -111,7 +115,7 @@ def audit_sessions(core: Core) -> None:
         )
         assert s.queue.bytes == sum(int(d.message.size) for d in waiting), s.client_id
         here = len(s.inflight) + len(waiting)
-        dying = [one for one in [*core.uplinks.dead, *core.uplinks.buried] if one.session is s]
+        dying = [one for one in [*core.uplinks.dead, *core.uplinks.copying] if one.session is s]
         for b in s.backlogs():
             here += int(b.count) - len(b.held)
             here += len([one for one in dying if one.delivery.backlog is b and one.delivery.held])
@@ -130,7 +134,7 @@ def audit_idle(core: Core, store: DictStore) -> None:
     assert not core.log.segments, f"segments kept for nobody: {list(core.log.segments)}"
     assert not store.segments, f"segments on disk for nobody: {list(store.segments)}"
     assert not core.log.deferred
-    assert not core.parked
+    assert not core.paused_clients
     for s in core.by_sid.values():
         assert not s.inflight, f"{s.client_id}: in flight {list(s.inflight.by_id)}"
         assert not in_memory(s), s.client_id

@@ -69,7 +69,7 @@ class Loop:
             self._commit()
             moved = True
         self._note_taken()
-        self.paused = {c: self.paused[c] for c in router.core.parked}  # in the order of the retries
+        self.paused = {c: self.paused[c] for c in router.core.paused_clients}  # in the order of the retries
         resumed = router.take_resumed(self.now)
         moved = self._note_taken() or moved
         for client in resumed:

@@ -1,7 +1,7 @@
-"""Who may publish and subscribe where.
+"""Access control lists for publishing and subscribing.
 
-A rule allows or denies reading, writing or both on what a topic filter matches, for the clients that it names. A denial
-wins over whatever is allowed, so the order of rules says nothing; what no rule allows is denied.
+A rule allows or denies reading, writing or both on a topic filter, for the clients that it names. Deny rules win, so
+rule order does not matter. Anything that no rule allows is denied.
 """
 
 from typing import Final, NamedTuple, final
@@ -10,18 +10,18 @@ from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import overlap
 
-READ: Final = 1  # subscribe, and get what the subscription matches
+READ: Final = 1  # subscribe and receive
 WRITE: Final = 2  # publish, wills included
 
-DELAYED: Final = "$delayed/"  # then seconds and the topic that counts
-CERTIFICATES: Final = "$sparkplug/certificates/"  # then the topic that it is a copy of
+DELAYED: Final = "$delayed/"  # followed by the seconds and the target topic
+CERTIFICATES: Final = "$sparkplug/certificates/"  # followed by the birth's topic
 CACHED_FILTERS_MAX: Final = 256
 
 
 class Rule(NamedTuple):
-    """``topic`` is a filter, in which %u stands for the user and %c for the client id.
+    """An ACL rule. In the filter ``topic``, %u stands for the user name and %c for the client id.
 
-    It is for clients by name (patterns with * and ?, "" = any) and by the role of their user ("" = any, none too).
+    It selects clients by name patterns with * and ?, and by role; "" matches any value or none.
     """
 
     allow: bool
@@ -53,12 +53,12 @@ ROLES: Final[dict[str, list[Rule]]] = {
         Rule(True, READ, "$sparkplug/#"),
     ],
 }
-"""The roles that are always there; rules of the settings that name a role add to it, or make one of that name."""
+"""The built-in roles. Rules in the settings can extend them or define others."""
 
 
 @final
 class Rights:
-    """What one client may do; never changes."""
+    """One client's permissions; immutable."""
 
     def __init__(self, username: str, client_id: str, rules: list[Rule]) -> None:
         self.writable: list[str] = []
@@ -76,21 +76,21 @@ class Rights:
         self._reads_all: bool = "#" in self.readable and not self.unreadable
 
     def may_write(self, topic: str) -> bool:
-        """Whether it may publish there. What is delayed goes by the topic that it is for."""
+        """Check a publish; a delayed message is checked against its target topic."""
         if topic.startswith(DELAYED):
             levels = topic.split("/", 2)
             topic = levels[2] if len(levels) == 3 else topic
         return not _any_matches(self.unwritable, topic) and _any_matches(self.writable, topic)
 
     def may_read(self, topic: str) -> bool:
-        """Whether it may get a message of this topic; a copy of a Sparkplug birth goes by what it is a copy of."""
+        """Check a delivery; a Sparkplug certificate is checked against its birth's topic."""
         return self.may_subscribe(topic, False)
 
     def may_subscribe(self, filter: str, shared: bool) -> bool:
-        """Whether one rule allows all of the filter, and none denies all of it.
+        """Check that one rule allows the whole filter and that none denies all of it.
 
-        What is denied within it is left out at delivery (``withholds``), but not for the members of a shared
-        subscription, who may differ: there any denial counts.
+        Denied topics within the filter are withheld at delivery. Members of a shared subscription may have different
+        permissions, so there any overlapping denial refuses the filter.
         """
         asked = filter[len(CERTIFICATES) :] if filter.startswith(CERTIFICATES) else filter
         for denied in self.unreadable:
@@ -114,7 +114,7 @@ class Rights:
         return allowed
 
     def withholds(self, topic: str) -> bool:
-        """Whether a message is left out that a subscription matches."""
+        """Tell whether a message that matches a subscription must not be delivered."""
         if self._reads_all and not topic.startswith("$"):
             return False
         return not self.may_read(topic)
@@ -122,9 +122,9 @@ class Rights:
 
 @final
 class Acl:
-    """All rules. ``general`` are those of the settings: with any of them nobody may do what is not allowed.
+    """All ACL rules. Any ``general`` rule (from the settings) makes deny the default for every client.
 
-    ``own`` and ``roles`` (by user name) hold only those whom they name.
+    ``own`` and ``roles`` (by user name) restrict only the users that they name.
     """
 
     def __init__(self, general: list[Rule], own: list[Rule], roles: dict[str, str]) -> None:
@@ -139,7 +139,7 @@ class Acl:
                 self._others.append(rule)
 
     def rules_of(self, username: str, client_id: str) -> list[Rule]:
-        """The rules for a client; a user name "" is none."""
+        """Return a client's rules; the user name "" means anonymous."""
         role = self.roles.get(username, "") if username else ""
         found: list[Rule] = []
         for rule in self._by_user.get(username, []) + self._others if username else self._others:
@@ -153,7 +153,7 @@ class Acl:
         return found + ROLES.get(role, [])
 
     def of(self, username: str, client_id: str) -> Rights | None:
-        """What a client may do, None = everything."""
+        """Return a client's permissions; None = unrestricted."""
         rules = self.rules_of(username, client_id)
         if not rules and not self.closed and username not in self.roles:
             return None
@@ -200,7 +200,7 @@ def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
 
 
 def expand(topic: str, username: str, client_id: str) -> str:
-    """The filter with the client's names in it, "" when they fit no level: a name must not reach beyond its own."""
+    """Substitute %u and %c. Return "" if a name is not one plain topic level, since it could widen the filter."""
     if "%" not in topic:
         return topic
     if ("%u" in topic and not _fits_level(username)) or ("%c" in topic and not _fits_level(client_id)):

@@ -1,4 +1,4 @@
-"""Loss accounting: what came, what went, and what was dropped for which reason; counters only."""
+"""Traffic counters, and drop counters by session and reason."""
 
 from typing import Final, final
 
@@ -10,19 +10,19 @@ SESSION_END: Final = "session_end"
 DISK: Final = "disk"
 EVICTED: Final = "evicted"
 SHARED_QOS2: Final = "shared_qos2"  # sent to a member that ended; nobody else may get it [MQTT-4.8.2-5]
-CONGESTED: Final = "congested"  # QoS 0 while the connection had too much unsent
+CONGESTED: Final = "congested"  # QoS 0 for a congested connection
 ACL: Final = "acl"
 DISCARDED: Final = "discarded"  # by the operator
-DAMAGED: Final = "damaged"  # the log could not be read there
+DAMAGED: Final = "damaged"  # corrupt in the log
 REFUSED: Final = "refused"  # by a subscriber, or for good by the remote of an uplink
-NO_RULE: Final = "no_rule"  # of its uplink any more that covers the topic
-LOOP: Final = "loop"  # it was here before, or has come through too many gateways
-DELAYED: Final = "delayed"  # a $delayed/ topic that is malformed, or more than may wait there
-RETENTION: Final = "retention"  # unread by an APPLICATION for longer, or more of it, than its log is to hold
+NO_RULE: Final = "no_rule"  # no uplink rule covers the topic any longer
+LOOP: Final = "loop"  # routing loop, or too many hops
+DELAYED: Final = "delayed"  # malformed $delayed/ topic, or too many delayed messages
+RETENTION: Final = "retention"  # beyond an APPLICATION's age or size limit
 BACKPRESSURE: Final = "backpressure"  # a paused PUBLISH that was discarded unacknowledged
 RETAINED_FULL: Final = "retained_full"  # refused or not retained: retained messages or births are at their limit
 
-DROPPED: Final = "dropped."  # what the stored name of a drop counter begins with
+DROPPED: Final = "dropped."  # prefix of stored drop counters
 
 
 @final
@@ -76,7 +76,7 @@ class Ledger:
         self._changed: dict[tuple[int, str], None] = {}  # drop counters to store, in order
 
     def drop(self, sid: int, reason: str, n: int = 1) -> None:
-        """Counts ``n`` messages of a session (sid 0: of none) as dropped."""
+        """Count ``n`` dropped messages of a session (sid 0 = no session)."""
         self._drops[reason] = self._drops.get(reason, 0) + n
         self._changed[0, reason] = None
         if sid == 0:
@@ -100,14 +100,14 @@ class Ledger:
         return {} if drops is None else drops.copy()
 
     def forget(self, sid: int) -> None:
-        """The session is gone: its own counters go, the totals stay."""
+        """Delete a session's counters; the totals stay."""
         drops = self._session_drops.pop(sid, None)
         if drops is not None:
             for reason in drops:
                 self._changed.pop((sid, reason), None)
 
     def load(self, rows: list[tuple[int, str, int]]) -> None:
-        """Takes the stored counters in, once and before anything is counted; unknown names are kept."""
+        """Load the stored counters, before anything is counted. Unknown names are preserved."""
         for sid, name, value in rows:
             if name.startswith(DROPPED):
                 drops = self._drops if sid == 0 else self._session_drops.setdefault(sid, {})
@@ -117,7 +117,7 @@ class Ledger:
                 self._taken[name] = value
 
     def has_drops(self) -> bool:
-        """Some drop is not stored yet."""
+        """Tell whether any drop count is not yet persisted."""
         return len(self._changed) > 0
 
     def take_drops(self) -> list[tuple[int, str, int]]:

@@ -1,4 +1,4 @@
-"""A first-in first-out queue that costs next to nothing while it is empty; most are, most of the time."""
+"""A FIFO queue that needs almost no memory while empty, as most are."""
 
 from collections.abc import Iterator
 from typing import Final, Generic, TypeVar, cast, final
@@ -7,7 +7,7 @@ from mypy_extensions import i64
 
 T = TypeVar("T")
 
-SPARE: Final = 64  # taken places at the front before they are given back
+SPARE: Final = 64  # consumed slots before the list is compacted
 
 
 @final
@@ -28,18 +28,17 @@ class Fifo(Generic[T]):
         return iter(self._items[self._front :])
 
     def head(self) -> T:
-        """The next one, which stays. Raises IndexError when empty."""
+        """Peek at the first item. Raises IndexError when empty."""
         return self._items[self._front]
 
     def append(self, item: T) -> None:
         self._items.append(item)
 
     def popleft(self) -> T:
-        """The next one. Raises IndexError when empty."""
         items = self._items
         front = self._front
         item = items[front]
-        items[front] = cast(T, None)  # what was taken must not stay alive with its place
+        items[front] = cast(T, None)  # release the reference
         front += 1
         if front == len(items):
             self._items = []
@@ -59,7 +58,6 @@ class Fifo(Generic[T]):
         self._items.insert(at, item)
 
     def remove(self, item: T) -> None:
-        """Raises ValueError when it is not there."""
         self._settle()
         self._items.remove(item)
 

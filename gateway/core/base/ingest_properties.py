@@ -1,4 +1,4 @@
-"""What collectors of MQTT 5.0 are told beside a Sparkplug message: user properties, made when it is sent."""
+"""The user properties that MQTT 5 collectors receive with a Sparkplug message, encoded at send time."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ PREFIX: Final = b"forebay-"
 
 
 def _tails() -> list[bytes]:
-    """By QoS, late and clock: the part that has few values."""
+    """Precompute the trailing properties for each combination of QoS, late flag and clock state."""
     return [
         encode_pair(b"forebay-clock", clock) + encode_pair(b"forebay-late", late) + encode_pair(b"forebay-qos", qos)
         for qos in (b"0", b"1", b"2")
@@ -20,13 +20,13 @@ def _tails() -> list[bytes]:
 
 
 _TAILS: Final[list[bytes]] = _tails()
-TAILS: Final = 12  # how many there are
+TAILS: Final = 12
 _ID: Final = b"\x26\x00\x0aforebay-id\x00"
 _RECEIVED: Final = b"\x26\x00\x10forebay-received\x00"
 
 
 def tail_of(qos: i64, late: i64, exact: bool) -> i64:
-    """The number of the last part: at which QoS it came, whether late, and whether the clock is synchronised."""
+    """Return the index into ``_TAILS``; ``exact`` means that the clock is synchronised."""
     return qos * 4 + late * 2 + (1 if exact else 0)
 
 

@@ -1,4 +1,4 @@
-"""Every limit of the core in one place; the unit stands last in the name. 0 = no limit unless said otherwise."""
+"""The core's limits. A name ends with its unit; 0 = no limit unless noted."""
 
 from typing import Final, NamedTuple, final
 
@@ -10,35 +10,33 @@ NEVER: Final = 0xFFFFFFFF  # a session expiry interval that never ends, seconds
 
 DROP_OLDEST: Final = 0  # the oldest QoS 0 first, else the oldest
 DROP_NEWEST: Final = 1
-PUSH_BACK: Final = 2  # stop reading the publisher
+PUSH_BACK: Final = 2  # apply backpressure to the publisher
 
-# which member of a shared group gets a message
+# shared subscription strategies
 ROUND_ROBIN: Final = 0
 LEAST_INFLIGHT: Final = 1
 HASH_TOPIC: Final = 2
 STICKY: Final = 3
 
-UNSET: Final = -1  # in a rule: what holds for all clients of the type holds for this one
+UNSET: Final = -1  # in a rule: use the default of the client type
 
 
 class ClientRule(NamedTuple):
-    """Clients by name (patterns with * and ?, "" = any), their type, and how the log of an APPLICATION is read."""
+    """Assigns a client type and queue options by name patterns (with * and ?; "" = any)."""
 
     client_id: str
     username: str
     application: bool
-    earliest: int = UNSET  # 1 = a new session starts at the earliest message that the log still has, 0 = at its end
-    max_bytes: int = UNSET  # unread; above it the oldest fall off, 0 = no limit
+    earliest: int = UNSET  # 1 = a new session replays the log from its earliest message, 0 = starts at its end
+    max_bytes: int = UNSET  # of unread messages; the oldest are dropped above it, 0 = no limit
     max_age_s: int = UNSET  # of unread messages; 0 = no limit
     drain_rate: int = UNSET  # messages/s from the queue; 0 = no limit
 
 
 @final
 class Limits:
-    """Values as the settings table gives them; defaults are the product's."""
-
     def __init__(self) -> None:
-        self.acl: Acl | None = None  # None = everybody may do everything
+        self.acl: Acl | None = None  # None = unrestricted
         self.users = Users()
         self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS
         self.log_connections: bool = False  # report each connect and disconnect
@@ -47,17 +45,17 @@ class Limits:
         self.max_clientid_chars: int = 65_535
         self.max_topic_alias: int = 10  # what CONNACK offers to clients (inbound)
         self.max_connections: int = 0
-        # messages and seconds in which a client, or all together, may publish so many
+        # publish rate limits as (messages, seconds), per client and in total
         self.client_rate_on: bool = False
         self.client_rate: list[tuple[int, int]] = [(10, 1), (300, 60)]
         self.total_rate_on: bool = False
         self.total_rate: list[tuple[int, int]] = [(1000, 1), (50_000, 60)]
         self.max_inflight: int = 32  # outgoing; min with the client's Receive Maximum
-        self.receive_maximum: int = 1000  # inbound, told in CONNACK
+        self.receive_maximum: int = 1000  # inbound, announced in CONNACK
         # sessions
-        self.server_keep_alive_s: int = 0  # 0 = the client's own stands
-        self.retry_ms: int = 0  # 3.1 and 3.1.1: what is not acknowledged is sent again after it, 0 = never
-        self.await_rel_ms: int = 0  # an incoming QoS 2 id is given up without a PUBREL after it, 0 = never
+        self.server_keep_alive_s: int = 0  # 0 = use the client's value
+        self.retry_ms: int = 0  # retransmission interval for 3.1 and 3.1.1, 0 = never
+        self.await_rel_ms: int = 0  # PUBREL timeout of an inbound QoS 2 id, 0 = never
         self.keepalive_percent: int = 150
         self.connect_timeout_ms: int = 10_000  # from accept to CONNECT
         self.max_session_expiry_s: int = NEVER
@@ -65,19 +63,19 @@ class Limits:
         self.min_session_expiry: list[tuple[str, int]] = []  # (client-id pattern with * and ?, seconds), first match
         self.message_expiry_s: int = 0  # for messages without one
         self.upgrade_qos: bool = False
-        self.max_mqueue_len: int = 1000  # memory sessions, messages
-        self.max_mqueue_bytes: int = 67_108_864  # memory sessions
-        self.waiting_bytes_max: int = 268_435_456  # in RAM for slow clients: memory sessions' queues, unsent bytes
+        self.max_mqueue_len: int = 1000  # non-persistent sessions, messages
+        self.max_mqueue_bytes: int = 67_108_864  # non-persistent sessions
+        self.waiting_bytes_max: int = 268_435_456  # RAM for slow clients: in-memory queues and unsent bytes
         self.max_subscriptions: int = 50_000  # of a session
         self.mqueue_policy: int = DROP_OLDEST
         self.mqueue_priorities: list[tuple[str, int]] = []  # (topic filter, 1 to 255), first match
         self.mqueue_default_priority: str = "lowest"  # or "highest": of all other topics
-        self.mqueue_store_qos0: bool = True  # memory sessions
+        self.mqueue_store_qos0: bool = True  # non-persistent sessions
         self.mqueue_store_qos0_persistent: bool = False
         self.window_messages: int = 1000  # of a durable queue, kept in RAM per session
         self.window_bytes: int = 1_048_576
-        self.out_high_bytes: int = 1_048_576  # unsent bytes on a connection: congested above, free again below half
-        self.pending_bytes_max: int = 67_108_864  # waiting for the disk; above it durable publishers are not read
+        self.out_high_bytes: int = 1_048_576  # high watermark of unsent bytes; the low one is half of it
+        self.pending_bytes_max: int = 67_108_864  # uncommitted bytes above which publishers are paused
         self.delayed_messages_max: int = 100_000
         self.delayed_bytes_max: int = 67_108_864
         # Sparkplug
@@ -92,9 +90,9 @@ class Limits:
         self.retained_bytes_max: int = 536_870_912  # of RAM
         self.push_back_ms: int = 30_000
         self.error_hold_ms: int = 30_000
-        self.commit_window_ms: int = 20  # how long an insert is held back for the acknowledgements; 0 = not at all
-        self.hold_bytes_max: int = 8_388_608  # held back at most
-        self.lazy_commit_ms: int = 1000  # what nobody waits for rides with a later commit, at most so late
+        self.commit_window_ms: int = 20  # how long a write is deferred for acknowledgements; 0 = never
+        self.hold_bytes_max: int = 8_388_608  # of deferred writes
+        self.lazy_commit_ms: int = 1000  # longest delay of a commit that no acknowledgement depends on
         self.counter_commit_ms: int = 10_000
         self.sys_interval_ms: int = 10_000
         # outbound paths
@@ -107,11 +105,11 @@ class Limits:
         self.device_ttl_s: int = 0  # for messages without an expiry of their own
         self.app_write_and_flush: bool = False  # accepted, like the next, but a batch is always one write
         self.app_buffered_msg_count: int = 10
-        self.app_start: int = 0  # 1 = earliest; this and the next three where an APPLICATION's rule says nothing
+        self.app_start: int = 0  # 1 = earliest; this and the next three are defaults for ClientRule
         self.app_max_bytes: int = 0
         self.app_max_age_s: int = 0
         self.app_drain_rate: int = 0
-        self.log_keep_bytes: int = 0  # of the log that stays when all of it is settled; 0 = nothing
+        self.log_keep_bytes: int = 0  # of settled segments retained for replay; 0 = none
         self.log_keep_age_s: int = 0
         self.shared_strategy: int = ROUND_ROBIN
         self.flush_cache_max: int = 10_000  # connections

@@ -1,6 +1,6 @@
-"""Where a message was first handed on, and by how many gateways since: two user properties that keep it from circling.
+"""Routing-loop prevention for MQTT 5 uplinks.
 
-5.0 only. What comes back to the gateway whose name it bears goes no further there.
+Two user properties carry the first forwarding gateway and the hop count. A gateway drops messages with its own origin.
 """
 
 from typing import Final
@@ -18,12 +18,12 @@ def origin_pair(name: str) -> bytes:
 
 
 def first_mark(name: str) -> bytes:
-    """What the first gateway adds."""
+    """Encode the properties that the first gateway adds."""
     return origin_pair(name) + encode_pair(_HOPS_KEY, b"1")
 
 
 def is_from(props: bytes, mark: bytes) -> bool:
-    """Whether the message was first handed on by the gateway whose origin_pair() is ``mark``."""
+    """Tell whether the message originates from the gateway whose origin_pair() is ``mark``."""
     if mark not in props:
         return False
     start, end = find_value(props, _ORIGIN_KEY)
@@ -31,14 +31,14 @@ def is_from(props: bytes, mark: bytes) -> bool:
 
 
 def hops(props: bytes) -> int:
-    """Gateways that it has come through; 0 = none, or the property is no number."""
+    """Return the hop count; 0 if it is absent or not a number."""
     start, end = find_value(props, _HOPS_KEY)
     value = props[start:end]
     return int(value) if 0 < len(value) <= 3 and value.isdigit() else 0
 
 
-def handed_on(props: bytes, mark: bytes) -> bytes:
-    """The properties as they go to the next gateway; ``mark`` of first_mark() where they have none yet."""
+def add_hop(props: bytes, mark: bytes) -> bytes:
+    """Increment the hop count, or append ``mark`` (from first_mark()) if there is none."""
     start, end = find_value(props, _HOPS_KEY)
     if end == 0:
         return props + mark

@@ -1,4 +1,4 @@
-"""What one commit carries to the store, and what the store gives back at the start."""
+"""The data exchanged with the store: one commit's batch, and the start-up snapshot."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final, final
@@ -20,17 +20,14 @@ ORPHAN_PREFIX: Final = "$damaged/"  # client id of the placeholder for a session
 
 @final
 class Batch:
-    """The write rows of one commit; all of it becomes durable in one transaction or none of it.
-
-    ``number`` grows by one with each batch. Blobs are opaque to the store.
-    """
+    """The rows of one atomic commit. ``number`` increases by one per batch; blobs are opaque to the store."""
 
     def __init__(self, number: int) -> None:
         self.number = number
-        # the segment of the message log: sequence numbers segment_id..segment_last; 0 = no messages
+        # the log segment's id (0 = no messages) and last offset
         self.segment_id: int = 0
         self.segment_last: int = 0
-        self.targets: bytes = b""  # who must get how much of it; read at the start without the records
+        self.targets: bytes = b""  # message counts per queue; read at start-up without the records
         self.records: bytes = b""
         self.dead_segments: list[int] = []  # settled by all: delete
         self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
@@ -43,8 +40,8 @@ class Batch:
         self.unsubscribed: list[tuple[int, str]] = []  # (sid, filter): delete (before the inserts)
         self.retained: dict[str, bytes | None] = {}  # topic -> packed message, None = delete
         self.wills: dict[str, bytes | None] = {}  # client id -> packed will, None = delete
-        self.bridge: dict[str, bytes | None] = {}  # what is known of Sparkplug nodes, by key; None = delete
-        self.delayed: dict[int, bytes | None] = {}  # id -> packed message that waits for its time, None = delete
+        self.bridge: dict[str, bytes | None] = {}  # Sparkplug node state by key, None = delete
+        self.delayed: dict[int, bytes | None] = {}  # id -> serialized delayed message, None = delete
         self.counters: list[tuple[int, str, int]] = []  # (sid or 0, name, absolute value): insert or replace
         self.meta: dict[str, int | str] = {}  # insert or replace
 

@@ -1,4 +1,4 @@
-"""How fast something may go on: token buckets, filled by time."""
+"""Token buckets, and the publish and drain rate limits built on them."""
 
 from typing import Final, final
 
@@ -9,17 +9,17 @@ BURST_MS: Final = 20  # a drain catches up on no more than this, to spare live t
 
 @final
 class Bucket:
-    """So many in a time span, all of them at once if need be. Its level counts thousandths of a second of each."""
+    """Allows ``count`` tokens per ``seconds``, also as one burst. One token is ``_cost`` units of the level."""
 
     def __init__(self, count: int, seconds: int, now: int) -> None:
-        self._rate: i64 = count  # per millisecond, of a level at which one costs ``_cost``
+        self._rate: i64 = count  # refill per millisecond
         self._cost: i64 = seconds * 1000
         self._full: i64 = count * seconds * 1000
         self._level: i64 = self._full
         self._at: i64 = now
 
     def wait(self, now: i64) -> i64:
-        """Milliseconds until there is room for one more, 0 = now."""
+        """Return the milliseconds until a token is available."""
         passed: i64 = now - self._at
         if passed > 0:
             self._at = now
@@ -43,14 +43,14 @@ class Bucket:
 
 @final
 class Meter:
-    """Several limits that all hold, and those of another meter that many share."""
+    """Several rate limits that all apply, optionally with a shared meter."""
 
     def __init__(self, rates: list[tuple[int, int]], shared: "Meter | None", now: int) -> None:
         self._buckets: list[Bucket] = [Bucket(count, seconds, now) for count, seconds in rates]
         self._shared = shared
 
     def wait(self, now: i64) -> i64:
-        """Milliseconds until there is room for one more, 0 = now."""
+        """Return the milliseconds until all limits allow one more message."""
         longest: i64 = 0
         for bucket in self._buckets:
             wait = bucket.wait(now)
@@ -63,7 +63,6 @@ class Meter:
         return longest
 
     def spend(self) -> None:
-        """One has gone through."""
         for bucket in self._buckets:
             bucket.spend()
         if self._shared is not None:

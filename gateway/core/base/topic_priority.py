@@ -1,4 +1,4 @@
-"""Topic priorities: which queue of a session a message joins, and how many that sends before others have their turn."""
+"""Topic priorities, and their weights in the round-robin over a session's queues."""
 
 from typing import Final, final
 
@@ -6,17 +6,17 @@ from mypy_extensions import i64
 
 from gateway.core.base.topics import matches
 
-SHIFT: Final = 10  # EMQX's multiplier: (priority + 1) * 10 messages are a turn
-HIGHEST: Final = 1_000_000  # what the default priority "highest" counts as
+SHIFT: Final = 10  # EMQX's multiplier: a queue sends (priority + 1) * 10 messages per round
+HIGHEST: Final = 1_000_000  # the weight of the default priority "highest"
 CACHED_TOPIC_BYTES_MAX: Final = 256
 CACHE_MAX: Final = 10_000  # topics
 
 
 @final
 class Priorities:
-    """Topic filters with a priority of 1 to 255 each: the topic itself where it is listed, else the first that matches.
+    """Maps topics to priorities from 1 to 255. An exact topic wins, then the first matching filter.
 
-    What no filter matches has priority 0, which counts as below all others, or above them when ``highest``.
+    Other topics have priority 0, which ranks lowest, or highest if ``highest`` is set.
     """
 
     def __init__(self, rows: list[tuple[str, int]], highest: bool) -> None:
@@ -24,7 +24,7 @@ class Priorities:
         self.highest = highest
         self._exact: dict[bytes, int] = {}
         self._filters: list[tuple[str, int]] = []
-        self._found: dict[bytes, int] = {}  # by filter, of topics that were asked for
+        self._found: dict[bytes, int] = {}  # cache of wildcard matches
         for filter, priority in rows:
             if "+" in filter or "#" in filter:
                 self._filters.append((filter, priority))
@@ -35,7 +35,6 @@ class Priorities:
             self.text += " highest"
 
     def of(self, topic: bytes) -> int:
-        """1 to 255, or 0 for one that has none."""
         if not self.on:
             return 0
         exact = self._exact.get(topic)
@@ -60,9 +59,9 @@ class Priorities:
         return 0
 
     def weight(self, priority: i64) -> i64:
-        """What orders the queues of a session."""
+        """Return the sort key of a priority."""
         return HIGHEST if priority == 0 and self.highest else priority
 
     def turn(self, priority: i64) -> i64:
-        """Messages that one queue sends in a round, while others wait."""
+        """Return the number of messages that a queue may send per round."""
         return (self.weight(priority) + 1) * SHIFT

@@ -64,7 +64,7 @@ def check_filter(filter: str, max_levels: int) -> bool:
 def split_share(filter: str) -> tuple[str, str]:
     """``$share/group/filter`` as (group, filter); any other filter as ("", filter).
 
-    Raises ValueError where the group or the filter is missing or the group holds a wildcard
+    Raises ValueError where the group or the filter is missing or the group contains a wildcard
     [MQTT-4.8.2-1] [MQTT-4.8.2-2]. The filter that comes out is for check_filter to judge.
     """
     if filter != SHARE and not filter.startswith("$share/"):
@@ -74,7 +74,7 @@ def split_share(filter: str) -> tuple[str, str]:
         raise ValueError("a shared subscription needs a group and a filter")
     group = parts[1]
     if "+" in group or "#" in group:
-        raise ValueError("a share name holds no wildcard")
+        raise ValueError("a share name must not contain a wildcard")
     return group, parts[2]
 
 
@@ -132,11 +132,10 @@ class _Node:
 
 @final
 class Trie:
-    """All subscriptions, found by topic name.
+    """All subscriptions, indexed for matching by topic name.
 
-    Filters without wildcards are found by one look-up; only the others are nodes. Filters must have
-    passed check_filter. ``generation`` grows at each change, so that who keeps a result of ``match``
-    can tell whether it still holds.
+    Filters without wildcards are in a dict; only the others are trie nodes. Filters must have passed check_filter.
+    ``generation`` increases with each change, which invalidates cached results of ``match``.
     """
 
     def __init__(self) -> None:
@@ -149,7 +148,7 @@ class Trie:
         return self._count
 
     def add(self, sub: Subscription) -> Subscription | None:
-        """Takes a subscription in; the one that it replaces (same filter and sid) comes back [MQTT-3.8.4-3]."""
+        """Add a subscription; return the one that it replaces (same filter and sid) [MQTT-3.8.4-3]."""
         filter = sub.filter
         if "+" in filter or "#" in filter:
             place = self._make_place(filter)
@@ -182,7 +181,7 @@ class Trie:
         return node.here
 
     def remove(self, filter: str, sid: int) -> Subscription | None:
-        """Takes a subscription out; None if there was none [MQTT-3.10.4-1]."""
+        """Remove and return a subscription, or None [MQTT-3.10.4-1]."""
         if "+" in filter or "#" in filter:
             old = self._remove_wild(filter, sid)
         else:
@@ -242,7 +241,7 @@ class Trie:
 
 
 def _walk(node: _Node, levels: list[str], out: list[Subscription]) -> None:
-    """Adds what the levels find from a node on; level by level, all nodes of a level together."""
+    """Collect the matching subscriptions below a node, breadth first."""
     front = [node]
     for level in levels:
         ahead: list[_Node] = []

@@ -1,12 +1,12 @@
-"""What an uplink is to the core: its topic rules and limits, how it logs in where, and what comes of it."""
+"""An uplink's configuration (topic rules, limits, login) and its events."""
 
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.topics import matches, overlap
 
-SESSION_PREFIX: Final = "$uplink/"  # of the client id of its session; no client may come in with such a one
-DEAD_PREFIX: Final = "$dead/"  # of the client id of the session that holds a dead letter
+SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
+DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
 
 # directions of a rule
 OUT: Final = "out"
@@ -14,19 +14,19 @@ IN: Final = "in"
 BOTH: Final = "both"
 
 # kinds of events
-CONNECTED: Final = "connected"  # the remote has accepted; ``present`` tells whether it knew the session
+CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag
 REFUSED: Final = "refused"  # by CONNACK, with ``code``: its reason code (3.1.1: return code 1 to 5)
-LOST: Final = "lost"  # a connection that was, or was being, made is no more; ``code`` of the remote's DISCONNECT, or 0
+LOST: Final = "lost"  # a connection or attempt ended; ``code`` is from the remote's DISCONNECT, or 0
 BEAT: Final = "beat"  # a heartbeat came back: ``data``
-FORGOTTEN: Final = "forgotten"  # the remote has answered to all filters that were to be unsubscribed from
+FORGOTTEN: Final = "forgotten"  # the remote has acknowledged all UNSUBSCRIBEs
 DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``text``, with ``code``
 
 
 @final
 class Rule(NamedTuple):
-    """Topics that are handed on: ``local`` + ``filter`` here is ``remote`` + ``filter`` there.
+    """A forwarding rule: maps ``local`` + ``filter`` to ``remote`` + ``filter``.
 
-    Both prefixes stand as they are, without a slash of their own. ``qos`` is a cap.
+    The prefixes are literal; no slash is added. ``qos`` is a maximum.
     """
 
     direction: str
@@ -34,7 +34,7 @@ class Rule(NamedTuple):
     local: str = ""
     remote: str = ""
     qos: int = 1
-    live_first: bool = False  # after an outage what comes goes before what has waited
+    live_first: bool = False  # after an outage, new messages overtake the backlog
 
     @property
     def here(self) -> str:
@@ -52,22 +52,21 @@ class Uplink:
     def __init__(self, name: str, rules: list[Rule]) -> None:
         self.name = name
         self.rules = rules
-        self.max_bytes: int = 0  # that wait; above it the oldest fall off
-        self.drop_newest: bool = False  # or, above it, what comes is dropped
-        self.max_age_s: int = 0  # of what waits
+        self.max_bytes: int = 0  # of the queue; the oldest messages are dropped above it
+        self.drop_newest: bool = False  # drop new messages instead
+        self.max_age_s: int = 0  # of queued messages
         self.max_rate: int = 0  # messages/s from the queue
         self.max_bytes_s: int = 0  # bytes/s from the queue
         self.window: int = 0  # in flight at most, within the remote's Receive Maximum; 0 = as for clients
-        self.retain: bool = True  # retained messages are sent as such
-        self.dead_topic: str = ""  # what the remote refuses for good is published below it; "" = counted and dropped
+        self.retain: bool = True  # forward the RETAIN flag
+        self.dead_topic: str = ""  # topic prefix for permanently refused messages; "" = drop them
 
     @property
     def client_id(self) -> str:
-        """Of its session here."""
         return SESSION_PREFIX + self.name
 
     def key(self) -> str:
-        """What a connection that is open goes by."""
+        """Return the settings whose change requires a reconnect."""
         return f"{self.rules} {self.window} {self.retain}"
 
     def out_rules(self) -> list[Rule]:
@@ -79,9 +78,9 @@ class Uplink:
 
 @final
 class Login:
-    """How to log in at one remote broker; a failover list is several of them.
+    """Connection settings for one remote broker; a failover list has several.
 
-    ``remote`` names the broker (host:port): the one whose session the uplink's own state belongs to.
+    ``remote`` (host:port) identifies the broker that the uplink's session state belongs to.
     """
 
     def __init__(self, uplink: str, remote: str, client_id: str) -> None:
@@ -92,15 +91,13 @@ class Login:
         self.username: str | None = None
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
-        self.session_expiry_s: int = NEVER  # 5.0: how long the remote keeps what "in" rules wait for
-        self.status_topic: str = ""  # there, retained: "1" while connected, "0" as the will; "" = none
-        self.beat_topic: str = ""  # there: heartbeats go to it and are subscribed to; "" = none
+        self.session_expiry_s: int = NEVER  # 5.0: how long the remote queues messages for "in" rules
+        self.status_topic: str = ""  # remote, retained: "1" while connected, "0" as the will; "" = none
+        self.beat_topic: str = ""  # remote heartbeat topic, published and subscribed to; "" = none
 
 
 @final
 class Event:
-    """Something happened to an uplink."""
-
     def __init__(self, uplink: str, kind: str, code: int = 0, text: str = "") -> None:
         self.uplink = uplink
         self.kind = kind
@@ -116,9 +113,9 @@ def renamed(topic: str, prefix: str, other: str) -> str:
 
 
 def looping(rules: list[Rule]) -> str:
-    """The first pair of rules that would send back what it brought, as text; "" = none.
+    """Describe the first pair of rules that forms a routing loop; "" = none.
 
-    With 5.0 No Local and the origin of a message prevent that; 3.1.1 knows neither, so there it must not be.
+    MQTT 5 prevents the loop with No Local and the origin property. 3.1.1 has neither, so such rules are invalid there.
     """
     for out in rules:
         if out.direction == IN:
@@ -132,9 +129,9 @@ def looping(rules: list[Rule]) -> str:
 
 
 def rule_for(rules: list[Rule], topic: str, outwards: bool) -> Rule | None:
-    """The first rule that a topic (of here when ``outwards``, else of there) falls under.
+    """Return the first rule for a local (``outwards``) or remote topic.
 
-    A filter such as a/# matches the topic a as well: it is no topic behind the prefix a/.
+    The prefix is checked separately, because a/# also matches the topic a, which lacks the prefix a/.
     """
     for rule in rules:
         if outwards:

@@ -46,7 +46,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
 
 
 def _try(core: Core, c: Client, s: Session, p: Publish, metered: bool, now: i64) -> None:
-    if not metered or c.meter is None or rate_limit.may_go_on(core, c, s, c.meter, now):
+    if not metered or c.meter is None or rate_limit.take_token(core, c, s, c.meter, now):
         publish.on_publish(core, c, s, p, now)
 
 
@@ -96,7 +96,7 @@ def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet
         _try(core, c, s, p, metered, now)
         if paused.cause:
             if paused.moved_at == now:
-                core.parked[c] = core.parked.pop(c)  # it has had its turn
+                core.paused_clients[c] = core.paused_clients.pop(c)  # it has had its turn
             _gate(core, c, s, paused, now)
             return None
         paused.packets.popleft()
@@ -107,9 +107,9 @@ def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet
         paused.cause = FULL
         if c.acks or c.recs:
             return None
-        raise PacketError(QUOTA_EXCEEDED, "sent more than can wait under backpressure")
+        raise PacketError(QUOTA_EXCEEDED, "backpressure buffer overflow")
     c.paused = None
-    del core.parked[c]
+    del core.paused_clients[c]
     if not paused.reads_on:
         c.heard = now
         core.unblock(c, PUBLISHES_PAUSED)
@@ -144,7 +144,7 @@ def connection_ended(core: Core, c: Client, s: Session, paused: Paused, now: i64
     """Publish the QoS 0 messages, which nobody will send again, ahead of the will. Count the others."""
     c.paused = None
     c.cut_off = True
-    del core.parked[c]
+    del core.paused_clients[c]
     _count(core, paused, -paused.bytes)
     left = len(paused.packets)
     try:

@@ -1,7 +1,7 @@
-"""Messages that wait for their time: what is published to ``$delayed/SECONDS/TOPIC`` is on disk until it is published
-to TOPIC, and both happen in one commit.
+"""Delayed publishing: a message to ``$delayed/SECONDS/TOPIC`` is persisted and later published to TOPIC.
 
-RAM holds the same rows as the disk, within ``delayed_messages_max`` and ``delayed_bytes_max``.
+One commit publishes it and deletes its row. RAM mirrors the rows, within ``delayed_messages_max`` and
+``delayed_bytes_max``.
 """
 
 from heapq import heapify, heappop, heappush
@@ -24,12 +24,12 @@ from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import NOT_AUTHORIZED, QUOTA_EXCEEDED, TOPIC_NAME_INVALID
 
-OFFERS_DELAYED: Final = ("forebay-delayed", "1")  # a user property of CONNACK: this broker has it
-BURST: Final = 100  # published in one go
+OFFERS_DELAYED: Final = ("forebay-delayed", "1")  # CONNACK user property that announces the feature
+BURST: Final = 100  # messages published per tick
 
 
 def refusal(core: Core, route: Route, p: Publish) -> int:
-    """Why a publish on a closed topic is not taken, as a reason code; 0 = it is one to keep()."""
+    """Return the reason code for refusing a PUBLISH on a closed route; 0 for an acceptable delayed message."""
     if not route.delayed:
         return NOT_AUTHORIZED
     if not route.onward:
@@ -45,8 +45,8 @@ def refusal(core: Core, route: Route, p: Publish) -> int:
     return 0 if admits_delayed(core, len(p.frame)) else QUOTA_EXCEEDED
 
 
-def keep(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
-    """On disk with the open commit. Its expiry runs from now on, as that of any message [MQTT-3.3.2-5]."""
+def schedule(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
+    """Add a delayed message to the open commit. Its expiry interval starts now [MQTT-3.3.2-5]."""
     deadline: i64 = now + p.expiry * 1000 if p.expiry >= 0 else 0
     m = Message(route.onward.encode(), p.payload, p.qos, p.retain, p.props, deadline)
     at: i64 = now + route.delay_s * 1000
@@ -65,7 +65,7 @@ def keep(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
 
 
 def run(core: Core, due: i64, now: i64) -> i64:
-    """Publish what is due; returns when it wants to be asked again, at most ``due`` (gateway ms)."""
+    """Publish the due messages; return the next wake-up time, at most ``due``."""
     d = core.delayed
     left = BURST
     while d.order and d.order[0][0] <= now:
@@ -75,7 +75,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
             return now
         left -= 1
         id = d.order[0][1]
-        if on_its_way(core, id):
+        if is_uncommitted(core, id):
             return min(due, now + 1)
         heappop(d.order)
         packed = d.rows.pop(id)
@@ -95,21 +95,21 @@ def run(core: Core, due: i64, now: i64) -> i64:
     return min(due, d.order[0][0]) if d.order else due
 
 
-def on_its_way(core: Core, id: int) -> bool:
-    """Its row is not on disk yet: its publisher may still be refused."""
-    flying = core.flying
-    return id in core.commit.delayed or (flying is not None and id in flying.delayed)
+def is_uncommitted(core: Core, id: int) -> bool:
+    """Tell whether the row is uncommitted, in which case its publisher may still be refused."""
+    committing = core.committing
+    return id in core.commit.delayed or (committing is not None and id in committing.delayed)
 
 
 def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
-    """As its publisher ``s`` would now, but for a node's message: it is not what the node says at this moment."""
+    """Publish on behalf of ``s``. Skip Sparkplug ingest: the message is not the node's current state."""
     if m.deadline and m.deadline <= now:
         core.ledger.drop(0, EXPIRED, 1)
         return
     if not m.deadline and core.limits.message_expiry_s:
         m.deadline = now + core.limits.message_expiry_s * 1000
     route = route_of(core, m.topic.decode())
-    if route.closed:  # since the settings are others than they were
+    if route.closed:  # the settings have changed
         core.ledger.drop(0, ACL, 1)
         return
     m.deadline = command_deadline(core, route, m.deadline, now)
@@ -119,21 +119,21 @@ def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
         core.ledger.no_subscriber += 1
 
 
-def give_back(core: Core, commit: Commit) -> None:
-    """The publishers of this commit are told that it is not kept; what nobody waits for stays."""
+def abandon(core: Core, commit: Commit) -> None:
+    """Remove the delayed messages of a commit whose publishers are refused; QoS 0 messages stay."""
     d = core.delayed
     for id, packed in list(commit.delayed.items()):
         if packed is not None and id in d.rows and unpack_delayed(packed)[2].qos:
             del d.rows[id]
             d.bytes -= len(packed)
-            commit.delayed[id] = None  # a sync that failed may have left it on disk all the same
+            commit.delayed[id] = None  # a failed sync may still have written it
             core.ledger.drop(0, DISK, 1)
     d.order = [entry for entry in d.order if entry[1] in d.rows]
     heapify(d.order)
 
 
 def load_delayed(core: Core, rows: list[tuple[int, bytes]], now: i64) -> None:
-    """At the start; what is due since is published by the first run()."""
+    """Load the rows at start-up; the first run() publishes those that are overdue."""
     d = core.delayed
     for id, packed in rows:
         d.next_id = max(d.next_id, id + 1)
@@ -142,9 +142,9 @@ def load_delayed(core: Core, rows: list[tuple[int, bytes]], now: i64) -> None:
             m.topic.decode()
             delayed_publisher(packed)
         except (Corrupt, UnicodeDecodeError):
-            core.alarms.append(f"delayed message {id} makes no sense: left out")
+            core.alarms.append(f"delayed message {id} is damaged: skipped")
             core.commit.delayed[id] = None
-            core.lazy(now)
+            core.commit_lazily(now)
             continue
         d.rows[id] = packed
         d.bytes += len(packed)

@@ -1,12 +1,12 @@
-"""What happens to a PUBLISH: alias, route, log, receivers, retained store, acknowledgement."""
+"""The inbound PUBLISH path: topic alias, route, admission, Sparkplug ingest, fan-out and acknowledgement."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
-from gateway.core.inbound.publisher_acks import acknowledge, again, release_acks
-from gateway.core.log.deferred_write import commit_all, may_hold
+from gateway.core.inbound.publisher_acks import acknowledge, release_acks, repeat_pubrec
+from gateway.core.log.deferred_write import commit_all, may_defer
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.write_stall import disk_behind, must_wait, no_room, overdrawn, waiting_bytes
 from gateway.core.model.broker_state import Core
@@ -14,21 +14,21 @@ from gateway.core.model.client_history import names_each
 from gateway.core.model.message import Message
 from gateway.core.model.session import COMMIT, FULL, Client, Route, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, DBIRTH, Source
-from gateway.core.outbound.flush_policy import hold_back
+from gateway.core.outbound.flush_policy import delay_flush
 from gateway.core.outbound.memory_queue import queue_full
 from gateway.core.outbound.send import congest
 from gateway.core.routing.fanout import (
     deliver_all,
-    deliver_kept,
-    deliver_low,
+    deliver_durable,
     deliver_rest,
+    deliver_unlogged,
     forget_retained,
     lose,
     retain,
 )
 from gateway.core.routing.route_cache import resolve
-from gateway.core.sparkplug.births import keep_birth
-from gateway.core.sparkplug.ingest import LIVE, REPEATED, arrive, command_deadline, enclosed
+from gateway.core.sparkplug.births import store_birth
+from gateway.core.sparkplug.ingest import LIVE, REPEATED, classify, command_deadline, for_collectors
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
@@ -46,7 +46,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
     topic = p.topic
     if p.alias:
         topic = by_alias(core, c, p)
-    elif len(topic) == 0:  # compiled, the truth of bytes is a call
+    elif len(topic) == 0:  # faster than a truth test when compiled
         raise ProtocolError("empty topic without an alias")
     if p.subscription_identifiers is not None:
         raise ProtocolError("a client must not send subscription identifiers")  # [MQTT-3.3.4-6]
@@ -63,7 +63,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
             s.awaiting_since.setdefault(p.packet_id, int(now))
     elif p.retain or p.alias or route.special:
         publish0_other(core, c, s, route, p, now)
-        c.kept0 = core.commit.number
+        c.qos0_commit = core.commit.number
     else:
         core.ledger.received_qos0 += 1
         core.ledger.received_bytes_qos0 += len(p.frame) - p.body
@@ -94,7 +94,7 @@ def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
 
 
 def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_have_it: bool, now: i64) -> None:
-    """QoS 0: the frame goes on as it came wherever versions and options allow."""
+    """QoS 0 fast path: forward the frame unchanged wherever versions and options allow."""
     ledger = core.ledger
     frame = p.frame
     version: i64 = 5 if c.version == V5 else 4
@@ -114,7 +114,7 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
                 congest(k)
             if not k.in_sends:
                 if k.buffer:
-                    hold_back(core, k, now)
+                    delay_flush(core, k, now)
                 else:
                     k.in_sends = True
                     core.sends.append(k)
@@ -122,9 +122,9 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
         elif o is not s or not t.no_local:
             if m is None:
                 m = message_of(core, route, p, now)
-            deliver_low(core, o, t, m, now)
+            deliver_unlogged(core, o, t, m, now)
     if m is not None:
-        c.kept0 = core.commit.number
+        c.qos0_commit = core.commit.number
     if sent:
         core.memory.unflushed += len(frame) * sent
         ledger.sent_qos0 += sent
@@ -136,7 +136,7 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
 def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
     source = route.source
     ingested = source is not None and source.kind < COMMAND
-    if must_wait(core) and not c.cut_off and pushes_back(core, route, p, ingested, now):
+    if must_wait(core) and not c.cut_off and qos0_must_wait(core, route, p, ingested, now):
         wait_for_store(core, c)
         return
     core.ledger.received_qos0 += 1
@@ -147,11 +147,11 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
     m = message_of(core, route, p, now)
     if p.retain:
         if p.payload and no_room(core) and not needs_no_room(core, route, p):
-            core.ledger.drop(0, DISK, 1)  # as QoS 0 it may be given up: then none is retained [MQTT-3.3.1-5]
+            core.ledger.drop(0, DISK, 1)  # QoS 0 may be discarded, which clears the topic [MQTT-3.3.1-5]
             forget_retained(core, route)
         else:
             retain(core, route, m)
-        core.lazy(now)
+        core.commit_lazily(now)
     if source is not None and ingested:
         ingest(core, c, s, route, source, p, m, now)
     elif _forwards_frame(core, route, p):
@@ -160,10 +160,10 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
         core.ledger.no_subscriber += 1
 
 
-def pushes_back(core: Core, route: Route, p: Publish, ingested: bool, now: i64) -> bool:
-    """The disk takes nothing now: whether a QoS 0 publish waits for it, since it cannot be refused."""
+def qos0_must_wait(core: Core, route: Route, p: Publish, ingested: bool, now: i64) -> bool:
+    """Tell whether a QoS 0 PUBLISH, which cannot be refused, has to wait for the busy store."""
     if ingested and route.durable:
-        return not core.in_trouble(now)
+        return not core.store_timed_out(now)
     return (
         (p.retain or route.delayed)
         and not core.health.error_since
@@ -182,7 +182,7 @@ def ingest(
     now: i64,
 ) -> None:
     """Publish a Sparkplug node's message of any QoS. ``c`` and ``p`` are None for a will."""
-    late = arrive(core, c, source, m.payload, m.qos, now)
+    late = classify(core, c, source, m.payload, m.qos, now)
     if c is None or s is None or p is None:
         # A will may have the same bytes as the last one, but another connection has ended.
         _log_upgraded(core, s, route, m, LIVE if late == REPEATED else late, now)
@@ -193,7 +193,7 @@ def ingest(
         commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability
         acknowledge(core, c, s, p, True, 0)
     elif p.qos:
-        _route12(core, c, s, route, p, enclosed(core, m, late, now) if route.durable else m, m, now)
+        _route12(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
     else:
         _log_upgraded(core, s, route, m, late, now)
         if _forwards_frame(core, route, p):
@@ -203,7 +203,7 @@ def ingest(
         else:
             core.ledger.no_subscriber += 1
     if late == LIVE and source.kind <= DBIRTH:
-        keep_birth(core, source, m.payload, offset, now)
+        store_birth(core, source, m.payload, offset, now)
 
 
 def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late: i64, now: i64) -> None:
@@ -213,26 +213,26 @@ def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late:
     if overdrawn(core) or (not m.promised and disk_behind(core)):
         lose(core, route, s)
         return
-    upgraded = enclosed(core, m, late, now)
+    upgraded = for_collectors(core, m, late, now)
     upgraded.promised = m.promised
-    defer = not m.promised and core.limits.bridge_elide and may_hold(core, route.durable)
-    deliver_kept(core, route, upgraded, s, defer, now)
+    defer = not m.promised and core.limits.bridge_elide and may_defer(core, route.durable)
+    deliver_durable(core, route, upgraded, s, defer, now)
 
 
 def _forwards_frame(core: Core, route: Route, p: Publish) -> bool:
     return not (p.retain or p.alias or route.groups or route.renamed or core.limits.upgrade_qos)
 
 
-def goes_on(core: Core, route: Route, p: Publish) -> bool:
-    """The store fails, but this one needs no disk as long as its receivers are prompt."""
-    return core.health.error_since != 0 and p.qos == 1 and not p.retain and may_hold(core, route.durable)
+def bypasses_store(core: Core, route: Route, p: Publish) -> bool:
+    """Tell whether a PUBLISH can bypass a failing store, because its subscribers acknowledge promptly."""
+    return core.health.error_since != 0 and p.qos == 1 and not p.retain and may_defer(core, route.durable)
 
 
-def give_up(core: Core, c: Client, s: Session, p: Publish) -> None:
-    """The disk has failed for too long: v5 is told, 3.1.1 is closed so that it sends again."""
+def refuse_store_failure(core: Core, c: Client, s: Session, p: Publish) -> None:
+    """Refuse a PUBLISH because the disk has failed for too long."""
     if c.version == V5:
         core.ledger.drop(0, DISK, 1)
-    refuse(core, c, s, p, "the disk cannot take it")
+    refuse(core, c, s, p, "the message cannot be written to disk")
 
 
 def queues_push_back(core: Core, route: Route, p: Publish) -> bool:
@@ -281,26 +281,26 @@ def refuse(core: Core, c: Client, s: Session, p: Publish, why: str) -> None:
     acknowledge(core, c, s, p, False, QUOTA_EXCEEDED)
 
 
-def enters(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
-    """Whether a QoS 1 or 2 publish is taken now; else it is answered, or parked until it can be."""
+def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
+    """Admit a QoS 1 or 2 PUBLISH. Return False if it was already acknowledged, refused or paused."""
     if p.qos == 2 and p.packet_id in s.awaiting:
-        again(core, c, s, p.packet_id)
+        repeat_pubrec(core, c, s, p.packet_id)
         return False
     limit = core.limits.receive_maximum
     if c.version == V5:
         if c.unacked + len(s.awaiting) >= limit:
-            raise PacketError(RECEIVE_MAXIMUM_EXCEEDED, "more in flight than the Receive Maximum")
+            raise PacketError(RECEIVE_MAXIMUM_EXCEEDED, "more messages inflight than the Receive Maximum")
     elif c.unacked + len(c.recs) >= limit:
-        core.pause(c, COMMIT)  # only what is the broker's to answer: its PUBRELs must still be read
+        core.pause(c, COMMIT)  # ids that await PUBREL do not count: those PUBRELs must be read
         return False
     if route.closed:
         closed12(core, c, s, route, p, now)
         return False
     if p.retain and refuses_retained(core, c, s, route, p):
         return False
-    if (route.durable or p.retain) and not goes_on(core, route, p):
-        if core.in_trouble(now):
-            give_up(core, c, s, p)
+    if (route.durable or p.retain) and not bypasses_store(core, route, p):
+        if core.store_timed_out(now):
+            refuse_store_failure(core, c, s, p)
             return False
         if must_wait(core) and not needs_no_room(core, route, p):
             wait_for_store(core, c)
@@ -312,7 +312,7 @@ def enters(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64
 
 
 def closed0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
-    """A topic that is not for clients, or that asks to wait."""
+    """Handle QoS 0 on a forbidden or $delayed topic."""
     reason = delayed.refusal(core, route, p)
     if reason == NOT_AUTHORIZED:
         core.ledger.drop(0, ACL, 1)
@@ -321,26 +321,26 @@ def closed0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
     elif must_wait(core):
         core.ledger.drop(0, DISK, 1)
     else:
-        delayed.keep(core, s, route, p, now)
+        delayed.schedule(core, s, route, p, now)
 
 
 def closed12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
-    """The same; who cannot be told that there is no room is closed, so that it sends again."""
+    """Handle QoS 1 or 2 on a forbidden or $delayed topic. Over quota, 3.1.1 is disconnected so that it retransmits."""
     reason = delayed.refusal(core, route, p)
     if not reason:
-        if core.in_trouble(now):
-            give_up(core, c, s, p)
+        if core.store_timed_out(now):
+            refuse_store_failure(core, c, s, p)
             return
         if must_wait(core):
             wait_for_store(core, c)
             return
         received12(core, p)
-        delayed.keep(core, s, route, p, now)
+        delayed.schedule(core, s, route, p, now)
         acknowledge(core, c, s, p, True, 0)
         return
     core.ledger.drop(0, ACL if reason == NOT_AUTHORIZED else DELAYED, 1)
     if reason == QUOTA_EXCEEDED and c.version != V5:
-        raise PacketError(QUOTA_EXCEEDED, "more delayed messages than may wait")
+        raise PacketError(QUOTA_EXCEEDED, "the limit for delayed messages is reached")
     acknowledge(core, c, s, p, False, reason if c.version == V5 else 0)
 
 
@@ -356,7 +356,7 @@ def received12(core: Core, p: Publish) -> None:
 
 
 def publish12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
-    if not enters(core, c, s, route, p, now):
+    if not admit(core, c, s, route, p, now):
         return
     received12(core, p)
     m = message_of(core, route, p, now)
@@ -372,39 +372,39 @@ def _route12(core: Core, c: Client, s: Session, route: Route, p: Publish, m: Mes
     if p.retain:
         retain(core, route, plain)
     elif p.qos == 1 and route.durable:
-        publish_kept(core, c, s, route, m, p.packet_id, now)
+        publish_durable(core, c, s, route, m, p.packet_id, now)
         return
     matched = deliver_all(core, route, m, s, False, now)
     reason = 0
     if not matched:
         core.ledger.no_subscriber += 1
-        if c.version == V5 and c.remote is None:  # a client does not say so [MQTT-3.4.2-1]
+        if c.version == V5 and c.remote is None:  # only servers send this code [MQTT-3.4.2-1]
             reason = NO_MATCHING_SUBSCRIBERS
     acknowledge(core, c, s, p, m.seq != 0 or p.retain, reason)
 
 
-def publish_kept(core: Core, c: Client, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
-    """QoS 1 for durable queues: answered when each has it on disk or has acknowledged it."""
+def publish_durable(core: Core, c: Client, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
+    """Deliver QoS 1 to durable queues; PUBACK follows once each has persisted or acknowledged the message."""
     m.client = c
     m.packet_id = packet_id
     m.answers = True
     c.acks.append(m)
     c.unacked += 1
-    deliver_all(core, route, m, s, may_hold(core, route.durable), now)
-    if m.seq == 0:  # nobody but its publisher, who does not want it
+    deliver_all(core, route, m, s, may_defer(core, route.durable), now)
+    if m.seq == 0:  # the only durable subscriber is the publisher, with No Local
         m.done = True
         release_acks(core, c)
 
 
 def on_pubrel(core: Core, c: Client, s: Session, p: Ack) -> None:
-    """PUBCOMP after the commit that removes the id; an unknown id is answered too [MQTT-4.3.3]."""
+    """Send PUBCOMP after the commit that removes the id, also for an unknown id [MQTT-4.3.3]."""
     core.ledger.pubrel_received += 1
     core.ledger.pubcomp_sent += 1
     if p.packet_id not in s.awaiting:
         reason = PACKET_IDENTIFIER_NOT_FOUND if c.version == V5 else 0
         unknown = encode_ack(PUBCOMP, p.packet_id, reason, c.version)
-        if s.durable and (s.dirty or core.flying is not None):
-            core.answer_later(c, unknown)  # its removal may be under way, for a connection before
+        if s.durable and (s.dirty or core.committing is not None):
+            core.send_after_commit(c, unknown)  # an earlier connection's removal may be uncommitted
         else:
             core.send(c, unknown)
         return
@@ -414,6 +414,6 @@ def on_pubrel(core: Core, c: Client, s: Session, p: Ack) -> None:
     answer = encode_ack(PUBCOMP, p.packet_id, 0, c.version)
     if s.durable:
         core.dirty_session(s)
-        core.answer_later(c, answer)
+        core.send_after_commit(c, answer)
     else:
         core.send(c, answer)

@@ -1,4 +1,4 @@
-"""Acknowledgements to publishers: in order for each connection, once what they promise is kept."""
+"""Acknowledgements to publishers, sent in order per connection once the message is durable."""
 
 from typing import Final
 
@@ -12,22 +12,26 @@ PONG: Final = b"\xd0\x00"
 
 
 def pong(core: Core, c: Client) -> None:
-    """PINGRESP, the one answer to QoS 0: what came before and must be kept is on disk, unless that takes nothing."""
-    number = c.kept0
-    flying = core.flying
-    if number > core.log.durable_commit and not core.health.error_since and not (flying is not None and flying.hangs):
-        if flying is not None and flying.number == number:
-            core.answer_with(flying, c, PONG)
+    """Send PINGRESP once earlier QoS 0 messages are durable, as their only acknowledgement, unless the disk fails."""
+    number = c.qos0_commit
+    committing = core.committing
+    if (
+        number > core.log.durable_commit
+        and not core.health.error_since
+        and not (committing is not None and committing.hangs)
+    ):
+        if committing is not None and committing.number == number:
+            core.send_after(committing, c, PONG)
             return
         if core.commit.urgent or core.commit.lazy_at:
-            core.answer_later(c, PONG)
+            core.send_after_commit(c, PONG)
             return
     core.send(c, PONG)
 
 
 def release_pongs(core: Core) -> None:
-    """The disk takes nothing, and the link is not to be cut for that."""
-    for commit in (core.flying, core.commit):
+    """Send the pending PINGRESPs, so that a failing disk does not cause keep-alive timeouts."""
+    for commit in (core.committing, core.commit):
         if commit is None:
             continue
         others: list[Waiter] = []
@@ -36,14 +40,14 @@ def release_pongs(core: Core) -> None:
             if c is None or w.data != PONG:
                 others.append(w)
                 continue
-            core.answered(c)
+            core.response_sent(c)
             if not c.closed and not c.closing:
                 core.send(c, PONG)
         commit.waiters = others
 
 
 def release_acks(core: Core, c: Client) -> None:
-    """The done heads of both queues leave."""
+    """Send the completed PUBACKs and PUBRECs at the head of their queues."""
     if c.closed or c.closing:
         return
     acks = c.acks
@@ -64,7 +68,7 @@ def release_acks(core: Core, c: Client) -> None:
 
 
 def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reason: int) -> None:
-    """PUBACK or PUBREC, in the order of the PUBLISHes, once what it promises is kept."""
+    """Send PUBACK or PUBREC in PUBLISH order; with ``disk``, after the open commit."""
     type = PUBACK
     queue = c.acks
     if p.qos == 2:
@@ -98,15 +102,15 @@ def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reaso
         a.done = True
 
 
-def again(core: Core, c: Client, s: Session, packet_id: int) -> None:
-    """A QoS 2 PUBLISH that came before: PUBREC again, delivered no second time."""
+def repeat_pubrec(core: Core, c: Client, s: Session, packet_id: int) -> None:
+    """Repeat the PUBREC for a duplicate QoS 2 PUBLISH."""
     number = s.awaiting[packet_id]
     a = PendingAck(c, PUBREC, packet_id)
     c.recs.append(a)
-    flying = core.flying
+    committing = core.committing
     if number > core.log.durable_commit:
-        if flying is not None and number == flying.number:
-            flying.acks.append(a)
+        if committing is not None and number == committing.number:
+            committing.acks.append(a)
         else:
             core.commit.acks.append(a)
     else:

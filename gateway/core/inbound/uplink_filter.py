@@ -2,7 +2,7 @@
 
 from gateway.core.base.counters import LOOP
 from gateway.core.base.loop_prevention import is_from
-from gateway.core.inbound.publisher_acks import acknowledge, again
+from gateway.core.inbound.publisher_acks import acknowledge, repeat_pubrec
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound.uplink_nack import too_large
@@ -19,10 +19,10 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish) -> boo
             return False
         core.ledger.received_qos0 += 1
         core.ledger.received_bytes_qos0 += len(p.frame) - p.body
-        core.uplinks.came_back(remote.login.uplink, p.payload)
+        core.uplinks.heartbeat_returned(remote.login.uplink, p.payload)
         return True
     if p.qos == 2 and p.packet_id in s.awaiting:
-        again(core, c, s, p.packet_id)
+        repeat_pubrec(core, c, s, p.packet_id)
         return True
     if p.cut and remote is not None:
         too_large(core, remote, p)

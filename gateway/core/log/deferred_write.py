@@ -1,7 +1,7 @@
-"""Delivered before durable: the insert of a message is held back while its receivers are about to acknowledge.
+"""Deferred writes: deliver a message first, and skip its write if all subscribers acknowledge it in time.
 
-When the last of them has, nothing is written at all and the publisher is answered.
-Only for QoS 1 that is not retained: its publisher sends again what was not acknowledged.
+The publisher is acknowledged after the last subscriber or after the commit. This applies only to non-retained QoS 1
+messages, which the publisher retransmits until then.
 """
 
 from typing import Final
@@ -9,7 +9,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.log.durable_queue import add
-from gateway.core.log.group_commit import commit, enter, in_order, left, pack_targets, sid_of
+from gateway.core.log.group_commit import assign_offset, commit, pack_targets, pending_targets, sid_of, sort_by_offset
 from gateway.core.log.priority_queues import idle
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
@@ -19,11 +19,8 @@ PROMPT: Final = 20  # acknowledgements within the window that clear the slow fla
 RATE_MS: Final = 100
 
 
-def may_hold(core: Core, targets: list[Target]) -> bool:
-    """For a message of QoS 1: every target can answer within the window.
-
-    It is connected, has nothing on disk ahead and room, and is not known as slow.
-    """
+def may_defer(core: Core, targets: list[Target]) -> bool:
+    """Tell whether each target can acknowledge in the commit window: connected, caught up, with room and not slow."""
     limits = core.limits
     window_ms: i64 = limits.commit_window_ms
     if window_ms == 0 or core.log.deferred_bytes >= limits.hold_bytes_max or limits.log_keep_bytes:
@@ -31,7 +28,7 @@ def may_hold(core: Core, targets: list[Target]) -> bool:
     for t in targets:
         s = t.owner
         if s is None or s.slow or t.qos == 0 or (t.qos == 2 and limits.upgrade_qos):
-            return False  # a QoS 2 delivery has its own way to the disk
+            return False  # a QoS 2 delivery needs its own commit
         c = s.client
         b = t.backlog
         if (
@@ -54,7 +51,7 @@ def may_hold(core: Core, targets: list[Target]) -> bool:
     return True
 
 
-def keep(core: Core, m: Message, now: i64) -> None:
+def defer_write(core: Core, m: Message, now: i64) -> None:
     m.until = now + core.limits.commit_window_ms
     if not core.log.deferred:
         core.wake(m.until)
@@ -62,18 +59,18 @@ def keep(core: Core, m: Message, now: i64) -> None:
 
 
 def expire(core: Core, now: i64) -> None:
-    """The window of the oldest is over: those who have not answered are slow, and it goes to the disk."""
-    hold = core.log.deferred
+    """Commit the deferred writes that are due, and mark their remaining subscribers as slow."""
+    deferred = core.log.deferred
     late = False
     longer: list[Message] = []
-    while hold and (hold.head().missing == 0 or hold.head().until <= now):
+    while deferred and (deferred.head().missing == 0 or deferred.head().until <= now):
         m = core.log.pop_deferred()
         if m.missing and core.engine.client is not None and only_engine(core, m):
             longer.append(m)
             continue
         if m.missing == 0:
             continue
-        for t in left(m):
+        for t in pending_targets(m):
             s = t.owner
             if s is not None and s is not core.engine.writer:
                 s.slow = True
@@ -81,36 +78,36 @@ def expire(core: Core, now: i64) -> None:
         commit(core, m)
         late = True
     if late:
-        in_order(core)
+        sort_by_offset(core)
     for m in longer:
         m.until = now + core.limits.commit_window_ms
         core.log.defer(m)
 
 
 def only_engine(core: Core, m: Message) -> bool:
-    """Whether nobody else is waited for: as long as the engine is up it has to say itself that it has the message."""
-    for t in left(m):
+    """Tell whether only the engine has yet to acknowledge; while it is up, the write stays deferred."""
+    for t in pending_targets(m):
         if t.owner is not core.engine.writer:
             return False
     return True
 
 
 def commit_all(core: Core) -> None:
-    """Nothing is held back any longer."""
+    """Move all deferred writes into the open commit."""
     while core.log.deferred:
         m = core.log.pop_deferred()
         if m.missing:
             commit(core, m)
-    in_order(core)
+    sort_by_offset(core)
 
 
-def harvest(core: Core, sid: int) -> None:
-    """This session cannot answer any more: what it has not acknowledged goes to the disk now."""
+def commit_for_session(core: Core, sid: int) -> None:
+    """Commit the deferred writes that a disconnected session has not acknowledged."""
     kept: list[Message] = []
     for m in core.log.deferred:
         waits = False
         if m.missing:
-            for t in left(m):
+            for t in pending_targets(m):
                 if sid_of(t) == sid:
                     waits = True
         if waits:
@@ -118,11 +115,11 @@ def harvest(core: Core, sid: int) -> None:
         else:
             kept.append(m)
     core.log.set_deferred(kept)
-    in_order(core)
+    sort_by_offset(core)
 
 
-def answered(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """Learn from an acknowledgement how fast this session is."""
+def record_ack(core: Core, s: Session, d: Delivery, now: i64) -> None:
+    """Update the session's acknowledgement rate and slow flag."""
     if s.slow:
         if now - d.sent_at <= core.limits.commit_window_ms:
             s.prompt += 1
@@ -138,18 +135,18 @@ def answered(core: Core, s: Session, d: Delivery, now: i64) -> None:
         s.rate_at = now
 
 
-def one_kept(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
+def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
     """Append a copy to the log for this target alone. With a time in ``defer_from`` its write is deferred."""
     copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
     copy.single = True
     copy.received = m.received
     copy.tail = m.tail
     targets = [t]
-    enter(core, copy, targets, pack_targets(targets))
+    assign_offset(core, copy, targets, pack_targets(targets))
     b = t.backlog
     assert b is not None
     if defer_from:
-        keep(core, copy, defer_from)
+        defer_write(core, copy, defer_from)
     else:
         commit(core, copy)
     add(core, b, copy, t)

@@ -4,8 +4,8 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import DAMAGED, DISK
 from gateway.core.log import gaps
-from gateway.core.log.group_commit import done, thin
-from gateway.core.log.segments import settle as settle_segment
+from gateway.core.log.group_commit import prune_ahead, skip_write
+from gateway.core.log.segments import retire as settle_segment
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT
@@ -37,7 +37,7 @@ def delivery(core: Core, m: Message, qos: i64, rap: bool, ids: list[int] | None,
 
 
 def add(core: Core, b: Backlog, m: Message, t: Target) -> None:
-    """``m`` has just joined the log with this queue among its targets."""
+    """Enqueue a message that was just appended to the log for this queue."""
     b.count += 1
     b.bytes += m.size
     if not b.live:
@@ -65,7 +65,7 @@ def pop(b: Backlog) -> Delivery:
 
 
 def take(b: Backlog, d: Delivery) -> None:
-    """Out of the window, wherever it stands there."""
+    """Remove a delivery from any position in the RAM window."""
     if b.ram.head() is d:
         b.ram.popleft()
     else:
@@ -74,7 +74,7 @@ def take(b: Backlog, d: Delivery) -> None:
 
 
 def put_back(b: Backlog, d: Delivery) -> None:
-    """Where it stood."""
+    """Reinsert a delivery into the RAM window in offset order."""
     b.ram_bytes += d.message.size
     at = 0
     for other in b.ram:
@@ -84,16 +84,11 @@ def put_back(b: Backlog, d: Delivery) -> None:
     b.ram.insert(at, d)
 
 
-def hold(b: Backlog, d: Delivery) -> None:
-    """It goes into flight."""
-    b.held.add(d)
-
-
 def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
-    """Acknowledged or dropped: never to be delivered from this queue again."""
+    """Remove an acknowledged or dropped delivery from the queue permanently."""
     if b.ended:
-        if b.outer:
-            settle_outer(core, b, d)
+        if b.external:
+            settle_in_engine(core, b, d)
         return
     m = d.message
     in_order = False
@@ -105,33 +100,33 @@ def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
         d.state = RELEASED
         seq: int = m.seq
         b.restored.pop(seq, None)
-    settle_place(core, b, m, in_order and not (b.ram and b.ram.head().message.seq < m.seq), now)
+    settle_offset(core, b, m, in_order and not (b.ram and b.ram.head().message.seq < m.seq), now)
 
 
-def settle_outer(core: Core, b: Backlog, d: Delivery) -> None:
-    """It came from an engine, which is to hear of it."""
+def settle_in_engine(core: Core, b: Backlog, d: Delivery) -> None:
+    """Report a settled delivery to the engine that it came from."""
     if d.held:
         b.held.settle(d)
     s = b.session
-    if s is not None and s.outer is not None and s.outer.backlog is b:
-        s.outer.waiting -= 1
+    if s is not None and s.external is not None and s.external.backlog is b:
+        s.external.waiting -= 1
         position: int = d.message.seq
         core.engine.settled.append((s.client_id, position))
 
 
-def settle_place(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) -> None:
-    """``in_order``: nothing before it is owed, so the cursor alone will tell."""
+def settle_offset(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) -> None:
+    """Settle a log offset. ``in_order``: nothing earlier is pending, so the cursor alone records it."""
     segment = m.segment
-    if segment is None:  # not written yet, and for this queue it never is
+    if segment is None:  # not written yet: skip the write for this queue
         b.count -= 1
         b.bytes = b.bytes - m.size if b.count else 0  # write_off() estimates
-        done(core, m, b.sid)
+        skip_write(core, m, b.sid)
         return
     if not in_order:
         seq: int = m.seq
         b.ahead.add(seq)
     if len(b.ahead) > b.ahead_max:
-        thin(core, b)
+        prune_ahead(core, b)
         b.ahead_max = max(AHEAD_MAX, 2 * len(b.ahead))
     release(core, b, segment, 1, m.size, now)
 
@@ -150,27 +145,27 @@ def release(core: Core, b: Backlog, segment: Segment, n: int, size: i64, now: i6
     segment.pending -= n
     if segment.pending == 0:
         settle_segment(core, segment, now)
-    core.moved_on(b, now)
-    core.lazy(now)
+    core.cursor_advanced(b, now)
+    core.commit_lazily(now)
 
 
-def give_back(core: Core, b: Backlog, d: Delivery) -> None:
-    """A group's delivery returns from a member that is gone; it stands where it stood."""
+def requeue(core: Core, b: Backlog, d: Delivery) -> None:
+    """Return an inflight delivery to its original position in the queue."""
     b.held.give_back(d)
     b.ordered = False
     d.state = 0
     d.packet_id = 0
     if d.message.abandoned:  # the window may hold only messages that can be read again
         core.ledger.drop(b.sid, DISK, 1)
-        settle_place(core, b, d.message, False, 0)
+        settle_offset(core, b, d.message, False, 0)
         return
     if d.message.seq > b.loaded:
-        return  # the window was given up meanwhile: it is read again
+        return  # the window was unloaded, so it will be read again
     put_back(b, d)
 
 
 def unload(core: Core, b: Backlog) -> None:
-    """Nobody is there to take it: keep only what is in flight in RAM."""
+    """Release the RAM window; keep only the inflight deliveries."""
     b.reading = 0
     b.rewind()
     if b.count == len(b.held):
@@ -287,11 +282,11 @@ def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> Non
             return
         take(b, d)
     core.ledger.drop(b.sid, reason, 1)
-    settle_place(core, b, m, False, now)
+    settle_offset(core, b, m, False, now)
 
 
 def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
-    """The queue ends; what it still owed is dropped and counted. Returns how many."""
+    """End the queue; drop its pending messages and return their number."""
     n: int = b.count
     if n:
         core.ledger.drop(b.sid, reason, n)
@@ -315,7 +310,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
         for m in messages:
             if m.missing and b.sid not in (m.gone or ()) and any(t.backlog is b for t in m.targets):
                 m.dropped = True
-                done(core, m, b.sid)
+                skip_write(core, m, b.sid)
     b.owed = {}
     b.held.clear()
     b.restored = {}

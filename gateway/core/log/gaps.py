@@ -59,7 +59,7 @@ def save(core: Core, now: i64) -> None:
             fields = [[b.sid, gap.after, gap.last, gap.count, int(gap.corrupt)], list(gap.rows), sorted(gap.settled)]
             lines.append(";".join([" ".join([str(n) for n in field]) for field in fields]))
     core.commit.meta[META_KEY] = "\n".join(lines)
-    core.lazy(now)
+    core.commit_lazily(now)
 
 
 def stored(core: Core, meta: dict[str, int | str]) -> dict[int, dict[int, Gap]]:

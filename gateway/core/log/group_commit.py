@@ -1,4 +1,4 @@
-"""The log's head: a message joins the open commit; a commit becomes a batch for the store."""
+"""Group commit: collect messages and session state in the open commit, and turn it into a batch for the store."""
 
 from mypy_extensions import i64
 
@@ -34,7 +34,7 @@ def sid_of(t: Target) -> int:
 
 
 def pack_targets(targets: list[Target]) -> bytes:
-    """Many readers of one stream came one after the other: their sids are a run, which costs as much as one."""
+    """Serialize a target set; consecutive sids with equal options are run-length encoded."""
     if len(targets) == 1:
         return packed_from(targets, 0, 1)
     ordered = sorted(targets, key=sid_of)
@@ -42,14 +42,14 @@ def pack_targets(targets: list[Target]) -> bytes:
     at = 0
     while at < len(ordered):
         end = at + 1
-        while end < len(ordered) and goes_with(ordered[at], ordered[end], end - at):
+        while end < len(ordered) and continues_run(ordered[at], ordered[end], end - at):
             end += 1
         out.append(packed_from(ordered, at, end))
         at = end
     return b"".join(out)
 
 
-def goes_with(first: Target, t: Target, distance: int) -> bool:
+def continues_run(first: Target, t: Target, distance: int) -> bool:
     if first.identifiers or t.identifiers or sid_of(t) != sid_of(first) + distance:
         return False
     return t.qos == first.qos and t.retain_as_published == first.retain_as_published
@@ -61,8 +61,8 @@ def packed_from(targets: list[Target], at: int, end: int) -> bytes:
     return pack_target(sid_of(t), qos, t.retain_as_published, t.identifiers, end - at - 1)
 
 
-def enter(core: Core, m: Message, targets: list[Target], key: bytes) -> None:
-    """Give ``m`` its position in the log; commit() or hold.keep() must follow at once."""
+def assign_offset(core: Core, m: Message, targets: list[Target], key: bytes) -> None:
+    """Assign a log offset; the caller must then commit the message or defer its write."""
     m.seq = core.log.take_offset()
     m.targets = targets
     m.key = key
@@ -70,7 +70,7 @@ def enter(core: Core, m: Message, targets: list[Target], key: bytes) -> None:
 
 
 def commit(core: Core, m: Message) -> None:
-    """It is on disk when the open commit is, unless all its targets are done before that is closed."""
+    """Add a message to the open commit. Its write is skipped if all targets settle it before the commit closes."""
     open = core.commit
     if m.missing:
         open.messages.append(m)
@@ -80,8 +80,8 @@ def commit(core: Core, m: Message) -> None:
     open.urgent = True
 
 
-def done(core: Core, m: Message, sid: int) -> None:
-    """A target acknowledged, or ended, before the message went to the store: nothing is written for it."""
+def skip_write(core: Core, m: Message, sid: int) -> None:
+    """Skip the write for a target that acknowledged the message, or ended, before it was stored."""
     m.missing -= 1
     if m.missing:
         if m.gone is None:
@@ -89,14 +89,14 @@ def done(core: Core, m: Message, sid: int) -> None:
         else:
             m.gone.append(sid)
     else:
-        answer(core, m)
-        hold = core.log.deferred
-        while hold and hold.head().missing == 0:
+        schedule_puback(core, m)
+        deferred = core.log.deferred
+        while deferred and deferred.head().missing == 0:
             core.log.pop_deferred()
 
 
-def answer(core: Core, m: Message) -> None:
-    """Nothing is missing: its publisher may hear so, at the end of the turn with all that are done by then."""
+def schedule_puback(core: Core, m: Message) -> None:
+    """Schedule the PUBACK of a message that all targets have settled, for the end of the loop iteration."""
     if m.answers and not m.done:
         if m.dropped:
             core.commit.acks.append(m)
@@ -110,12 +110,12 @@ def answer(core: Core, m: Message) -> None:
             core.answering.append(c)
 
 
-def in_order(core: Core) -> None:
-    """Held-back messages that came late stand where they belong."""
-    core.commit.messages.sort(key=position)
+def sort_by_offset(core: Core) -> None:
+    """Restore offset order after deferred writes have joined the open commit."""
+    core.commit.messages.sort(key=offset_of)
 
 
-def position(m: Message) -> int:
+def offset_of(m: Message) -> int:
     return m.seq
 
 
@@ -123,8 +123,8 @@ def until(m: Message) -> int:
     return m.until
 
 
-def left(m: Message) -> list[Target]:
-    """Its targets that are not done."""
+def pending_targets(m: Message) -> list[Target]:
+    """Return the targets that have not settled the message."""
     gone = m.gone
     if m.missing == 0:
         return []
@@ -155,7 +155,7 @@ def state_of(core: Core, s: Session) -> bytes:
 
 
 def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
-    """Once the cursor has come to where it subscribed, it is a session like any other."""
+    """Record the replay state, or end the replay once the cursor reaches the offset of the subscription."""
     if h.end and not h.counting and b.cursor + 1 >= h.end:
         b.history = None
         core.apps.histories.pop(b, False)
@@ -165,25 +165,29 @@ def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
 
 
 def prune(core: Core, b: Backlog) -> None:
-    """Move the cursor up to what is still owed and forget what it has passed."""
+    """Advance the cursor to the first pending message and prune ``ahead``."""
     b.cursor = b.lowest(core.log.next_seq) - 1
     if b.ahead:
         cursor: int = b.cursor
         b.ahead = {seq for seq in b.ahead if seq > cursor}
 
 
-def thin(core: Core, b: Backlog) -> None:
-    """One message that is never acknowledged holds the cursor: keep of what is settled only what the log has."""
+def prune_ahead(core: Core, b: Backlog) -> None:
+    """Prune ``ahead`` to offsets still in the log, since one unacknowledged message can pin the cursor."""
     prune(core, b)
     newest: i64 = core.log.next_seq
-    flying = core.flying
-    for messages in (flying.messages if flying is not None else [], core.commit.messages, list(core.log.deferred)):
+    committing = core.committing
+    for messages in (
+        committing.messages if committing is not None else [],
+        core.commit.messages,
+        list(core.log.deferred),
+    ):
         for m in messages:
             newest = min(newest, m.seq)
     spans = sorted([(one.first, one.last) for one in [*core.log.segments.values(), *core.log.replayable.values()]])
     kept: set[int] = set()
     at = 0
-    reach = 0  # spans overlap where messages were held back
+    reach = 0  # deferred writes make spans overlap
     for seq in sorted(b.ahead):
         while at < len(spans) and spans[at][0] <= seq:
             reach = max(reach, spans[at][1])
@@ -202,19 +206,19 @@ def fill_cursor(core: Core, b: Backlog, row: SessionState) -> None:
 def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -> None:
     """Leave out the targets that are done. Most messages of a commit give the same result, so it is remembered."""
     alike = m if m.missing == 0 else narrowed.setdefault((m.key, tuple(m.gone or [])), m)
-    m.targets = left(m) if alike is m else alike.targets
+    m.targets = pending_targets(m) if alike is m else alike.targets
     m.key = pack_targets(m.targets) if alike is m else alike.key
 
 
 def close(core: Core, open: Commit, now: i64) -> None:
-    """Make the segment of the messages that somebody still needs."""
+    """Build the commit's segment from the messages that a queue still needs."""
     if core.log.deferred and open.messages:
-        draw(core, open)
+        include_deferred(core, open)
     if open.staged:
         came: int = now + core.nodes.utc_offset_ms
         open.meta[ALIVE_KEY] = came
     messages: list[Message] = []
-    whole = core.limits.log_keep_bytes != 0  # the log is to have what everybody has, too
+    whole = core.limits.log_keep_bytes != 0  # replay needs settled messages too
     for m in open.messages:
         if m.missing or whole:
             messages.append(m)
@@ -261,22 +265,22 @@ def close(core: Core, open: Commit, now: i64) -> None:
                 segment.pending += packed.messages
 
 
-def draw(core: Core, open: Commit) -> None:
-    """Held-back messages go along where order asks for it: for one queue positions grow from segment to segment."""
+def include_deferred(core: Core, open: Commit) -> None:
+    """Include the deferred writes that ordering requires: a queue's offsets must increase across segments."""
     newest: dict[int, i64] = {}
     for m in open.messages:
         if m.missing:
-            for t in left(m):
+            for t in pending_targets(m):
                 newest[sid_of(t)] = m.seq
     taken: list[Message] = []
     kept: list[Message] = []
     held = list(core.log.deferred)
     if core.engine.on:
-        held.sort(key=position)  # what waits for an engine stands further behind
+        held.sort(key=offset_of)  # writes deferred for an engine are out of order
     for m in reversed(held):
         before = False
         if m.missing:
-            for t in left(m):
+            for t in pending_targets(m):
                 if newest.get(sid_of(t), 0) > m.seq:
                     before = True
                     break
@@ -284,7 +288,7 @@ def draw(core: Core, open: Commit) -> None:
             kept.append(m)
             continue
         taken.append(m)
-        for t in left(m):
+        for t in pending_targets(m):
             sid = sid_of(t)
             if sid not in newest:
                 newest[sid] = m.seq
@@ -296,13 +300,13 @@ def draw(core: Core, open: Commit) -> None:
     core.log.set_deferred(kept)
     for m in taken:
         commit(core, m)
-    in_order(core)
+    sort_by_offset(core)
 
 
-def rows(core: Core, open: Commit, now: i64) -> None:
-    """Fix what the commit says of sessions and counters as they are now."""
+def snapshot_state(core: Core, open: Commit, now: i64) -> None:
+    """Snapshot the dirty sessions and the counters into the commit."""
     if core.moved:
-        moved(core, open, now)
+        checkpoint_cursors(core, open, now)
     for s in open.dirty_sessions:
         s.dirty = False
         if s.durable and s.sid in core.by_sid:
@@ -320,14 +324,14 @@ def rows(core: Core, open: Commit, now: i64) -> None:
         core.counters_at = now
     else:
         changed = core.ledger.take_drops()
-    # a memory session's own die with it: its sid may be given anew after a crash
+    # omit non-persistent sessions: their sids may be reused after a crash
     open.counters = [row for row in open.counters + changed if row[0] == 0 or stored(core, row[0])]
 
 
-def moved(core: Core, open: Commit, now: i64) -> None:
-    """Queues that were read on: with each commit their rows would cost more than its messages when many read along.
+def checkpoint_cursors(core: Core, open: Commit, now: i64) -> None:
+    """Checkpoint advanced cursors lazily: with many readers, their rows would outweigh each commit's messages.
 
-    Drops are counted in the commit that says what was dropped.
+    Drop counts must be committed together with their cursors.
     """
     due = core.moved_at + core.limits.lazy_commit_ms
     if now < due and not core.stopping and not core.ledger.has_drops():

@@ -1,7 +1,7 @@
-"""The ranks of a session: one queue for each topic priority, and whose turn it is.
+"""A session's priority queues, and the weighted round-robin over them.
 
-A persistent session's rank is a queue of its own on the log, with its own sid and cursor: so ranks read past each
-other, settle each for itself, and are there again after a restart. In memory a rank is two FIFOs.
+In a persistent session, each priority is a durable queue with its own sid and cursor, so it is read, acknowledged and
+restored independently. In memory, a priority is two FIFOs.
 """
 
 from typing import Final
@@ -13,24 +13,24 @@ from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.uplink_config import rule_for
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Rank, Session
+from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, PriorityQueue, Session
 
-LIVE: Final = 255  # the priority of what overtakes
+LIVE: Final = 255  # the priority of an uplink's live_first messages
 META_TABLE: Final = "priorities"
 META_CHANGES: Final = "priority_changes"
 
 
 def enable(core: Core, s: Session) -> None:
-    """Ranks for a session that needs them."""
+    """Turn on priority queues if the session needs them."""
     if s.ranks is None and (core.priorities.on or (s.durable and core.limits.mqueue_store_qos0_persistent)):
         find(core, s, 0)
 
 
-def find(core: Core, s: Session, priority: int) -> Rank:
-    """The rank of a priority, made where it is missing."""
+def find(core: Core, s: Session, priority: int) -> PriorityQueue:
+    """Get or create the queue of a priority."""
     ranks = s.ranks
     if ranks is None:
-        r = Rank(0, core.priorities.weight(0))
+        r = PriorityQueue(0, core.priorities.weight(0))
         r.credit = core.priorities.turn(0)
         r.backlog = s.backlog
         ranks = [r]
@@ -38,40 +38,40 @@ def find(core: Core, s: Session, priority: int) -> Rank:
     for known in ranks:
         if known.priority == priority:
             return known
-    r = Rank(priority, core.priorities.weight(priority))
+    r = PriorityQueue(priority, core.priorities.weight(priority))
     r.credit = core.priorities.turn(priority)
     ranks.append(r)
     ranks.sort(key=order)
     return r
 
 
-def order(r: Rank) -> int:
+def order(r: PriorityQueue) -> int:
     weight: int = r.weight
     return -weight
 
 
-def of(core: Core, s: Session, topic: bytes) -> Rank:
+def queue_for(core: Core, s: Session, topic: bytes) -> PriorityQueue:
     uplink = s.uplink
-    if uplink is not None and s.overtakes:
+    if uplink is not None and s.live_first:
         rule = rule_for(uplink.rules, topic.decode(), True)
         if rule is not None and rule.live_first:
             return find(core, s, LIVE)
     return find(core, s, core.priorities.of(topic))
 
 
-def overtake(core: Core, s: Session, on: bool) -> None:
-    """An uplink comes, or goes: from here on what its rules ask for joins another queue, or the usual one again."""
+def set_live_first(core: Core, s: Session, on: bool) -> None:
+    """Switch an uplink's live_first topics to their own queue on connect, and back on disconnect."""
     uplink = s.uplink
     if on and (uplink is None or s.owed() == 0 or not [rule for rule in uplink.rules if rule.live_first]):
         return
-    if s.overtakes != on:
-        s.overtakes = on
-        core.trie.generation += 1  # routes know the queue
+    if s.live_first != on:
+        s.live_first = on
+        core.trie.generation += 1  # cached routes refer to the queue
 
 
-def lane(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
-    """The durable queue that a topic's messages (``zero``: those of QoS 0) join."""
-    r = of(core, s, topic)
+def backlog_for(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
+    """Get or create the durable queue for a topic; ``zero`` selects the QoS 0 queue."""
+    r = queue_for(core, s, topic)
     b = r.zero if zero else r.backlog
     if b is None:
         b = make(s, r, zero, core.log.next_seq - 1)
@@ -79,7 +79,7 @@ def lane(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
     return b
 
 
-def make(s: Session, r: Rank, zero: bool, cursor: i64) -> Backlog:
+def make(s: Session, r: PriorityQueue, zero: bool, cursor: i64) -> Backlog:
     at: int = cursor
     b = Backlog(s.sid + LANE * (r.priority + (ZERO if zero else 0)), at)
     b.session = s
@@ -91,7 +91,7 @@ def make(s: Session, r: Rank, zero: bool, cursor: i64) -> Backlog:
 
 
 def restored(core: Core, sid: int) -> Backlog | None:
-    """The queue of a rank as the store names it; None when its session is not there."""
+    """Get or create the priority queue with a stored sid; None if its session does not exist."""
     s = core.by_sid.get(sid % LANE)
     number = sid // LANE
     if s is None or number == 0:
@@ -102,7 +102,7 @@ def restored(core: Core, sid: int) -> Backlog | None:
 
 
 def sids(s: Session) -> list[int]:
-    """Of all that its ranks have in the store, but for the session's own."""
+    """Return the sids of the session's priority queues, without its own."""
     out: list[int] = []
     for r in s.ranks or []:
         out.append(s.sid + LANE * (r.priority + ZERO))
@@ -112,15 +112,15 @@ def sids(s: Session) -> list[int]:
 
 
 def drop_sid(core: Core, s: Session, d: Delivery) -> int:
-    """Under which sid a drop is counted."""
+    """Return the sid that a drop is counted under."""
     b = d.backlog
     if b is not None:
         return b.sid
-    return s.sid + LANE * of(core, s, d.message.topic).priority
+    return s.sid + LANE * queue_for(core, s, d.message.topic).priority
 
 
 def drops(core: Core, s: Session) -> dict[str, int]:
-    """Reason -> messages, of all ranks."""
+    """Sum the drops of all priorities by reason."""
     out = core.ledger.drops(s.sid)
     for sid in sids(s):
         for reason, n in core.ledger.drops(sid).items():
@@ -129,7 +129,7 @@ def drops(core: Core, s: Session) -> dict[str, int]:
 
 
 def in_memory(s: Session) -> list[Delivery]:
-    """All that waits in memory, QoS 0 first."""
+    """Return the deliveries queued in memory, QoS 0 first."""
     ranks = s.ranks or []
     out = list(s.queue.qos0)
     for r in ranks:
@@ -140,11 +140,11 @@ def in_memory(s: Session) -> list[Delivery]:
     return out
 
 
-# whose turn it is
+# scheduling
 
 
-def open(core: Core, b: Backlog | None, before: i64) -> bool:
-    """Something waits there (at a position below ``before``, if that is not 0), be it that it must be read first."""
+def has_messages(core: Core, b: Backlog | None, before: i64) -> bool:
+    """Tell whether messages are queued, in RAM or on disk, below the offset ``before`` (0 = any)."""
     if b is None:
         return False
     if not b.ram:
@@ -156,21 +156,21 @@ def open(core: Core, b: Backlog | None, before: i64) -> bool:
 
 
 def first(b: Backlog) -> i64:
-    """The position of what waits longest, or one below it."""
+    """Return a lower bound on the oldest queued offset."""
     if b.ram:
         return b.ram.head().message.seq
     return b.loaded + 1
 
 
-def waits(core: Core, r: Rank, before: i64) -> bool:
+def waits(core: Core, r: PriorityQueue, before: i64) -> bool:
     if r.qos0 or r.qos12:
         return True
-    return open(core, r.zero, before) or open(core, r.backlog, before)
+    return has_messages(core, r.zero, before) or has_messages(core, r.backlog, before)
 
 
-def turn(core: Core, ranks: list[Rank], before: i64) -> Rank | None:
-    """The highest that has something and is not through with its turn; when none is, a new round begins."""
-    again: Rank | None = None
+def next_in_round(core: Core, ranks: list[PriorityQueue], before: i64) -> PriorityQueue | None:
+    """Pick the highest non-empty priority with credit left; start a new round if there is none."""
+    again: PriorityQueue | None = None
     for r in ranks:
         if waits(core, r, before):
             if r.credit > 0:
@@ -183,26 +183,26 @@ def turn(core: Core, ranks: list[Rank], before: i64) -> Rank | None:
 
 
 def barrier(core: Core, s: Session) -> i64:
-    """A position in the log: what stands before it goes first, whatever its rank; 0 = none.
+    """Return the offset below which messages go first regardless of priority; 0 = none.
 
-    A topic that has another priority than before has messages in two ranks: the older ones must not be overtaken. The
-    same goes for a session that began with the earliest: what was there before it stands in its first queue.
+    After a priority change, a topic has messages in two queues, and the older ones must not be overtaken. The same
+    applies to replayed messages, which are in the session's first queue.
     """
     base = s.backlog
-    if base is not None and base.history is not None and open(core, base, base.history.end):
+    if base is not None and base.history is not None and has_messages(core, base, base.history.end):
         return base.history.end
     tables = core.tables
     while s.stage < len(tables):
         at = tables[s.stage]
         for b in s.backlogs():
-            if open(core, b, at):
+            if has_messages(core, b, at):
                 return at
         s.stage += 1
     return 0
 
 
 def idle(s: Session) -> bool:
-    """Nothing waits in any rank."""
+    """Tell whether all priority queues are empty."""
     if s.queue.prioritized:
         return False
     for r in s.ranks or []:
@@ -212,8 +212,7 @@ def idle(s: Session) -> bool:
     return True
 
 
-def zero_waits(s: Session) -> bool:
-    """QoS 0 is queued somewhere."""
+def has_queued_qos0(s: Session) -> bool:
     for r in s.ranks or []:
         z = r.zero
         if r.qos0 or (z is not None and z.count):
@@ -221,11 +220,11 @@ def zero_waits(s: Session) -> bool:
     return False
 
 
-# the table changes
+# changes of the priority table
 
 
 def load(core: Core, snapshot: Snapshot, now: i64) -> None:
-    """Another table than before the restart: what is queued goes first."""
+    """Restore the barriers, and add one if the table changed across the restart."""
     before = snapshot.meta.get(META_CHANGES, "")
     oldest: int = core.log.next_seq
     for segment in core.log.segments.values():
@@ -236,15 +235,15 @@ def load(core: Core, snapshot: Snapshot, now: i64) -> None:
 
 
 def changed(core: Core, now: i64) -> None:
-    """Queues that were filled under another table end here."""
+    """Add a barrier at the end of the log."""
     core.tables.append(core.log.next_seq)
     core.commit.meta[META_TABLE] = core.priorities.text
     core.commit.meta[META_CHANGES] = " ".join([str(at) for at in core.tables])
-    core.lazy(now)
+    core.commit_lazily(now)
 
 
 def reload(core: Core, now: i64) -> None:
-    """New limits: queues in memory are sorted anew, those on disk drained in their order first."""
+    """Apply new priorities: re-sort the queues in memory; those on disk drain first in their old order."""
     old = core.priorities.text
     core.priorities = Priorities(core.limits.mqueue_priorities, core.limits.mqueue_default_priority == "highest")
     if core.priorities.text != old:
@@ -259,21 +258,21 @@ def resort(core: Core, s: Session) -> None:
     enable(core, s)
     ranks = s.ranks
     if ranks is not None:
-        for r in ranks:  # all stay: drops were counted there
+        for r in ranks:  # keep unused ones too, for their drop counts
             r.weight = core.priorities.weight(r.priority)
         ranks.sort(key=order)
     for d in waiting:
         put(core, s, d)
     c = s.client
     if c is not None and ranks is not None:
-        c.behind0 = zero_waits(s)
+        c.qos0_queued = has_queued_qos0(s)
         c.set_quick()
 
 
 def put(core: Core, s: Session, d: Delivery) -> None:
-    """At the end of the queue of its rank; memory only."""
+    """Append a delivery to the in-memory queue of its priority."""
     if s.ranks is None:
         s.queue.push(core, s.queue.qos0 if d.qos == 0 else s.queue.qos12, d)
         return
-    r = of(core, s, d.message.topic)
+    r = queue_for(core, s, d.message.topic)
     s.queue.push(core, r.qos0 if d.qos == 0 else r.qos12, d)

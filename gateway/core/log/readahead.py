@@ -1,6 +1,6 @@
-"""Durable queues read on in the log: from the disk into the window, a slice at a time, up to where it is still in RAM.
+"""Read-ahead: refill a durable queue's RAM window from disk until it catches up with the end of the log.
 
-One turn of the loop serves everybody, so what was read is unpacked only as the window takes it.
+Rows are decoded a slice at a time, as the window needs them, to keep event-loop iterations short.
 """
 
 from bisect import bisect_left, bisect_right
@@ -21,7 +21,7 @@ from gateway.core.log.durable_queue import (
     unreachable,
     write_off,
 )
-from gateway.core.log.group_commit import left, position
+from gateway.core.log.group_commit import offset_of, pending_targets
 from gateway.core.log.segments import part_of, unread
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core, Reading, ReadRetry
 from gateway.core.model.log_row import Part
@@ -38,19 +38,19 @@ NONE: Final[set[int]] = set()
 
 
 def refill(core: Core, b: Backlog, always: bool = False) -> bool:
-    """Read ahead when the window has room for a slice (``always``: for one); True when there is more in it now."""
+    """Read ahead if the window has room for a slice (``always``: for one message); return True if it grew."""
     h = b.history
     if h is not None and h.counting:
         return False
-    if b.live or not (has_room(core, b) if always else wants(core, b)):
+    if b.live or not (has_room(core, b) if always else slice_fits(core, b)):
         return False
     if (core.memory.tight or core.quota.evicting) and not b.ram and b.session is not None and b.session.lags():
         return False
     while current(core, b) is not None:
         first = b.read_to + 1
         if first in b.parts or first in core.unpacked.found:
-            taken = take_in(core, b, 0)
-            if not b.reading and b.at_hand < READ_BYTES // 2:
+            taken = fill_window(core, b, 0)
+            if not b.reading and b.fetched_bytes < READ_BYTES // 2:
                 fetch(core, b, max(b.fetched, b.read_to))
             if taken:
                 return True
@@ -61,17 +61,17 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
         return False
     b.rewind()
     b.reading = 0
-    flying = core.flying
-    if flying is not None:
-        from_ram(core, b, flying.messages)
-    from_ram(core, b, sorted([*core.commit.messages, *core.log.deferred], key=position))
+    committing = core.committing
+    if committing is not None:
+        from_ram(core, b, committing.messages)
+    from_ram(core, b, sorted([*core.commit.messages, *core.log.deferred], key=offset_of))
     b.live = True
     b.loaded = core.log.next_seq - 1
     return len(b.ram) > 0
 
 
 def fetch(core: Core, b: Backlog, after: int) -> None:
-    """Ask for what follows this stored id: the disk reads while the client is served from what is at hand."""
+    """Request the rows after this stored id, so that the disk read overlaps with delivery."""
     ahead = next_segments(core, b, after)
     retry = core.read_errors.retries.get(b)
     if not ahead or (retry is not None and retry.due):
@@ -79,18 +79,18 @@ def fetch(core: Core, b: Backlog, after: int) -> None:
     first = unread(after, ahead[0]).start
     if first in core.unpacked.found:
         return
-    other = core.coming.get(first)
+    other = core.pending_reads.get(first)
     if other is not None:
         other.others.append(b)
         b.reading = other.token
     else:
         reading = Reading(b, ahead, first, "")
-        core.coming[first] = reading
+        core.pending_reads[first] = reading
         b.reading = request(core, reading)
 
 
-def wants(core: Core, b: Backlog) -> bool:
-    """Not with each acknowledgement: a slice costs little more than one message."""
+def slice_fits(core: Core, b: Backlog) -> bool:
+    """Tell whether a whole slice fits; it costs little more than one message."""
     half: i64 = core.limits.window_messages // 2
     return len(b.ram) <= half - min(SLICE, half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
 
@@ -101,9 +101,9 @@ def has_room(core: Core, b: Backlog) -> bool:
 
 
 def current(core: Core, b: Backlog) -> Segment | None:
-    """The segment that it reads in next, with ``read_to`` moved up to it; None at the end of what is on disk.
+    """Return the next segment to read and advance ``read_to`` to it; None at the end of the committed log.
 
-    It is remembered: a dict finds its first key only behind all that were taken from it.
+    The result is cached, because finding a dict's first key scans its deleted entries.
     """
     segment = b.segment
     if segment is not None and segment.id <= b.read_to + 1 <= segment.upto:
@@ -118,14 +118,14 @@ def current(core: Core, b: Backlog) -> Segment | None:
 
 
 def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
-    """What it reads behind this stored id; none at the end of what is on disk."""
+    """Return the queue's next committed segments after this stored id."""
     ahead: list[Segment] = []
     size: i64 = 0
     most: i64 = READ_BYTES // 4 if core.memory.tight else READ_BYTES
     for id in b.owed:
         segment = core.log.segments.get(id)
         if segment is None or segment.upto <= after:
-            continue  # None: given up before it was on disk, but for what is in flight
+            continue  # None: dropped before its commit, except for inflight messages
         if not segment.committed:
             break
         ahead.append(segment)
@@ -136,12 +136,12 @@ def next_segments(core: Core, b: Backlog, after: int) -> list[Segment]:
 
 
 def from_ram(core: Core, b: Backlog, messages: list[Message]) -> None:
-    """The end of the log that is not readable yet."""
-    flying = b.held.seqs()
+    """Load messages from the uncommitted end of the log."""
+    inflight = b.held.seqs()
     for m in messages:
-        if not m.missing or m.seq <= b.loaded or m.seq in flying or m.seq in b.ahead:
+        if not m.missing or m.seq <= b.loaded or m.seq in inflight or m.seq in b.ahead:
             continue
-        for t in left(m):
+        for t in pending_targets(m):
             if t.backlog is b:
                 push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
                 break
@@ -164,23 +164,23 @@ def target_of(targets: list[StoredTarget], sid: int) -> StoredTarget | None:
 
 
 def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
-    """How a message goes to this queue, whether it was written for it or was there before it."""
+    """Return a record's delivery options for this queue, from its targets or the replay filters."""
     t = target_of(e.targets, b.sid)
     h = b.history
     return t if t is not None or h is None else h.target(e.message, b.sid)
 
 
 def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[Backlog]:
-    """The answer of a read ahead; the queues that wait for it and have it now."""
-    core.coming.pop(reading.ids[0], None)
+    """Handle a completed read-ahead; return the queues that waited for it."""
+    core.pending_reads.pop(reading.ids[0], None)
     first = reading.backlog
     assert first is not None
     ready = [b for b in dict.fromkeys([first, *reading.others]) if b.reading == reading.token]
-    found = placed(core, reading, rows, first)
+    found = rows_by_segment(core, reading, rows, first)
     for b in ready:
         b.reading = 0
         accept(core, b, found, now)
-        take_in(core, b, now)
+        fill_window(core, b, now)
     return ready
 
 
@@ -199,7 +199,7 @@ def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]],
                     retry_later(core, b, now)
                     return
             if id not in b.parts and segment.id in b.owed:
-                b.at_hand += part.size
+                b.fetched_bytes += part.size
                 b.parts[id] = part
             b.fetched = id
 
@@ -275,7 +275,7 @@ def retry_later(core: Core, b: Backlog, now: i64) -> ReadRetry:
     return retry
 
 
-def placed(
+def rows_by_segment(
     core: Core, reading: Reading, rows: list[ReadRow], b: Backlog | None
 ) -> list[tuple[Segment, dict[int, Part]]]:
     """Group the rows by segment, leaving out segments that were settled meanwhile. ``b`` is the queue that reads."""
@@ -288,11 +288,11 @@ def placed(
     return out
 
 
-def take_in(core: Core, b: Backlog, now: i64) -> bool:
-    """Into the window what comes next for this queue, as far as it is at hand; True when there was something."""
+def fill_window(core: Core, b: Backlog, now: i64) -> bool:
+    """Move the next slice of fetched messages into the window; return True if there were any."""
     before = len(b.ram)
     most = before + SLICE
-    flying = b.held.seqs() if b.held.highest > b.loaded else NONE
+    inflight = b.held.seqs() if b.held.highest > b.loaded else NONE
     while (segment := current(core, b)) is not None:
         id = b.read_to + 1
         part = b.parts.get(id) or core.unpacked.found.get(id)
@@ -305,23 +305,23 @@ def take_in(core: Core, b: Backlog, now: i64) -> bool:
             if len(b.ram) >= most or not has_room(core, b):
                 return True
             b.part_at += 1
-            take_one(core, b, e, flying)
+            take_one(core, b, e, inflight)
         if b.parts.pop(id, None) is not None:
-            b.at_hand -= part.size
+            b.fetched_bytes -= part.size
         b.read_to = id
         b.part = None
         if part.damaged:
-            segment.damaged = True  # nothing joins it any more
+            segment.damaged = True  # prevents further merges
         if segment.damaged and id == segment.upto:
             lost(core, b, segment, NONE, now)
     return len(b.ram) > before
 
 
-def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
+def take_one(core: Core, b: Backlog, e: Entry, inflight: set[int]) -> None:
     m = e.message
     if m.seq <= b.loaded:
         return
-    if (flying and m.seq in flying) or (b.ahead and m.seq in b.ahead):
+    if (inflight and m.seq in inflight) or (b.ahead and m.seq in b.ahead):
         b.loaded = m.seq
         return
     again = b.restored.pop(m.seq, None) if b.restored else None
@@ -336,7 +336,7 @@ def take_one(core: Core, b: Backlog, e: Entry, flying: set[int]) -> None:
 
 def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
     """Drop the expired messages in these segments; what is in flight stays."""
-    for segment, parts in placed(core, reading, rows, None):
+    for segment, parts in rows_by_segment(core, reading, rows, None):
         if has_unreadable(parts):
             segment.expires = now + 10 * RETRY_MS_MAX
             core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)

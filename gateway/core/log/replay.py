@@ -1,7 +1,7 @@
-"""A new APPLICATION session that begins with the earliest message that the log still has for it.
+"""Replay: a new APPLICATION session starts at the earliest matching message in the log.
 
-When its first SUBSCRIBE is on disk, the log is read once to count what is its own there; then it reads on like any
-other that has come back. After a crash the counting begins again behind its cursor.
+After its first SUBSCRIBE is committed, the log is scanned once to count its messages. It then drains like any resumed
+session. After a crash, counting restarts at its cursor.
 """
 
 from typing import Final
@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import Subscription
 from gateway.core.log.deferred_write import commit_all
-from gateway.core.log.readahead import READ_BYTES, has_unreadable, placed, request, retry_later, target_of
+from gateway.core.log.readahead import READ_BYTES, has_unreadable, request, retry_later, rows_by_segment, target_of
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import HISTORY, Core, Reading
 from gateway.core.model.log_row import Part
@@ -23,7 +23,7 @@ COUNT: Final = "count"  # the reason of such a read
 
 
 def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> None:
-    """Its first SUBSCRIBE; nothing was queued for it yet."""
+    """Start the replay at the session's first SUBSCRIBE, while its queue is empty."""
     h = b.history
     assert h is not None
     if not filters:
@@ -36,12 +36,12 @@ def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> No
     core.apps.histories[b] = True
     commit_all(core)  # deferred writes belong to the history too
     b.cursor = 0
-    reach_back(b)
+    rewind_to_cursor(b)
     core.dirty_session(s)
     core.wait(HISTORY, None, s, 0, b"")
 
 
-def reach_back(b: Backlog) -> None:
+def rewind_to_cursor(b: Backlog) -> None:
     b.live = False
     b.loaded = b.cursor
     b.read_to = 0
@@ -49,34 +49,34 @@ def reach_back(b: Backlog) -> None:
 
 
 def resume(core: Core, now: i64) -> None:
-    """At the start: those that were not through with it."""
+    """Restart unfinished replays at start-up."""
     for b in list(core.apps.histories):
         h = b.history
         assert h is not None
         h.counting = True
-        reach_back(b)
+        rewind_to_cursor(b)
         count(core, b, now)
 
 
 def count(core: Core, b: Backlog, now: i64) -> None:
-    """All of the time before is on disk now."""
+    """Start counting, once all earlier messages are on disk."""
     h = b.history
     if h is None or b.ended:
         return
     found = [one for one in [*core.log.segments.values(), *core.log.replayable.values()] if one.committed]
-    h.left = sorted([one for one in found if one.first < h.end and one.last > b.cursor], key=place)
+    h.left = sorted([one for one in found if one.first < h.end and one.last > b.cursor], key=segment_id)
     for segment in h.left:
-        segment.pending += 1  # it stays until it is counted
+        segment.pending += 1  # pinned until it is counted
         core.log.reactivate(segment)
     core.log.sort()
-    go_on(core, b)
+    read_next_segments(core, b)
 
 
-def place(segment: Segment) -> int:
+def segment_id(segment: Segment) -> int:
     return segment.id
 
 
-def go_on(core: Core, b: Backlog) -> None:
+def read_next_segments(core: Core, b: Backlog) -> None:
     h = b.history
     assert h is not None
     size: i64 = 0
@@ -94,11 +94,11 @@ def go_on(core: Core, b: Backlog) -> None:
 
 
 def counted(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> bool:
-    """The answer of the read; True when all is counted and the session may read on."""
+    """Handle a completed read; return True when counting is finished."""
     h = b.history
     if b.ended or h is None:
         return False
-    for segment, parts in placed(core, reading, rows, None):
+    for segment, parts in rows_by_segment(core, reading, rows, None):
         if has_unreadable(parts):
             retry = core.read_errors.retries.get(b)
             if retry is None or not retry.local or segment.id in b.owed:
@@ -110,7 +110,7 @@ def counted(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
                 count_part(core, b, h, id, part)
         h.left.remove(segment)
         unpin(core, segment, now)
-    go_on(core, b)
+    read_next_segments(core, b)
     return not h.counting
 
 
@@ -120,13 +120,13 @@ def count_part(core: Core, b: Backlog, h: History, id: int, part: Part) -> None:
         if m.seq <= b.cursor or m.seq in b.ahead or m.seq in b.restored or target_of(e.targets, b.sid) is not None:
             continue
         if id not in b.gaps and h.target(m, b.sid) is not None:
-            owe(b, part.segment, m.size)
+            add_pending(b, part.segment, m.size)
     if part.damaged:
         part.segment.damaged = True
-        core.alarms.append(f"segment {id} of the log is damaged: nobody can begin with it")
+        core.alarms.append(f"segment {id} of the log is damaged: it cannot be replayed in full")
 
 
-def owe(b: Backlog, segment: Segment, size: i64) -> None:
+def add_pending(b: Backlog, segment: Segment, size: i64) -> None:
     b.owed[segment.id] = b.owed.get(segment.id, 0) + 1
     segment.pending += 1
     b.count += 1

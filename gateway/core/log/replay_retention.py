@@ -1,4 +1,4 @@
-"""How much of the log stays after everybody has it: for who begins with the earliest, within bytes, age and budget."""
+"""Size, age and quota limits for the settled segments that are retained for replay."""
 
 from typing import Final
 
@@ -7,11 +7,11 @@ from mypy_extensions import i64
 from gateway.core.log.segments import delete
 from gateway.core.model.broker_state import Core
 
-SHARE: Final = 90  # percent of the budget that the store may fill before this goes: it must never hold publishers back
+SHARE: Final = 90  # percent of the quota above which they are deleted, so that they never cause backpressure
 
 
 def trim(core: Core, now: i64) -> None:
-    """Once a second: the oldest go first."""
+    """Delete the oldest segments beyond the limits."""
     log = core.log
     if not log.replayable:
         return

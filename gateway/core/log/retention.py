@@ -1,6 +1,6 @@
-"""What an APPLICATION has not read and is not to be kept any longer falls off its log, counted.
+"""Retention: drop and count an APPLICATION's unread messages beyond its size or age limit.
 
-Looked at once a second, the oldest first; what is in flight stays. Others that need the same messages keep them.
+The check runs once a second, oldest first. Inflight messages and other queues are not affected.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ from mypy_extensions import i64
 from gateway.core.base.counters import RETENTION
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log.durable_queue import drop_entry
-from gateway.core.log.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, placed, request
+from gateway.core.log.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, request, rows_by_segment
 from gateway.core.log.segments import unread
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
@@ -26,14 +26,13 @@ def trim(core: Core, now: i64) -> None:
             begin(core, s, now)
 
 
-def held(s: Session) -> i64:
-    """Bytes of all its queues."""
+def backlog_bytes(s: Session) -> i64:
     return sum([b.bytes for b in s.backlogs()])
 
 
 def begin(core: Core, s: Session, now: i64) -> None:
-    """Ask for the oldest segments that hold too much, or for too long, of the queue that has the oldest of all."""
-    over: i64 = held(s) - s.max_bytes if s.max_bytes else 0
+    """Read the segments beyond the limits, from the queue that has the oldest message."""
+    over: i64 = backlog_bytes(s) - s.max_bytes if s.max_bytes else 0
     if over <= 0 and not s.max_age_ms:
         return
     chosen: list[Segment] = []
@@ -54,23 +53,23 @@ def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -
     """Return up to ``most`` bytes of the queue's oldest segments: enough for ``over`` bytes of its messages, and
     those written ``before`` that time. Segments with only inflight messages are left out.
     """
-    flying: dict[int, int] = {}
+    inflight: dict[int, int] = {}
     for d in b.held:
         segment = d.message.segment
         if segment is not None:
-            flying[segment.id] = flying.get(segment.id, 0) + 1
+            inflight[segment.id] = inflight.get(segment.id, 0) + 1
     oldest: list[Segment] = []
     size: i64 = 0
     for id, owed in b.owed.items():
         segment = core.log.segments.get(id)
         if segment is None or not segment.committed:
             break
-        n: i64 = owed - flying.get(id, 0)
+        n: i64 = owed - inflight.get(id, 0)
         if n <= 0:
             continue
         if over <= 0 and segment.time >= before:
             break
-        over -= b.bytes * n // b.count  # about; each message is looked at when it is read
+        over -= b.bytes * n // b.count  # an estimate; exact sizes are known after the read
         oldest.append(segment)
         size += segment.bytes
         if size >= most:
@@ -83,15 +82,15 @@ def too_old(s: Session, segment: Segment, now: i64) -> bool:
 
 
 def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
-    """The answer of the read: drop what is still too much, and look again."""
+    """Handle a completed read: drop the excess, then check again."""
     s = b.session
     assert s is not None
     s.trimming = False
     if b.ended:
         return
     before: i64 = b.count
-    for segment, parts in placed(core, reading, rows, b):
-        over: i64 = held(s) - s.max_bytes if s.max_bytes else 0
+    for segment, parts in rows_by_segment(core, reading, rows, b):
+        over: i64 = backlog_bytes(s) - s.max_bytes if s.max_bytes else 0
         if too_old(s, segment, now):
             over = EVERYTHING
         if over <= 0 or has_unreadable(parts):
@@ -99,7 +98,7 @@ def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
         drop_oldest(core, b, segment, parts, over, RETENTION, now)
     n = before - b.count
     if n:
-        core.log_lines.append(f"unread messages of {s.client_id} fell off its log: {n}")
+        core.log_lines.append(f"unread messages of {s.client_id} dropped by retention: {n}")
         begin(core, s, now)
 
 
@@ -126,7 +125,7 @@ def drop_oldest(
 
 
 def is_next(core: Core, b: Backlog, id: int) -> bool:
-    """Whether this is what would be read ahead next."""
+    """Tell whether this row is the next one to be read ahead."""
     if b.live:
         return False
     for other in b.owed:

@@ -1,7 +1,7 @@
-"""Segments of the log in RAM: small neighbours are one there, and what several queues read is unpacked once.
+"""The life cycle of log segments: merging, shared decoding and deletion.
 
-On disk each commit has a segment of its own, a part of the one in RAM. Small commits would else cost more in RAM
-than on disk: a segment and an entry in each queue for a handful of messages.
+Each commit is one row on disk. Small adjacent rows are merged into one segment in RAM, since a segment and an entry per
+queue would otherwise cost more than their few messages.
 """
 
 from typing import Final
@@ -17,13 +17,13 @@ from gateway.core.model.session import Backlog
 NO_RECORDS: Final = pack_segment_records([], 0, [])
 RECORD_BYTES: Final = 6  # that a record adds to its message, at least
 ROW_BYTES: Final = 40  # that a row adds to its records, at least
-JOIN_BYTES: Final = 65_536  # of a segment that others join; it leaves the disk as a whole
-JOIN_MS: Final = 10_000  # between its first part and its last: so much older is its first than its age says
-UNPACKED_BYTES: Final = 1_048_576  # packed, of the parts that are held unpacked
+JOIN_BYTES: Final = 65_536  # largest merged segment; it is deleted as a whole
+JOIN_MS: Final = 10_000  # longest time span of a merged segment, and thus the error of its age
+UNPACKED_BYTES: Final = 1_048_576  # serialized size of the cache of decoded rows
 
 
-def fits(core: Core, before: Segment, segment: Segment) -> bool:
-    """Whether a segment may become a part of the one before it."""
+def can_merge(core: Core, before: Segment, segment: Segment) -> bool:
+    """Tell whether a segment may be merged into the previous one."""
     most: i64 = JOIN_BYTES
     budget: i64 = core.limits.store_bytes_max
     if budget:
@@ -46,11 +46,11 @@ def absorb(before: Segment, segment: Segment) -> None:
     before.pending += segment.pending
 
 
-def join(core: Core, open: Commit, segment: Segment) -> Segment:
-    """The segment of this commit is on disk: the one that stands for it from now on."""
+def merge(core: Core, open: Commit, segment: Segment) -> Segment:
+    """Merge a committed segment into the previous one if possible; return the segment that holds it."""
     before = core.log.newest
     core.log.set_newest(segment)
-    if before is None or not fits(core, before, segment):
+    if before is None or not can_merge(core, before, segment):
         return segment
     if core.log.segments.get(before.id) is not before and not core.log.reactivate(before):
         return segment
@@ -72,7 +72,7 @@ def join(core: Core, open: Commit, segment: Segment) -> Segment:
 
 
 def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlog | None) -> Part:
-    """What was read under this id; held while others than ``b`` need it."""
+    """Wrap a row that was read, and cache it if queues other than ``b`` need it."""
     known = core.unpacked.found.get(id)
     if known is not None:
         return known
@@ -87,16 +87,16 @@ def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlo
 def unpin(core: Core, segment: Segment, now: i64) -> None:
     segment.pending -= 1
     if segment.pending == 0:
-        settle(core, segment, now)
+        retire(core, segment, now)
 
 
 def unread(after: int, segment: Segment) -> range:
-    """The parts behind this stored id."""
+    """Return the segment's row ids above ``after``."""
     return range(max(segment.id, after + 1), segment.upto + 1)
 
 
-def settle(core: Core, segment: Segment, now: i64) -> None:
-    """Nobody is owed anything from it: once on disk it is deleted, or held back for who begins with the earliest."""
+def retire(core: Core, segment: Segment, now: i64) -> None:
+    """Delete a committed segment that no queue needs, or retain it for replay."""
     if not segment.committed or segment.id not in core.log.segments:
         return
     core.log.remove(segment)
@@ -111,11 +111,11 @@ def delete(core: Core, segment: Segment, now: i64) -> None:
     core.commit.dead.extend(range(segment.id, segment.upto + 1))
     core.commit.freed += segment.bytes
     core.quota.log_bytes -= segment.bytes
-    core.lazy(now)
+    core.commit_lazily(now)
 
 
 def written(core: Core, open: Commit, now: i64) -> None:
-    """The commit is on disk."""
+    """Update the log after a successful commit."""
     core.log.committed(open.number)
     core.nodes.ids_end = max(core.nodes.ids_end, open.ids_end)
     segment = open.segment
@@ -124,8 +124,8 @@ def written(core: Core, open: Commit, now: i64) -> None:
     segment.committed = True
     core.quota.log_bytes += segment.bytes
     if segment.pending or core.limits.log_keep_bytes:
-        segment = join(core, open, segment)
+        segment = merge(core, open, segment)
     if segment.pending == 0:
-        settle(core, segment, now)
+        retire(core, segment, now)
     elif segment.expires:
         core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)

@@ -1,6 +1,6 @@
-"""A disk without room for messages: they wait in the open commit, and all else goes on without them.
+"""Submit commits to the store. After a failed write, postpone the messages and commit the rest without them.
 
-What is acknowledged, who connects and what can be deleted needs hardly any room, and it is what makes room again.
+Acknowledgements, connects and deletes need almost no space, and they are what frees space again.
 """
 
 from typing import Final
@@ -8,7 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
-from gateway.core.log.group_commit import answer, close, pack, position, prune, rows, sid_of
+from gateway.core.log.group_commit import close, offset_of, pack, prune, schedule_puback, sid_of, snapshot_state
 from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
@@ -19,9 +19,9 @@ RETRY_MS: Final = 500
 
 
 def waiting_bytes(core: Core) -> i64:
-    """What is in RAM on its way to the disk."""
-    flying = core.flying
-    return core.commit.bytes + (flying.bytes if flying is not None else 0)
+    """Return the uncommitted bytes."""
+    committing = core.committing
+    return core.commit.bytes + (committing.bytes if committing is not None else 0)
 
 
 def disk_behind(core: Core) -> bool:
@@ -50,7 +50,7 @@ def no_room(core: Core) -> bool:
 
 def take_batch(core: Core, now: i64) -> Batch | None:
     """The next batch for the store, or None; called only when the store is idle."""
-    open = core.flying
+    open = core.committing
     if open is not None:
         if now < open.retry_at:
             return None
@@ -65,34 +65,34 @@ def take_batch(core: Core, now: i64) -> Batch | None:
         if not lazy and not [w for w in open.waiters if not needs_message(w)]:
             return None
         fresh = Commit(open.number + 1)
-        hand_on(core, open, fresh)
+        move_messages(core, open, fresh)
     else:
         close(core, open, now)
         if open.idle() and not lazy and not open.counts_drops:
-            open.urgent = False  # all that it was for has been acknowledged meanwhile
+            open.urgent = False  # all of its messages were acknowledged meanwhile
             open.acks.clear()
             return None
         fresh = Commit(open.number + 1)
     open.measure = core.quota.used_bytes + open.bytes > core.limits.store_bytes_max // 2
-    core.flying = open
+    core.committing = open
     core.commit = fresh
-    rows(core, open, now)
-    left_out(core)
+    snapshot_state(core, open, now)
+    mark_incomplete_rows(core)
     open.submitted = True
     open.since = now
     return pack(open)
 
 
-def put_off(core: Core, open: Commit, now: i64) -> None:
-    """The store did not take this commit with its messages: now it goes without them."""
+def postpone_messages(core: Core, open: Commit, now: i64) -> None:
+    """Prepare a failed commit to be retried without its messages."""
     core.health.stall(now + RETRY_MS)
     unwritten = {int(m.seq) for m in open.messages}
-    take_back(core, open)
-    hand_on(core, open, core.commit)
+    undo_segment(core, open)
+    move_messages(core, open, core.commit)
     for sid, row in open.cursors.items():
         if sid < LANE and sid not in core.group_by_sid:
             open.cursors[sid] = without_messages(core, core.by_sid.get(sid), row, unwritten)
-    left_out(core)
+    mark_incomplete_rows(core)
 
 
 def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[int]) -> bytes:
@@ -106,8 +106,8 @@ def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[i
     return pack_state(state)
 
 
-def carries(open: Commit) -> bool:
-    """Whether it has what can wait for room."""
+def can_postpone(open: Commit) -> bool:
+    """Tell whether the commit has data that can be postponed."""
     for kept in (open.retained, open.bridge):
         for data in kept.values():
             if data is not None:
@@ -118,8 +118,8 @@ def carries(open: Commit) -> bool:
     return bool(open.messages or open.acks)
 
 
-def take_back(core: Core, open: Commit) -> None:
-    """The segment that was made of its messages is none: each is again as before."""
+def undo_segment(core: Core, open: Commit) -> None:
+    """Undo the segment of a failed commit and mark its messages unwritten."""
     segment = open.segment
     if segment is None:
         return
@@ -131,17 +131,17 @@ def take_back(core: Core, open: Commit) -> None:
                 prune(core, b)
     for m in open.messages:
         m.segment = None
-        still_owed(core, m)
+        recount_targets(core, m)
     core.log.remove(segment)
     core.quota.sparse.pop(segment.id, None)
-    open.dead.append(segment.id)  # a sync that failed may have left it on disk all the same
+    open.dead.append(segment.id)  # a failed sync may still have written it
     open.segment = None
     open.records = []
     open.sets = {}
 
 
-def still_owed(core: Core, m: Message) -> None:
-    """Count again who has not settled it."""
+def recount_targets(core: Core, m: Message) -> None:
+    """Recount the targets that have not settled the message."""
     seq: int = m.seq
     gone: list[int] = []
     for t in m.targets:
@@ -152,13 +152,13 @@ def still_owed(core: Core, m: Message) -> None:
     m.missing = len(m.targets) - len(gone)
     m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())  # perhaps with its whole queue
     if m.missing == 0:
-        answer(core, m)
+        schedule_puback(core, m)
 
 
-def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
-    """Messages go to the next commit with all that must not be on disk, or said, before them."""
-    heavy = carries(open)
-    fresh.messages = sorted([*open.messages, *fresh.messages], key=position)
+def move_messages(core: Core, open: Commit, fresh: Commit) -> None:
+    """Move the messages to the next commit, with all rows and responses that must not precede them."""
+    heavy = can_postpone(open)
+    fresh.messages = sorted([*open.messages, *fresh.messages], key=offset_of)
     fresh.acks = [*open.acks, *fresh.acks]
     fresh.staged = [*open.staged, *fresh.staged]
     fresh.bytes += open.bytes
@@ -166,15 +166,15 @@ def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
         fresh.waits_since = open.waits_since
     fresh.urgent = True
     fresh.counts_drops = fresh.counts_drops or open.counts_drops
-    hand_on_rows(open.retained, fresh.retained)
-    hand_on_rows(open.bridge, fresh.bridge)
-    # published with a message that waits now: that and the end of its own waiting are one transaction
+    move_rows(open.retained, fresh.retained)
+    move_rows(open.bridge, fresh.bridge)
+    # publishing a delayed message and deleting its row are one transaction
     open.delayed.update(fresh.delayed)
     fresh.delayed = open.delayed
     open.delayed = {}
     if (fresh.retained or fresh.bridge or fresh.delayed) and not fresh.lazy_at:
         fresh.lazy_at = core.health.stall_at
-    if heavy:  # and so with a will
+    if heavy:  # likewise for a will
         for client_id, will in list(open.wills.items()):
             if will is None:
                 del open.wills[client_id]
@@ -196,7 +196,7 @@ def hand_on(core: Core, open: Commit, fresh: Commit) -> None:
     open.waits_since = 0
 
 
-def hand_on_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) -> None:
+def move_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) -> None:
     for key, data in list(held.items()):
         if data is not None:
             del held[key]
@@ -205,7 +205,7 @@ def hand_on_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) 
 
 
 def needs_message(w: Waiter) -> bool:
-    """The first sending of a QoS 2 delivery whose message is not on its way to the disk; what reads all that is."""
+    """Tell whether a waiter depends on postponed messages: a staged QoS 2 send, or a replay."""
     s = w.session
     if w.kind == HISTORY or w.kind == REPLAYED:
         return True
@@ -215,8 +215,8 @@ def needs_message(w: Waiter) -> bool:
     return d is not None and d.state == STAGED and d.message.segment is None
 
 
-def left_out(core: Core) -> None:
-    """Sessions whose rows had to leave something out are written again with the messages."""
+def mark_incomplete_rows(core: Core) -> None:
+    """Mark the sessions whose rows omitted postponed state, to rewrite them with the messages."""
     if core.health.stall_at:
         for s in core.by_sid.values():
             if s.durable and waits_for_messages(core, s):
@@ -231,9 +231,9 @@ def waits_for_messages(core: Core, s: Session) -> bool:
     )
 
 
-def worked(core: Core, whole: bool) -> None:
-    """The store did what it was asked: trouble is over when that was ``whole``, or when no message waits any more."""
-    if core.health.error_since and (whole or not carries(core.commit)):
+def clear_error(core: Core, whole: bool) -> None:
+    """Clear the store error after a ``whole`` commit, or once no message is postponed."""
+    if core.health.error_since and (whole or not can_postpone(core.commit)):
         core.health.recovered()
         core.retry = True
-        core.alarms.append("the store works again")
+        core.alarms.append("store writes have recovered")

@@ -1,4 +1,4 @@
-"""Everything the core holds, in one object that the verbs work on; and what the next commit will carry."""
+"""The root of the broker's state (``Core``), and the contents of a commit."""
 
 from heapq import heappush
 from typing import Final, final
@@ -10,7 +10,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.topics import Trie
-from gateway.core.model.client_history import Seen
+from gateway.core.model.client_history import ClientHistory
 from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, PendingAck, Segment
@@ -26,25 +26,25 @@ from gateway.core.model.uplink_state import Uplinks
 from gateway.core.model.write_coalescer import FlushCache
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
 
-# what is done when a commit is on disk
+# actions that wait for a commit
 SEND: Final = 0  # bytes to a client
-CONNACKED: Final = 1  # the CONNACK of a client may leave
-STAGED_SEND: Final = 2  # the first sending of a QoS 2 delivery
+CONNACKED: Final = 1  # send the CONNACK
+STAGED_SEND: Final = 2  # first transmission of a QoS 2 delivery
 RELEASE: Final = 3  # PUBREL of a QoS 2 delivery
 IDS: Final = 4  # packet ids up to ``value`` may be used
 RETAINED: Final = 5  # retained messages for the new subscriptions of a session
-HISTORY: Final = 6  # all of the time before a session that begins with the earliest is on disk
+HISTORY: Final = 6  # start counting a replay
 REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
 
-# a crash sends over an uplink again what its row does not say: that is written after so many messages, or in a second
-LOOSE_MAX: Final = 16
-LOOSE_MS: Final = 5  # but not more often
+# A crash makes an uplink resend from its checkpoint, which is written after this many messages or one second.
+CHECKPOINT_ACKS: Final = 16
+CHECKPOINT_MS: Final = 5  # minimum interval between checkpoints
 
 # timers
 SESSION_END: Final = 0
 WILL: Final = 1
 SEGMENT_EXPIRED: Final = 2
-PACED: Final = 3  # a client has room under its rate limit again
+PACED: Final = 3  # a rate-limited client may publish again
 
 
 @final
@@ -59,7 +59,7 @@ class Waiter:
 
 @final
 class Commit:
-    """What gathers for one transaction."""
+    """The changes collected for one transaction."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -70,8 +70,8 @@ class Commit:
         self.bytes: i64 = 0
         self.acks: list[PendingAck] = []
         self.waiters: list[Waiter] = []
-        self.staged: list[Message] = []  # may leave when it is on disk
-        self.ids_end: int = 0  # ingest ids below it may then be given
+        self.staged: list[Message] = []  # may be sent only after this commit
+        self.ids_end: int = 0  # reserves the ingest ids below it
         self.sessions: dict[int, tuple[int, str, int, int, int]] = {}
         self.gone: list[int] = []
         self.dirty_sessions: list[Session] = []
@@ -91,18 +91,18 @@ class Commit:
         self.measure: bool = False
         self.counters: list[tuple[int, str, int]] = []
         self.meta: dict[str, int | str] = {}
-        self.waits_since: i64 = 0  # gateway ms since when acknowledgements wait for a store in trouble
+        self.waits_since: i64 = 0  # when acknowledgements began to wait for a failing store
         self.retry_at: i64 = 0
-        self.submitted: bool = False  # in the store's hands
-        self.since: i64 = 0  # gateway ms, last since when
-        self.hangs: bool = False  # it has been for long
-        self.whole: bool = True  # not without its messages
+        self.submitted: bool = False  # to the store
+        self.since: i64 = 0  # time of the last submission
+        self.hangs: bool = False  # submitted long ago, without a result
+        self.whole: bool = True  # False if its messages were postponed
         self.urgent: bool = False
-        self.drained: i64 = 0  # what its row of the engine's writer says of ``EngineState.drained``, 0 = it has none
-        self.lazy_at: i64 = 0  # gateway ms by which it is due though nobody waits, 0 = nothing in it
+        self.drained: i64 = 0  # the ``EngineState.drained`` that it checkpoints, 0 = none
+        self.lazy_at: i64 = 0  # its deadline when it is not urgent, 0 = none
 
     def idle(self) -> bool:
-        """Nobody waits for it: no message, and no acknowledgement that is not done already."""
+        """Tell whether no message or pending response depends on this commit."""
         if self.segment is not None or self.waiters or self.wills or self.delayed or self.sessions or self.gone:
             return False
         for a in self.acks:
@@ -113,22 +113,22 @@ class Commit:
 
 @final
 class Reading:
-    """A read of segments on behalf of a queue, or to give up what is in them."""
+    """A pending read of segments, to refill a queue or to drop messages."""
 
     def __init__(self, backlog: Backlog | None, segments: list[Segment], first: int, reason: str) -> None:
-        """Parts below ``first`` are left out."""
+        """Skip the rows below ``first``."""
         self.backlog = backlog
-        self.others: list[Backlog] = []  # that wait for the same
+        self.others: list[Backlog] = []  # queues that share this read
         self.segments = segments
         self.ids: list[int] = [id for s in segments for id in range(max(s.id, first), s.upto + 1)]
-        self.reason = reason  # of the drops, when it is to give up
+        self.reason = reason  # the purpose or drop reason; "" = read-ahead
         self.token: int = 0
         self.size: i64 = 0  # bytes to evict from each queue in ``others``
 
 
 @final
 class ReadRetry:
-    """The backoff of a queue whose next row cannot be read; times in gateway ms."""
+    """The backoff of a queue whose next row cannot be read; times in monotonic ms."""
 
     def __init__(self, now: i64) -> None:
         self.since = now
@@ -144,16 +144,16 @@ class ReadErrors:
         self.gapped: dict[Backlog, bool] = {}  # queues with gaps, the next to be retried first
         self.closing: bool = False  # a recovered gap waits for the commit of its copies
         self.recovering: bool = False  # a gap is being read
-        self.failed_at: i64 = 0  # gateway ms of the last error, 0 = the alarm is off
+        self.failed_at: i64 = 0  # monotonic ms of the last error, 0 = the alarm is off
 
 
 @final
-class Unpacked:
-    """Parts of the log that several queues are about to need, by stored id, the oldest first."""
+class RowCache:
+    """A FIFO cache of decoded log rows that several queues need, by stored id."""
 
     def __init__(self) -> None:
         self.found: dict[int, Part] = {}
-        self.bytes: i64 = 0  # packed
+        self.bytes: i64 = 0  # serialized
 
     def add(self, id: int, part: Part, most: i64) -> None:
         self.found[id] = part
@@ -168,25 +168,25 @@ class Unpacked:
 
 @final
 class Drain:
-    """How fast a queue gets shorter; messages per second, averaged over some seconds."""
+    """Moving averages of a queue's drain, in messages per second."""
 
     def __init__(self, now: i64, settled: i64, count: i64) -> None:
         self.at = now
         self.settled = settled
         self.count = count
-        self.rate: float = -1.0  # taken by the client; below 0 = not measured yet
-        self.shrinks: float = 0.0  # the same less what came meanwhile
+        self.rate: float = -1.0  # consumed; negative = not measured yet
+        self.shrinks: float = 0.0  # consumed minus arrived
 
 
 @final
 class Applications:
-    """Sessions that their client rules, or their queues, ask to look at from time to time."""
+    """The sessions that need periodic work."""
 
     def __init__(self) -> None:
-        self.bounded: dict[Session, bool] = {}  # whose unread messages may fall off
+        self.bounded: dict[Session, bool] = {}  # with a retention limit
         self.paced: dict[Session, int] = {}  # throttled by their drain rate until this time
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
-        self.histories: dict[Backlog, bool] = {}  # that began with the earliest and are not through with it
+        self.histories: dict[Backlog, bool] = {}  # with an unfinished replay
 
 
 @final
@@ -196,7 +196,7 @@ class Memory:
     def __init__(self) -> None:
         self.held: i64 = 0  # inflight messages and queue windows, at the last audit (memory_limit.py)
         self.tight: bool = False  # more than half of the limit was in use lately
-        self.tight_at: i64 = 0  # gateway ms
+        self.tight_at: i64 = 0  # monotonic ms
         self.traffic: i64 = 0  # received and read since that audit
         self.progress: dict[Session, int] = {}  # acknowledgements so far of the sessions that lagged then
         self.unflushed: i64 = 0  # put into output buffers since the driver last wrote them
@@ -214,23 +214,23 @@ class RouteCache:
 
 @final
 class Delayed:
-    """Messages that are published later; the disk has the same."""
+    """The in-memory copy of the stored delayed messages."""
 
     def __init__(self) -> None:
-        self.rows: dict[int, bytes] = {}  # packed, by id
-        self.order: list[tuple[int, int]] = []  # heap of (gateway ms, id)
-        self.bytes: i64 = 0  # packed
+        self.rows: dict[int, bytes] = {}  # serialized, by id
+        self.order: list[tuple[int, int]] = []  # heap of (monotonic ms, id)
+        self.bytes: i64 = 0  # serialized
         self.next_id: int = 1
 
 
 @final
-class Door:
-    """Who comes in, and how fast it may go on."""
+class Admission:
+    """Pending authentications and the broker-wide publish rate limit."""
 
     def __init__(self) -> None:
-        self.asking: list[Client] = []  # whether they may come in
-        self.asked: i64 = 0  # so many have, ever
-        self.meter: Meter | None = None  # of what all clients publish
+        self.pending: list[Client] = []  # waiting for authentication
+        self.asked: i64 = 0  # total number of requests
+        self.meter: Meter | None = None
 
 
 @final
@@ -239,7 +239,7 @@ class Core:
         self.limits = limits
         self.trie = Trie()
         self.priorities = Priorities(limits.mqueue_priorities, limits.mqueue_default_priority == "highest")
-        self.tables: list[int] = []  # positions in the log at which the priorities changed
+        self.tables: list[int] = []  # log offsets at which the priorities changed
         self.retained = Retained()
         self.ledger = Ledger()
         self.sessions: dict[str, Session] = {}
@@ -247,15 +247,15 @@ class Core:
         self.groups: dict[str, Group] = {}
         self.group_by_sid: dict[int, Group] = {}
         self.clients: dict[Client, bool] = {}
-        self.seen: dict[str, Seen] = {}  # by client id, who came last at the end
+        self.seen: dict[str, ClientHistory] = {}  # by client id, most recently connected last
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
-        self.sends: list[Client] = []  # this and the next four are for the driver
-        self.flush: FlushCache | None = None  # while the direct or the device path gathers
-        self.door = Door()
+        self.sends: list[Client] = []  # connections that the driver must write or close
+        self.flush: FlushCache | None = None  # set while writes are coalesced
+        self.admission = Admission()
         self.resumed: list[Client] = []
-        self.parked: dict[Client, bool] = {}  # whose PUBLISHes are paused
-        self.waiting: i64 = 0  # bytes in RAM for slow clients: queues of memory sessions, what sockets did not take
+        self.paused_clients: dict[Client, bool] = {}  # whose PUBLISHes are paused
+        self.waiting: i64 = 0  # bytes in RAM for slow clients: in-memory queues and unsent output
         self.reads: list[tuple[int, list[int]]] = []
         self.log_lines: list[str] = []
         self.alarms: list[str] = []
@@ -263,13 +263,13 @@ class Core:
         self.next_sid: int = 1
         self.next_token: int = 1
         self.commit = Commit(1)
-        self.flying: Commit | None = None  # handed to the store
-        self.moved: dict[Session, bool] = {}  # something was settled there that no commit has written yet
-        self.moved_at: i64 = 0  # gateway ms since when
-        self.unpacked = Unpacked()
+        self.committing: Commit | None = None  # the commit in progress
+        self.moved: dict[Session, bool] = {}  # cursors that advanced since their last checkpoint
+        self.moved_at: i64 = 0  # when the first of them did
+        self.unpacked = RowCache()
         self.read_errors = ReadErrors()
         self.readings: dict[int, Reading] = {}
-        self.coming: dict[int, Reading] = {}  # by the first id, those of queues that read ahead
+        self.pending_reads: dict[int, Reading] = {}  # pending read-aheads by first row id
         self.needed: dict[int, Segment] = {}  # stored ids to be read at the start
         self.apps = Applications()
         self.nodes = Nodes()
@@ -279,27 +279,27 @@ class Core:
         self.feeding: dict[Session, bool] = {}  # that have retained messages to come
         self.quota = Quota()
         self.memory = Memory()
-        self.alarmed: dict[str, int] = {}  # subject -> gateway ms of its last alarm
+        self.alarmed: dict[str, int] = {}  # subject -> monotonic ms of its last alarm
         self.health = StoreHealth()
         self.sent_loads: list[tuple[Session, int, int, int]] = []  # QoS 2 in flight, to be read at the start
         # at the start: (queue, stored id) where the cursor stands inside the row -> its messages for that queue
-        self.half: dict[tuple[Backlog, int], int] = {}
-        self.wake_at: i64 = 0  # something is due earlier than the last tick said; 0 = not
-        self.told: i64 = 0  # gateway ms at which the driver will look again, 0 = it has not been told
-        self.timers: list[tuple[int, int, int]] = []  # (gateway ms, kind, sid or segment id)
-        self.timers_max: int = 64  # above it those that no longer mean anything are dropped
+        self.partial_rows: dict[tuple[Backlog, int], int] = {}
+        self.wake_at: i64 = 0  # a deadline earlier than the last tick returned; 0 = none
+        self.tick_at: i64 = 0  # time of the driver's next tick, 0 = unknown
+        self.timers: list[tuple[int, int, int]] = []  # (monotonic ms, kind, sid or segment id)
+        self.timers_max: int = 64  # stale timers are swept above this count
         self.started: i64 = now
         self.checked_at: i64 = now
         self.sys_at: i64 = now
         self.counters_at: i64 = now
         self.seed = seed
         self.stopping: bool = False
-        self.retry: bool = False  # parked clients may be able to go on
-        self.watches: list[Watch] = []  # of who probes a client
-        self.answering: list[Client] = []  # whose acknowledgements leave at the end of the turn
+        self.retry: bool = False  # paused publishers may be able to continue
+        self.watches: list[Watch] = []  # active device probes
+        self.answering: list[Client] = []  # have acknowledgements to send in this loop iteration
 
     def touch(self, c: Client) -> None:
-        """This client has something to send or is to be closed."""
+        """Schedule the connection for writing or closing."""
         if not c.in_sends:
             c.in_sends = True
             self.sends.append(c)
@@ -317,32 +317,31 @@ class Core:
             self.resumed.append(c)
 
     def pause(self, c: Client, cause: i64) -> Paused:
-        """The PUBLISH at hand cannot be taken yet; backpressure.py keeps it."""
+        """Pause the current PUBLISH; backpressure.py buffers it."""
         paused = c.paused
         if paused is None:
             paused = Paused()
             c.paused = paused
-            self.parked[c] = True
+            self.paused_clients[c] = True
         paused.cause = cause
         return paused
 
-    def answer_later(self, c: Client, data: bytes) -> None:
-        """With the open commit; who has too many answers to come is read no further."""
+    def send_after_commit(self, c: Client, data: bytes) -> None:
+        """Send a response after the open commit. Too many pending responses pause reads."""
         self.commit.urgent = True
-        self.answer_with(self.commit, c, data)
+        self.send_after(self.commit, c, data)
 
-    def answer_with(self, commit: Commit, c: Client, data: bytes) -> None:
-        """With one that may be on its way already."""
+    def send_after(self, commit: Commit, c: Client, data: bytes) -> None:
+        """Send a response after the given commit, which may be in progress."""
         commit.waiters.append(Waiter(SEND, c, None, 0, data))
         c.gate.response_deferred()
 
-    def answered(self, c: Client) -> None:
-        """One of these is done."""
+    def response_sent(self, c: Client) -> None:
         if c.gate.response_sent():
             self.resumed.append(c)
 
     def high(self) -> i64:
-        """Unsent bytes above which a connection is congested; less for each where too many wait for all."""
+        """Return the high watermark for unsent bytes, which is lower under memory pressure."""
         most: i64 = self.limits.waiting_bytes_max
         high: i64 = self.limits.out_high_bytes
         return high // 16 if most and (self.waiting + self.memory.held) * 2 > most else high
@@ -355,7 +354,7 @@ class Core:
         self.wake(at)
 
     def sweep_timers(self) -> None:
-        """Drop those that no longer mean anything: what they were for has ended or was put off."""
+        """Remove the timers whose subject has ended or was rescheduled."""
         alive: set[tuple[int, int, int]] = set()
         for entry in self.timers:
             at, kind, id = entry
@@ -373,17 +372,17 @@ class Core:
         self.timers_max = 2 * len(alive) + 64
 
     def wake(self, at: i64) -> None:
-        if self.told and at >= self.told:
+        if self.tick_at and at >= self.tick_at:
             return
         if self.wake_at == 0 or at < self.wake_at:
             self.wake_at = at
 
-    def in_trouble(self, now: i64) -> bool:
-        """The store has failed for longer than publishers are held."""
+    def store_timed_out(self, now: i64) -> bool:
+        """Tell whether the store has failed for longer than publishers are kept waiting."""
         return self.health.error_since != 0 and now - self.health.error_since >= self.limits.error_hold_ms
 
-    def lazy(self, now: i64) -> None:
-        """Something waits that nobody waits for."""
+    def commit_lazily(self, now: i64) -> None:
+        """Schedule a commit within ``lazy_commit_ms``; no acknowledgement depends on it."""
         if not self.commit.lazy_at:
             self.commit.lazy_at = now + self.limits.lazy_commit_ms
             self.wake(self.commit.lazy_at)
@@ -394,7 +393,7 @@ class Core:
             self.commit.dirty_sessions.append(s)
 
     def dirty_backlog(self, b: Backlog) -> None:
-        """Its row is the row of its session or group, or its own."""
+        """Mark the row that holds this queue's cursor for the next commit."""
         s = b.session
         if s is not None and s.backlog is b:
             self.dirty_session(s)
@@ -402,10 +401,10 @@ class Core:
             b.dirty = True
             self.commit.dirty_backlogs.append(b)
 
-    def moved_on(self, b: Backlog, now: i64) -> None:
-        """Something was settled there. The row of a session can wait: a crash before that costs a repetition.
+    def cursor_advanced(self, b: Backlog, now: i64) -> None:
+        """Note that a cursor advanced. A session's checkpoint can wait, since a crash only causes duplicates.
 
-        QoS 2 makes the session dirty as well. Where the two have rows of their own they must be written together.
+        A queue with its own row is marked at once, to be written together with its session's QoS 2 state.
         """
         s = b.session
         if s is None or s.backlog is not b:
@@ -414,19 +413,18 @@ class Core:
         if s.uplink is not None or s is self.engine.writer:
             if s.uplink is None:
                 self.engine.drained += 1
-            s.loose += 1
-            if s.loose >= LOOSE_MAX:
-                self.fasten(s, now)
+            s.acks_since_checkpoint += 1
+            if s.acks_since_checkpoint >= CHECKPOINT_ACKS:
+                self.schedule_checkpoint(s, now)
                 return
         if not self.moved:
             self.moved_at = now
         self.moved[s] = True
 
-    def fasten(self, s: Session, now: i64) -> None:
-        """The session's row is to be on disk soon, though nobody waits for it."""
-        due = max(now, s.fastened_at + LOOSE_MS)
-        s.loose = 0
-        s.fastened_at = due
+    def schedule_checkpoint(self, s: Session, now: i64) -> None:
+        due = max(now, s.checkpoint_at + CHECKPOINT_MS)
+        s.acks_since_checkpoint = 0
+        s.checkpoint_at = due
         self.dirty_session(s)
         if not self.commit.lazy_at or self.commit.lazy_at > due:
             self.commit.lazy_at = due
@@ -446,7 +444,7 @@ class Core:
             self.quota.wills.used += cost
 
     def will_row(self, client_id: str, packed: bytes | None) -> None:
-        """A stored will; removing one that was never stored writes nothing."""
+        """Store or delete a will; deleting one that was never stored writes nothing."""
         if packed is None and client_id not in self.stored_wills:
             return
         self.count_will(client_id, packed)

@@ -1,7 +1,6 @@
-"""What a client id was seen to do, for those who ask whether its flows are buffered: kept after it has left.
+"""Per-client history for the doctor, retained after the client disconnects.
 
-Noted at CONNECT, SUBSCRIBE, the end of a connection, and at the first PUBLISH of a topic after subscriptions changed
-(when its route is looked up): a message on a known route costs nothing here.
+It is updated at CONNECT, SUBSCRIBE, disconnect and on route cache misses, so a PUBLISH on a cached route costs nothing.
 """
 
 from typing import Final, final
@@ -10,45 +9,45 @@ from mypy_extensions import i64
 
 from gateway.mqtt.packets import V5, Connect, Publish
 
-CLIENTS_MAX: Final = 4096  # those that came longest ago go first
-# topics and filters that are remembered: any client can make up names, and leave
-NAMES_MAX: Final = 200  # of one client; of others only that there are some
-NAMES_MIN: Final = 5  # of one, however many clients there are
-NAMES_ALL: Final = 20_000  # they share these; those who came first keep what they have
+CLIENTS_MAX: Final = 4096  # the least recently connected are evicted
+# limits on recorded topics and filters, which clients can invent freely
+NAMES_MAX: Final = 200  # per client
+NAMES_MIN: Final = 5  # per client, however many there are
+NAMES_ALL: Final = 20_000  # shared by all; names already recorded stay
 NAME_CHARS_MAX: Final = 256
-QUARREL_MS: Final = 60_000
+TAKEOVER_MS: Final = 60_000
 
 # bits of a topic: the QoS at which it was published
 AT_QOS: Final = (1, 2, 4)
 
 
 @final
-class Seen:
-    """One client id; times in gateway ms, ``expiry_s`` -1 = it asked for none."""
+class ClientHistory:
+    """The history of one client id. ``expiry_s`` is -1 if it requested none."""
 
     def __init__(self, client_id: str) -> None:
         self.client_id = client_id
         self.peer: str = ""
         self.user: str = ""
         self.version: int = 0
-        self.assigned: bool = False  # the id is the broker's
+        self.assigned: bool = False  # the broker assigned the id
         self.clean: bool = False
         self.keep_alive_s: int = 0
         self.expiry_s: int = -1
         self.max_packet: int = 0
         self.came_at: i64 = 0
         self.left_at: i64 = 0  # 0 = it is connected
-        self.matched: i64 = 0  # messages for its session until it came, or left
+        self.matched: i64 = 0  # the session's count at the last connect or disconnect
         self.connects: int = 0
-        self.quarrels: int = 0  # a connection with its id took the place of one that was not QUARREL_MS old
-        self.rival: str = ""  # address of the last one that lost it so
-        self.silences: int = 0  # connections that ended by the keep alive
-        self.asked: dict[str, int] | None = None  # filters of this connection and what the SUBACK said
-        self.asked_more: bool = False  # there are others
+        self.takeovers: int = 0  # takeovers of a connection younger than TAKEOVER_MS
+        self.rival: str = ""  # address of the last such connection
+        self.timeouts: int = 0  # keep-alive timeouts
+        self.asked: dict[str, int] | None = None  # filter -> SUBACK code, for this connection
+        self.asked_more: bool = False  # ``asked`` is truncated
         self.topics: dict[str, int] | None = None  # published, with the bits of their QoS
-        self.topics_more: bool = False  # there are others
-        self.message_expiry_s: int = -1  # the shortest that it gave a message
-        self.largest: int = 0  # of these messages, bytes on the wire
+        self.topics_more: bool = False  # ``topics`` is truncated
+        self.message_expiry_s: int = -1  # the shortest seen
+        self.largest: int = 0  # frame size in bytes
 
     def came(self, p: Connect, peer: str, assigned: bool, matched: i64, now: i64) -> None:
         self.peer = peer
@@ -72,9 +71,9 @@ class Seen:
         self.matched = matched
 
     def taken(self, rival: str, now: i64) -> None:
-        """The next connection takes the id away from one from ``rival``: soon after it came, or since it is dead."""
-        if now - self.came_at < QUARREL_MS:
-            self.quarrels += 1
+        """Record a takeover of the connection from ``rival``; an old one is assumed to have been dead."""
+        if now - self.came_at < TAKEOVER_MS:
+            self.takeovers += 1
             self.rival = rival
 
     def subscribed(self, filter: str, reason: int, most: int) -> None:
@@ -89,7 +88,6 @@ class Seen:
         asked[filter] = reason
 
     def published(self, topic: str, p: Publish, most: int) -> None:
-        """A route was looked up for this message."""
         topics = self.topics
         if topics is None:
             topics = {}
@@ -104,16 +102,16 @@ class Seen:
             self.message_expiry_s = p.expiry
 
 
-def names_each(known: dict[str, Seen]) -> int:
-    """How many names of one client are remembered, as many as there are now."""
+def names_each(known: dict[str, ClientHistory]) -> int:
+    """Return the current per-client limit on recorded names."""
     return max(NAMES_MIN, min(NAMES_MAX, NAMES_ALL // max(1, len(known))))
 
 
-def remember(known: dict[str, Seen], client_id: str) -> Seen:
-    """The one of this id, as the newest; too many: the one that came longest ago is forgotten."""
+def remember(known: dict[str, ClientHistory], client_id: str) -> ClientHistory:
+    """Get or create a client's history, with LRU eviction."""
     seen = known.pop(client_id, None)
     if seen is None:
-        seen = Seen(client_id)
+        seen = ClientHistory(client_id)
         if len(known) >= CLIENTS_MAX:
             del known[next(iter(known))]
     known[client_id] = seen

@@ -1,4 +1,4 @@
-"""What is known of an engine that keeps the log of the APPLICATIONs in place of the store here (docs/engines.md)."""
+"""The state of an engine: an external log (NATS or Kafka) that replaces the local store for APPLICATIONs."""
 
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -9,21 +9,19 @@ from gateway.core.base.topics import matches
 if TYPE_CHECKING:
     from gateway.core.model.session import Client, Session
 
-ENGINE_ID: Final = (
-    "$engine"  # of the session whose cursor on the log here is the engine's; no client may come in with it
-)
+ENGINE_ID: Final = "$engine"  # client id of the session that writes to the engine; refused for clients
 
 # kinds of events
 KNOWN: Final = "known"  # at the start: an APPLICATION with these filters, not connected
-OPENED: Final = "opened"  # it has come; ``fresh``: it wants nothing of what was before
-FILTERS: Final = "filters"  # they are these from now on
+OPENED: Final = "opened"  # it connected; ``fresh``: with Clean Start
+FILTERS: Final = "filters"  # its filters changed
 CLOSED: Final = "closed"  # its connection has ended
-ENDED: Final = "ended"  # its session has; ``fresh``: wherever it is known
+ENDED: Final = "ended"  # its session ended; ``fresh``: on all gateways
 
 
 @final
 class EngineEvent:
-    """Something about an APPLICATION that the engine must hear of, in its order."""
+    """A change of an APPLICATION's session, reported to the engine in order."""
 
     def __init__(self, kind: str, client_id: str, filters: list[str], fresh: bool) -> None:
         self.kind = kind
@@ -33,7 +31,7 @@ class EngineEvent:
 
 
 class Arrived(NamedTuple):
-    """A message from the engine for one APPLICATION, at its position there; ``deadline`` in gateway ms, 0 = never."""
+    """A message from the engine for one APPLICATION; ``deadline`` is in monotonic ms, 0 = never."""
 
     position: int
     topic: bytes
@@ -46,16 +44,16 @@ class Arrived(NamedTuple):
 
 @final
 class EngineState:
-    """Of the core; ``on`` is False where the log is the one in the store."""
+    """``on`` is False when APPLICATIONs read from the local store."""
 
     def __init__(self) -> None:
         self.on: bool = False
         self.capture: list[str] = []
         self.writer: Session | None = None
         self.client: Client | None = None  # of the writer, while the engine takes messages
-        self.drained: i64 = 0  # messages of the store here that the engine has
-        self.recorded: i64 = 0  # of these: a crash does not give them again
-        self.news: bool = False  # that has changed
+        self.drained: i64 = 0  # locally stored messages that the engine has acknowledged
+        self.recorded: i64 = 0  # the checkpointed part of ``drained``
+        self.news: bool = False  # ``recorded`` has changed
         self.events: list[EngineEvent] = []
         self.settled: list[tuple[str, int]] = []  # client id, position
 
@@ -67,7 +65,7 @@ class EngineState:
         return False
 
     def tell(self, kind: str, client_id: str, filters: list[str], fresh: bool = False) -> None:
-        """One about the same filters takes the place of the last."""
+        """Queue an event; consecutive FILTERS events of one client are coalesced."""
         events = self.events
         if kind == FILTERS and events and events[-1].kind == FILTERS and events[-1].client_id == client_id:
             events.pop()

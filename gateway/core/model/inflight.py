@@ -1,4 +1,4 @@
-"""Inflight deliveries, tracked per session (``Inflight``) and per durable queue (``Held``)."""
+"""Inflight deliveries, tracked per session (``Inflight``) and per durable queue (``QueueInflight``)."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, final
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
 
 # states of an outgoing QoS 1/2 delivery
 WAITING: Final = 0
-STAGED: Final = 1  # QoS 2: packet id chosen, on its way to the disk
+STAGED: Final = 1  # QoS 2: the packet id awaits its commit
 SENT: Final = 2
-RELEASING: Final = 3  # QoS 2: PUBREC received, its record on its way to the disk
+RELEASING: Final = 3  # QoS 2: the received PUBREC awaits its commit
 RELEASED: Final = 4  # QoS 2: PUBREL sent
 
-SPARE: Final = 64  # settled ones behind one that is not, before they are taken out
+SPARE: Final = 64  # entries settled out of order before the list is compacted
 
 
 @final
@@ -83,13 +83,13 @@ class Inflight:
 
 
 @final
-class Held:
-    """A queue from which the settled go when they come to its front: most are settled in order."""
+class QueueInflight:
+    """A durable queue's inflight deliveries in send order. Removal is lazy, as most are settled in order."""
 
     def __init__(self) -> None:
         self._items: Fifo[Delivery] = Fifo()
         self._live: i64 = 0
-        self.highest: i64 = 0  # no position in flight is above it
+        self.highest: i64 = 0  # upper bound of the inflight offsets
 
     def __len__(self) -> int:
         return self._live
@@ -107,7 +107,7 @@ class Held:
         self._items.append(d)
 
     def settle(self, d: "Delivery") -> bool:
-        """It is in flight no longer; True when it was the first."""
+        """Remove a delivery; return True if it was the first."""
         items = self._items
         first = items.head() is d
         d.held = False
@@ -121,7 +121,7 @@ class Held:
         return first
 
     def give_back(self, d: "Delivery") -> None:
-        """It may be added again."""
+        """Remove a delivery at once, so that it can be added again."""
         if d.held:
             d.held = False
             self._live -= 1
@@ -139,7 +139,6 @@ class Held:
         return False
 
     def seqs(self) -> set[int]:
-        """Their positions in the log."""
         found: set[int] = set()
         for d in self._items:
             if d.held:
@@ -147,7 +146,7 @@ class Held:
         return found
 
     def lowest(self, end: i64) -> i64:
-        """The first position, ``end`` when that comes before it or nothing is in flight."""
+        """Return the lowest inflight offset, at most ``end``."""
         low = end
         for d in self._items:
             if d.held:

@@ -1,4 +1,4 @@
-"""What is stored of the log under one id, unpacked as far as somebody has read."""
+"""One stored row of the log, decoded lazily."""
 
 from typing import final
 
@@ -41,7 +41,7 @@ class Part:
         self._reader = reader
 
     def entry(self, at: i64) -> Entry | None:
-        """By its place; None behind the last that can be read."""
+        """Return the record at an index; None after the last readable one."""
         while at >= len(self._entries):
             if not self._next():
                 return None
@@ -54,7 +54,7 @@ class Part:
         return self._entries
 
     def all(self) -> list[Entry] | None:
-        """None when some of it cannot be read."""
+        """Return all records, or None if any is unreadable."""
         found = self.intact()
         return None if self.damaged or self.unreadable else found
 

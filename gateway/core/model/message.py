@@ -1,4 +1,4 @@
-"""An application message on its way: what was published, its place in the log, and the bytes made of it so far."""
+"""Application messages, their log segments and pending acknowledgements."""
 
 from typing import TYPE_CHECKING, Final, final
 
@@ -14,11 +14,10 @@ if TYPE_CHECKING:
 
 @final
 class Segment:
-    """A stretch of the message log, and how many deliveries still need it: one commit's worth, or that of several small
-    ones (segments.py), stored under the ids ``id``..``upto``.
+    """A range of the log: one commit, or several small ones (segments.py), stored as the rows ``id``..``upto``.
 
-    Ids grow with the commits. Positions are ``first``..``last``, with gaps: messages held back
-    (see deferred_write.py) may come in a later segment or never. For one queue positions grow from segment to segment.
+    The offsets ``first``..``last`` can have gaps, since a deferred write lands in a later segment or is skipped. For
+    any one queue, offsets increase across segments.
     """
 
     def __init__(self, id: int) -> None:
@@ -26,7 +25,7 @@ class Segment:
         self.upto = id
         self.first: int = 0
         self.last: int = 0
-        self.time: int = 0  # gateway ms of its last commit: all in it is at least so old
+        self.time: int = 0  # monotonic ms of its last commit
         self.since: int = 0  # of its first one
         self.committed: bool = False
         self.pending: int = 0  # deliveries not settled yet
@@ -34,15 +33,15 @@ class Segment:
         self.messages: int = 0
         self.holes: int = 0  # bit n: compaction has deleted the row ``id + n``
         self.damaged: bool = False
-        self.expires: int = 0  # gateway ms by which all of it has expired; 0 = never
+        self.expires: int = 0  # monotonic ms by which all of it has expired; 0 = never
 
 
-NOBODY: Final[list["Target"]] = []  # one for all: a list is set as a whole
+NOBODY: Final[list["Target"]] = []  # shared empty list; never mutated
 
 
 @mypyc_attr(acyclic=True)
 class PendingAck:
-    """An acknowledgement to a publisher that waits for the disk or for those before it."""
+    """An acknowledgement to a publisher that waits for a commit or for earlier acknowledgements."""
 
     def __init__(self, client: "Client", type: int, packet_id: int) -> None:
         self.client = client
@@ -55,7 +54,10 @@ class PendingAck:
 @mypyc_attr(acyclic=True, free_list_len=1)
 @final
 class Message(PendingAck):
-    """``deadline`` is in gateway ms (0 = never expires); ``seq`` is its position in the log (0 = memory only)."""
+    """A published message. It doubles as its own pending PUBACK, which saves an allocation.
+
+    ``deadline`` is in monotonic ms (0 = never expires); ``seq`` is its log offset (0 = memory only).
+    """
 
     def __init__(
         self,
@@ -76,28 +78,28 @@ class Message(PendingAck):
         self.retain = retain
         self.props = props  # encoded, forwardable, without length
         self.deadline = deadline
-        self.size: i64 = len(topic) + len(payload) + len(props)  # bytes, what counts against the limits of queues
+        self.size: i64 = len(topic) + len(payload) + len(props)  # bytes counted against queue limits
         self.single: bool = False  # a copy in the log for one session alone
         self.seq: i64 = 0
         self.segment: Segment | None = None  # set when it goes to the store
-        # what it still needs before that
+        # state until it is written
         self.targets = NOBODY  # the durable ones
-        self.key: bytes = b""  # the same, packed
-        self.missing: i64 = 0  # of them, how many have neither acknowledged nor ended
+        self.key: bytes = b""  # ``targets``, serialized
+        self.missing: i64 = 0  # targets that have neither acknowledged nor ended
         self.gone: list[int] | None = None  # sids of the others
-        self.answers: bool = False  # its publisher waits: it is its own pending PUBACK, ``client`` is set
+        self.answers: bool = False  # its publisher, ``client``, waits for the PUBACK
         self.dropped: bool = False  # by a queue, so its PUBACK waits until that count is on disk
         self.abandoned: bool = False  # its publisher was refused after write errors: it never enters the log
-        self.until: i64 = 0  # gateway ms to which its insert is held back
-        self.waits: bool = False  # it may not leave before its commit
-        self.promised: bool = False  # a will or a delayed one: nobody is there to be told that it cannot be kept
+        self.until: i64 = 0  # deadline of its deferred write
+        self.waits: bool = False  # must not be sent before its commit
+        self.promised: bool = False  # has no publisher that could be refused (will, delayed message)
         # of an ingested Sparkplug message
-        self.received: i64 = 0  # UTC ms, 0 = it was not
+        self.received: i64 = 0  # UTC ms, 0 = not ingested
         self.tail: i64 = 0  # see ingest_properties.py
         self._middle: bytes = b""
 
     def middle(self) -> bytes:
-        """The encoded properties as they are in a PUBLISH of 5.0 that adds none."""
+        """Return the cached property block for an MQTT 5 PUBLISH without per-subscriber properties."""
         if not self.props and not self.received:
             return b"\x00"
         if not self._middle:
@@ -105,7 +107,7 @@ class Message(PendingAck):
         return self._middle
 
     def forwarded(self) -> bytes:
-        """The properties that go along: the publisher's, and the envelope."""
+        """Return the publisher's properties and the ingest properties."""
         if self.received:
             return self.props + envelope(self.seq, self.received, self.tail)
         return self.props

@@ -1,4 +1,4 @@
-"""What a client under watch does, kept until who probes it asks."""
+"""Events captured from a probed client, buffered until the probe fetches them."""
 
 from typing import Final, final
 
@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.model.session import Client
 from gateway.mqtt.packets import PUBLISH, Connect, Packet, Publish
 
-BYTES_MAX: Final = 16_777_216  # of payloads that wait to be asked for
+BYTES_MAX: Final = 16_777_216  # of buffered frames
 
 # kinds of Seen
 CONNECTED: Final = 0
@@ -18,7 +18,7 @@ REFUSED: Final = 3
 
 @final
 class Seen:
-    """One thing that the client did; ``connection`` counts from 1 for each watch."""
+    """One captured event; ``connection`` counts from 1 for each watch."""
 
     def __init__(
         self, kind: int, at: int, connection: int, connect: Connect | None, topic: bytes, publish: Publish | None
@@ -33,7 +33,7 @@ class Seen:
 
 @final
 class Watch:
-    """Of the client with this id, or with a will on this topic: a device may take a new id each time."""
+    """Selects a client by id or by will topic, since a device may use a new id for each connection."""
 
     def __init__(self, client_id: str, will_topic: bytes) -> None:
         self.client_id = client_id
@@ -43,7 +43,7 @@ class Watch:
         self.refuse: bool = False
         self.seen: list[Seen] = []
         self.bytes: i64 = 0
-        self.missed: int = 0  # not noted, because what was seen was not fetched
+        self.missed: int = 0  # not captured because the buffer was full
 
     def fits(self, client_id: str, p: Connect) -> bool:
         if self.client_id and client_id == self.client_id:
@@ -55,7 +55,6 @@ class Watch:
         self.seen.append(Seen(kind, at, self.connection, connect, b"", None))
 
     def packet(self, c: Client, p: Packet, now: int) -> None:
-        """One that came; only a PUBLISH says something."""
         if p.type != PUBLISH or self.client is not c:
             return
         assert isinstance(p, Publish)
@@ -72,7 +71,6 @@ class Watch:
             self.note(CLOSED, now)
 
     def take(self) -> list[Seen]:
-        """What was seen since it was last asked for."""
         seen = self.seen
         self.seen = []
         self.bytes = 0

@@ -55,7 +55,7 @@ class Usage:
 
 @final
 class Quota:
-    """Times are in gateway ms."""
+    """Times are in monotonic ms."""
 
     def __init__(self) -> None:
         self.used_bytes: i64 = 0  # as the store measured it

@@ -9,7 +9,7 @@ PUBLISHES_PAUSED: Final = 2  # see backpressure.py
 OUTPUT_UNREAD: Final = 4  # the client does not read its responses
 RESPONSES_PENDING: Final = 8
 
-OWED_MAX: Final = 2048  # responses of one connection that may wait for a commit
+PENDING_MAX: Final = 2048  # responses of one connection that may wait for a commit
 
 
 @final
@@ -29,10 +29,10 @@ class ReadGate:
 
     def response_deferred(self) -> None:
         self._pending += 1
-        if self._pending > OWED_MAX:
+        if self._pending > PENDING_MAX:
             self.close(RESPONSES_PENDING)
 
     def response_sent(self) -> bool:
         """Return True if reading resumes as a result."""
         self._pending -= 1
-        return self._pending <= OWED_MAX // 2 and self.open(RESPONSES_PENDING)
+        return self._pending <= PENDING_MAX // 2 and self.open(RESPONSES_PENDING)

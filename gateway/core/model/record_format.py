@@ -1,8 +1,7 @@
-"""How the log, session states, retained and delayed messages and wills are packed; the store keeps these bytes unread.
+"""Serialization of the log, session states, retained and delayed messages and wills; opaque to the store.
 
-A segment's ``targets`` say who must get how much (read at every start); its
-``records`` hold the target sets again and the messages. All integers are
-MQTT variable byte integers unless fixed-width, big endian.
+A segment's ``targets`` hold the message counts per queue and are read at every start. Its ``records`` hold the target
+sets again, and the messages. Integers are MQTT variable byte integers, or fixed-width big endian.
 """
 
 from typing import TYPE_CHECKING, Final, final
@@ -30,7 +29,7 @@ TARGET_RUN: Final = 16  # how many sids follow this one with the same options
 
 @final
 class Corrupt(Exception):
-    """A packed value that ends early or says something impossible."""
+    """A serialized value is truncated or invalid."""
 
 
 @final
@@ -101,7 +100,7 @@ def field(data: bytes) -> bytes:
 
 
 def pack_target(sid: int, qos: int, retain_as_published: bool, identifiers: list[int] | None, more: int = 0) -> bytes:
-    """``more``: as many sids behind this one get it as well, without identifiers."""
+    """Serialize a target; ``more`` consecutive sids share its options, without identifiers."""
     if more:
         return number(sid) + bytes((qos | (TARGET_RAP if retain_as_published else 0) | TARGET_RUN,)) + number(more)
     flags = qos | (TARGET_RAP if retain_as_published else 0) | (TARGET_IDS if identifiers else 0)
@@ -214,7 +213,7 @@ def delayed_publisher(data: bytes) -> Identity | None:
 
 
 def pack_will(w: Will, at: i64, publisher: Identity | None = None) -> bytes:
-    """``at``: gateway ms when a pending will is due, 0 while its client is connected. Delay and expiry in seconds."""
+    """``at``: monotonic ms when a pending will is due, 0 while its client is connected. Delay and expiry in seconds."""
     m = Message(w.topic, w.payload, w.qos, w.retain, w.props)
     return u64(at) + u64(w.delay) + u64(w.expiry + 1) + pack_message(m) + pack_publisher(publisher)
 
@@ -229,7 +228,7 @@ def unpack_will(data: bytes) -> tuple[Will, int]:
 
 
 def pack_delayed(at: i64, client_id: str, m: Message, publisher: Identity | None = None) -> bytes:
-    """``at``: gateway ms when it is due; ``client_id``: of its publisher."""
+    """``at``: monotonic ms when it is due; ``client_id``: of its publisher."""
     return u64(at) + field(client_id.encode()) + pack_message(m) + pack_publisher(publisher)
 
 
@@ -243,7 +242,7 @@ def unpack_delayed(data: bytes) -> tuple[int, str, Message]:
 
 @final
 class TargetSet:
-    """Messages of one commit that go to the same targets: written once, however many."""
+    """The targets shared by messages of one commit, stored once."""
 
     def __init__(self, index: int, key: bytes, targets: "list[Target]") -> None:
         self.index = varint(index)
@@ -254,7 +253,7 @@ class TargetSet:
 
 
 def pack_segment_targets(sets: list[TargetSet], first: i64, time: i64, expires: i64) -> bytes:
-    """In gateway ms: ``time`` when the segment was closed, ``expires`` when all of it has expired (0 = never)."""
+    """In monotonic ms: ``time`` when the segment was closed, ``expires`` when all of it has expired (0 = never)."""
     out = [u64(first), u64(time), u64(expires), varint(len(sets))]
     for s in sets:
         out.append(number(s.messages))
@@ -264,7 +263,7 @@ def pack_segment_targets(sets: list[TargetSet], first: i64, time: i64, expires: 
 
 
 def pack_segment_records(sets: list[TargetSet], first: i64, records: list[bytes]) -> bytes:
-    """``records``: for each message what its position adds to the last one, the index of its set, the message."""
+    """Serialize a row; ``records`` has each message's offset delta, target set index and data."""
     return b"".join([u64(first), varint(len(sets)), *[field(s.key) for s in sets], *records])
 
 
@@ -277,7 +276,7 @@ class StoredSet:
 
 
 def unpack_segment_targets(data: bytes) -> tuple[int, int, int, list[StoredSet]]:
-    """First position, time and expiry in gateway ms, and the sets. Raises Corrupt."""
+    """First position, time and expiry in monotonic ms, and the sets. Raises Corrupt."""
     r = Reader(data)
     first = r.u64()
     time = r.u64()
@@ -322,7 +321,7 @@ class SessionState:
         self.awaiting: list[int] = []
         self.user: str = ""
         self.proof: int = UNRECORDED
-        self.history: int = -1  # position at which it subscribed and reaches back from, 0 = not yet, -1 = it does not
+        self.history: int = -1  # offset at which its replay ends; 0 = not subscribed yet, -1 = no replay
         self.filters: list[tuple[str, int, int]] = []  # of that SUBSCRIBE: filter, options, identifier
 
 

@@ -1,7 +1,7 @@
-"""What a session that begins with the earliest must get of the time before it came.
+"""Select the messages for a session that replays the log.
 
-Its messages are in segments that were written for others: which of them are its own follows from its filters,
-as they were when it began. They have its positions like all others, so cursor and order need nothing more.
+They were written for other queues, so they are matched against the filters of the session's first SUBSCRIBE. They have
+ordinary log offsets, so the cursor and ordering need no special handling.
 """
 
 from typing import final
@@ -16,17 +16,17 @@ from gateway.core.model.record_format import StoredTarget
 
 @final
 class History:
-    """``end`` is the position at which it subscribed, 0 = it has not yet."""
+    """``end`` is the log offset at which the session subscribed, 0 = not yet."""
 
     def __init__(self, end: i64, filters: list[Subscription]) -> None:
         self.end = end
         self.filters = filters
-        self.left: list[Segment] = []  # still to be counted; none of them leaves the disk meanwhile
+        self.left: list[Segment] = []  # not counted yet, and pinned until then
         self.counting: bool = False
-        self.rights: Rights | None = None  # as they were then: what was counted is what is read
+        self.rights: Rights | None = None  # a snapshot, so that reading agrees with counting
 
     def target(self, m: Message, sid: int) -> StoredTarget | None:
-        """How the message goes to the session, None = not at all."""
+        """Return the delivery options for a replayed message, or None to skip it."""
         if m.seq >= self.end or m.single or m.qos == 0:
             return None
         topic = m.topic.decode()

@@ -1,4 +1,4 @@
-"""Retained messages: the last one of each topic, found by filter, gone when it expires."""
+"""The retained message store, with lookup by filter and expiry."""
 
 import heapq
 from bisect import bisect_right
@@ -70,7 +70,7 @@ class Retained:
         self._ordered: list[_Entry] = []  # with some that were removed
         self._entries: dict[str, _Entry] = {}
         self._root: _Level = _Level()
-        # (deadline, topic); one that no longer agrees with the message held is passed over
+        # heap of (deadline, topic); stale entries are skipped
         self._deadlines: list[tuple[int, str]] = []
 
     def __len__(self) -> int:
@@ -89,7 +89,7 @@ class Retained:
         return disk - entry.disk, size - entry.message.size
 
     def set(self, topic: str, message: Message, stored: bool = True) -> Message | None:
-        """Keeps a message as the topic's last; the one that it replaces comes back."""
+        """Retain a message; return the one that it replaces."""
         entry = self._entries.get(topic)
         old: Message | None = None
         self._order += 1
@@ -126,7 +126,7 @@ class Retained:
     def _push_deadline(self, deadline: int, topic: str) -> None:
         heapq.heappush(self._deadlines, (deadline, topic))
         if len(self._deadlines) > 2 * len(self._entries) + 64:
-            # a topic set again and again would pile up deadlines that no longer count
+            # repeated updates of a topic would accumulate stale entries
             self._deadlines = []
             for entry in self._entries.values():
                 if entry.message.deadline > 0:
@@ -134,7 +134,6 @@ class Retained:
             heapq.heapify(self._deadlines)
 
     def remove(self, topic: str) -> Message | None:
-        """Lets the topic's message go; None if there was none."""
         entry = self._entries.pop(topic, None)
         if entry is None:
             return None
@@ -238,7 +237,7 @@ class Retained:
         return [level for name, level in self._root.children.items() if not name.startswith("$")]
 
     def expired(self, now_ms: int) -> list[str]:
-        """Removes the messages whose deadline (gateway ms) has come and returns their topics, earliest first."""
+        """Remove the expired messages and return their topics, earliest first."""
         gone: list[str] = []
         while self._deadlines and self._deadlines[0][0] <= now_ms:
             deadline, topic = heapq.heappop(self._deadlines)

@@ -1,6 +1,6 @@
-"""The state of the core: connections, sessions, shared groups, durable queues and what is on its way between them.
+"""State classes for connections, sessions, shared groups, routes and durable queues.
 
-Plain objects that know each other; what happens to them is in the modules named after the verbs.
+A delivery is "settled" once it is acknowledged or dropped. A "sid" is the stored id of a session, group or queue.
 """
 
 from typing import Final, final
@@ -13,8 +13,8 @@ from gateway.core.base.identity import PASSWORD, UNRECORDED
 from gateway.core.base.token_bucket import DrainLimit, Meter
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import Uplink
-from gateway.core.model.client_history import Seen
-from gateway.core.model.inflight import WAITING, Held, Inflight
+from gateway.core.model.client_history import ClientHistory
+from gateway.core.model.inflight import WAITING, Inflight, QueueInflight
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, PendingAck, Segment
 from gateway.core.model.packet_ids import PacketIds
@@ -28,7 +28,7 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish, Will
 
-AHEAD_MAX: Final = 4096  # positions settled out of order before those that say nothing any more are looked for
+AHEAD_MAX: Final = 4096  # offsets settled out of order before ``Backlog.ahead`` is pruned
 
 # why a PUBLISH is paused
 COMMIT: Final = 1  # the next commit will make room
@@ -41,8 +41,8 @@ DEVICE: Final = 1
 APPLICATION: Final = 2
 BATCH_MAX: Final = 200  # PUBLISHes and PUBRELs of one batch of an APPLICATION
 
-LANE: Final = 1_099_511_627_776  # a durable queue of a rank has the sid of its session and so many times its number
-ZERO: Final = 256  # added to that number for its QoS 0
+LANE: Final = 1_099_511_627_776  # a priority queue's sid is its session's sid + LANE * priority
+ZERO: Final = 256  # added to the priority for its QoS 0 queue
 
 
 @final
@@ -67,10 +67,10 @@ class Target:
         self.no_local = no_local
         self.retain_as_published = retain_as_published
         self.identifiers = identifiers
-        # a frame may be passed on as it came, if the versions agree
+        # frames can be forwarded unchanged if the versions agree
         self.plain: bool = owner is not None and not no_local and identifiers is None
         self.kept: bool = False  # QoS > 0 is queued on disk
-        self.backlog: Backlog | None = None  # there
+        self.backlog: Backlog | None = None
         if owner is not None:
             self.backlog = owner.backlog
         elif group is not None:
@@ -79,7 +79,7 @@ class Target:
 
 @final
 class Route:
-    """Where a topic leads; kept until a subscription changes."""
+    """A topic's targets, cached until a subscription changes."""
 
     def __init__(self, topic: bytes, name: str, generation: int) -> None:
         self.topic = topic
@@ -87,15 +87,15 @@ class Route:
         self.generation = generation
         self.targets: list[Target] = []
         self.groups: list[Target] = []
-        self.durable: list[Target] = []  # those of both lists that are kept
+        self.durable: list[Target] = []  # the targets and groups with a durable queue
         self.key: bytes = b""  # the packed target set of ``durable``
         self.no_local: bool = False  # some target must not get its own messages back
         self.source: Source | None = None  # of a Sparkplug topic, when the bridge is on
-        self.closed: bool = False  # to clients: the broker's own, what is published later, and what this one may not
+        self.closed: bool = False  # not routed: reserved, delayed, or denied by the ACL
         self.delayed: bool = False  # a topic under $delayed/
         self.delay_s: int = 0
-        self.onward: str = ""  # where its messages go then, "" = it is malformed
-        self.special: bool = False  # at QoS 0 too the frame cannot simply be passed on
+        self.onward: str = ""  # the delayed target topic, "" = malformed
+        self.special: bool = False  # excluded from the QoS 0 fast path
         self.renamed: bool = False  # the frame has another topic
 
     def share_targets(self, other: "Route") -> None:
@@ -118,12 +118,12 @@ class Delivery:
         self.qos = qos
         self.retain = retain
         self.identifiers = identifiers
-        self.backlog = backlog  # where it is settled, None in memory
+        self.backlog = backlog  # its durable queue, if any
         self.group: Group | None = None  # the shared group it came through
         self.state: i64 = WAITING
         self.packet_id: i64 = 0
-        self.sent_at: i64 = 0  # gateway ms of the sending on this connection, or of the PUBREL
-        self.held: bool = False  # in flight, of a durable queue
+        self.sent_at: i64 = 0  # time of the last PUBLISH or PUBREL
+        self.held: bool = False  # is in ``Backlog.held``
         self.counted: bool = False  # holds a slot of the window of this connection
 
 
@@ -144,10 +144,10 @@ class Gap:
 
 @final
 class Backlog:
-    """A durable queue: a cursor on the log. Disk holds all of it, RAM a window.
+    """A durable queue: a cursor on the log, with a window of it in RAM.
 
-    ``ram`` continues what is ``held`` (in flight); both end at position ``loaded``.
-    When ``live`` the window reaches the end of the log and a new message joins it.
+    ``held`` has the inflight deliveries and ``ram`` the next ones, up to the offset ``loaded``. While ``live``, the
+    window reaches the end of the log and new messages join it directly.
     """
 
     def __init__(self, sid: int, cursor: int) -> None:
@@ -155,40 +155,40 @@ class Backlog:
         self.cursor: i64 = cursor
         self.loaded: i64 = cursor
         self.read_to: int = 0  # id of the last segment that was read
-        self.segment: Segment | None = None  # in which it read last
+        self.segment: Segment | None = None  # the last one read
         self.ahead: set[int] = set()
         self.ahead_max: int = AHEAD_MAX
         self.owed: dict[int, int] = {}  # segment id -> deliveries not settled
-        self.held = Held()
-        self.restored: dict[int, Delivery] = {}  # QoS 2 in flight before a crash, to go out again in their place
+        self.held = QueueInflight()
+        self.restored: dict[int, Delivery] = {}  # inflight before a restart, to be retransmitted in order
         self.ram: Fifo[Delivery] = Fifo()
         self.ram_bytes: i64 = 0
         self.live: bool = True
         self.ordered: bool = True  # ``held`` is in log order and before all else
-        self.reading: int = 0  # token of the read under way
+        self.reading: int = 0  # token of the pending read
         self.parts: dict[int, Part] = {}  # that were read and are not in the window yet
-        self.at_hand: i64 = 0  # their bytes, packed
+        self.fetched_bytes: i64 = 0  # their serialized size
         self.fetched: int = 0  # id of the last of them
         self.gaps: dict[int, Gap] = {}  # by stored id; their messages are not in ``count``
         self.part: Part | None = None  # the one that is being taken in
-        self.part_at: i64 = 0  # and how much of it was
-        self.history: History | None = None  # it began with the earliest and is not through with it
+        self.part_at: i64 = 0  # index of its next record
+        self.history: History | None = None  # its unfinished replay
         self.ended: bool = False
         self.count: i64 = 0
         self.bytes: i64 = 0
         self.dirty: bool = False
-        self.outer: bool = False  # what it holds came from an engine, and is settled there
+        self.external: bool = False  # a placeholder for deliveries from an engine
         self.session: Session | None = None
         self.group: Group | None = None
 
     def at_end(self) -> bool:
-        """A call, since a refill may change it."""
+        """Return ``live`` through a call, so that mypy does not narrow it across a refill."""
         return self.live
 
     def rewind(self) -> None:
-        """What was read and is not in the window is read again."""
+        """Discard the fetched rows that are not in the window yet."""
         self.parts.clear()
-        self.at_hand = 0
+        self.fetched_bytes = 0
         self.fetched = 0
         self.part = None
 
@@ -197,13 +197,13 @@ class Backlog:
         return sum([gap.count for gap in set(self.gaps.values())]) if self.gaps else 0
 
     def unsent(self, end: i64) -> i64:
-        """The first position that has not left yet; ``end`` when all have."""
+        """Return the first unsent offset, or ``end``."""
         if self.ram:
             return self.ram.head().message.seq
         return end if self.live else self.loaded + 1
 
     def lowest(self, end: i64) -> i64:
-        """The first position that is not settled; ``end`` when all is."""
+        """Return the first unsettled offset, or ``end``."""
         low: i64 = end if self.live else self.loaded + 1
         if self.ram:
             low = min(low, self.ram.head().message.seq)
@@ -211,25 +211,25 @@ class Backlog:
 
 
 @final
-class Outer:
-    """What an APPLICATION gets from an engine in place of the log; it waits in memory."""
+class EngineReader:
+    """The state of an APPLICATION that reads from an engine; its messages are queued in memory."""
 
     def __init__(self, backlog: Backlog) -> None:
-        self.backlog = backlog  # ended as far as the log goes; its deliveries know by it where they are settled
-        self.waiting: i64 = 0  # brought and not settled
-        self.behind: bool = False  # what waits in the log goes first
+        self.backlog = backlog  # a placeholder that marks deliveries from the engine
+        self.waiting: i64 = 0  # received and not settled
+        self.behind: bool = False  # the local backlog must drain first
         self.targets: dict[bytes, Target | None] = {}  # by topic, of this generation of subscriptions
         self.generation: int = -1
 
 
 @final
-class Rank:
-    """What waits for a session under one priority, a FIFO for QoS 0 and one for the others: on disk, or in memory."""
+class PriorityQueue:
+    """A session's queues for one priority, on disk or in memory: one for QoS 0, and one for QoS 1 and 2."""
 
     def __init__(self, priority: int, weight: i64) -> None:
         self.priority = priority
-        self.weight = weight  # orders the ranks
-        self.credit: i64 = 0  # messages left of its turn in this round
+        self.weight = weight  # sort key
+        self.credit: i64 = 0  # messages left in this round
         self.backlog: Backlog | None = None
         self.zero: Backlog | None = None
         self.qos12: Fifo[Delivery] = Fifo()
@@ -237,8 +237,8 @@ class Rank:
 
 
 @final
-class Feed:
-    """What a new subscription still has to get of the retained messages; they cost no queue while they wait."""
+class RetainedCursor:
+    """A cursor over the retained messages that a new subscription has yet to receive."""
 
     def __init__(self, subscription: Subscription, scan: Scan) -> None:
         self.subscription = subscription
@@ -255,53 +255,53 @@ class Session:
         self.version: int = 4
         self.expiry_s: int = 0
         self.min_expiry_s: int = 0
-        self.deadline: i64 = 0  # gateway ms at which it ends, 0 while connected or never
+        self.deadline: i64 = 0  # monotonic ms at which it ends, 0 while connected or never
         self.subscriptions: dict[str, Subscription] = {}  # by the filter as the client wrote it
         self.groups: list[Group] = []
         self.backlog: Backlog | None = None  # a durable session has one
         self.queue = SessionQueue()
-        self.ranks: list[Rank] | None = None  # the highest first, in place of one queue for all topics
-        self.stage: int = 0  # changes of the priorities that it has behind it
+        self.ranks: list[PriorityQueue] | None = None  # highest first; None = one queue for all topics
+        self.stage: int = 0  # number of priority barriers passed
         self.inflight = Inflight()
         self.packet_ids = PacketIds()
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
-        self.awaiting_since: dict[int, int] = {}  # gateway ms; only while such ids are given up after a time
+        self.awaiting_since: dict[int, int] = {}  # their arrival times, if the PUBREL timeout is on
         self.incomplete: bool = False  # stored rows of it were lost: its client must subscribe again
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk
-        self.feeds: Fifo[Feed] = Fifo()  # retained messages that wait for room
+        self.feeds: Fifo[RetainedCursor] = Fifo()  # retained messages that wait for room
         self.fed_to: i64 = 0  # log offset of the last of them that joined its durable queue
         self.will: Will | None = None
-        self.will_at: i64 = 0  # gateway ms, 0 = not pending
-        self.slow: bool = False  # did not answer within the commit window
+        self.will_at: i64 = 0  # monotonic ms, 0 = not pending
+        self.slow: bool = False  # did not acknowledge within the commit window
         self.prompt: i64 = 0  # acknowledgements within it, in a row
         self.rate: i64 = 0  # acknowledgements per second
         self.rate_n: i64 = 0
         self.rate_at: i64 = 0
         self.matched: i64 = 0
         self.settled: i64 = 0
-        # what its client rule says while it is an APPLICATION's (client_policy.py); 0 = nothing
-        self.user: str = ""  # name of the last CONNECT: rules go by it while nobody is connected, too
+        # set by client_policy.py; 0 = no limit
+        self.user: str = ""  # from the last CONNECT; rules also use it while offline
         self.proof: int = UNRECORDED  # how ``user`` was verified
-        self.rights: Rights | None = None  # None = it may do everything
+        self.rights: Rights | None = None  # None = unrestricted
         self.max_bytes: i64 = 0
         self.max_age_ms: i64 = 0
-        self.full_bytes: i64 = 0  # that wait; above it what comes is dropped
-        self.trimming: bool = False  # a read is under way for what falls off
+        self.full_bytes: i64 = 0  # queued bytes above which new messages are dropped
+        self.trimming: bool = False  # a retention read is pending
         self.drain_rate: i64 = 0  # messages per second
         self.drain_limit: DrainLimit | None = None
-        self.uplink: Uplink | None = None  # whose session it is
-        self.loose: i64 = 0  # settled on disk, which its row does not say yet
-        self.fastened_at: i64 = 0  # gateway ms at which that was last to be written
-        self.outer: Outer | None = None  # it reads from an engine
-        self.overtakes: bool = False  # what comes now goes before what waits, where a rule of the uplink says so
+        self.uplink: Uplink | None = None
+        self.acks_since_checkpoint: i64 = 0
+        self.checkpoint_at: i64 = 0  # deadline of the last scheduled checkpoint
+        self.external: EngineReader | None = None
+        self.live_first: bool = False  # an uplink's live_first rules are in effect
 
     @property
     def durable(self) -> bool:
         return self.backlog is not None
 
     def backlogs(self) -> list[Backlog]:
-        """All that it has on disk: one queue, or one for each rank."""
+        """Return the durable queues of all priorities."""
         b = self.backlog
         if b is None:
             return []
@@ -311,7 +311,7 @@ class Session:
         return out
 
     def owed(self) -> i64:
-        """Messages of its queues on disk, those in flight included."""
+        """Count the messages in its durable queues, including inflight ones."""
         b = self.backlog
         if b is None:
             return 0
@@ -334,7 +334,7 @@ class Group:
         self.members: list[Session] = []
         self.options: dict[int, Subscription] = {}  # by the member's sid
         self.turn: int = 0
-        self.sticky: Session | None = None  # who gets everything under that strategy
+        self.sticky: Session | None = None  # the member chosen by the sticky strategy
         self.backlog: Backlog | None = None  # durable as soon as a member is
 
     def permits(self, s: Session) -> bool:
@@ -354,8 +354,8 @@ class Paused:
         self.packets: Fifo[Publish] = Fifo()
         self.bytes: i64 = 0
         self.cause: i64 = 0  # why the first one waits; 0 while it is being tried
-        self.moved_at: i64 = 0  # gateway ms at which one was last taken
-        self.due: i64 = 0  # gateway ms at which the rate limit has room
+        self.moved_at: i64 = 0  # monotonic ms at which one was last taken
+        self.due: i64 = 0  # monotonic ms at which the rate limit has room
         self.reads_on: bool = False  # the connection is read meanwhile
         self.shedding: bool = False  # the buffer is full, and further ones are discarded
         self.broken: bool = False  # one of QoS 1 or 2 was: only a new connection makes the client send it again
@@ -375,37 +375,37 @@ class Client:
         self.session: Session | None = None
         self.connect: Connect | None = None
         self.proof: int = PASSWORD  # how the driver verified the user name of its CONNECT
-        self.order: i64 = 0  # of its CONNECT among all of them
-        self.seen: Seen | None = None  # what is remembered of it, from its CONNACK on
-        self.connected: bool = False  # CONNACK is out
+        self.order: i64 = 0  # sequence number of its CONNECT
+        self.seen: ClientHistory | None = None  # set when it is admitted
+        self.connected: bool = False  # CONNACK was sent
         self.gate = ReadGate()
         self.paused: Paused | None = None  # while it is under backpressure
         self.cut_off: bool = False  # it ended under backpressure: what else arrives is counted as dropped
-        self.meter: Meter | None = None  # of its PUBLISHes, where they have a rate limit
-        self.slowed: bool = False  # it was blocked by it once
+        self.meter: Meter | None = None  # publish rate limit
+        self.slowed: bool = False  # has hit the rate limit before
         self.closing: bool = False
         self.closed: bool = False
         self.aborted: bool = False  # it is closed without waiting for its unsent bytes
         self.out = Outgoing()
         self.unwritten: Fifo[bytes] | None = None  # large pieces that the driver has not given to the socket yet
         self.unsent: i64 = 0  # bytes that the driver could not write yet
-        self.in_sends: bool = False  # already in the list of those with something to send
+        self.in_sends: bool = False  # is in ``Core.sends``
         self.congested: bool = False
-        self.behind0: bool = False  # QoS 0 waits that no other may overtake
+        self.qos0_queued: bool = False  # QoS 0 is queued and must not be overtaken
         self.path: i64 = DIRECT
-        self.gathers: bool = False  # its path has a say in when a PUBLISH leaves; else with the loop turn
-        self.buffer: i64 = 0  # direct and device: so many PUBLISHes leave together, 0 = each with its turn
-        self.waiting: i64 = 0  # PUBLISHes in ``out`` for which no flush was asked yet
+        self.coalesces: bool = False  # the flush policy decides when PUBLISHes are written
+        self.buffer: i64 = 0  # PUBLISHes coalesced per write, 0 = write in every loop iteration
+        self.waiting: i64 = 0  # unflushed PUBLISHes in ``out``
         self.in_batch: bool = False
-        self.batch: i64 = 0  # what this turn of the loop has written in batches
-        self.more: bool = False  # that is all it may
+        self.batch: i64 = 0  # packets batched in this loop iteration
+        self.more: bool = False  # the batch is full: continue after the write
         self.quick: i64 = 0  # 4 or 5: frames of this version may be appended as they are
         self.window: i64 = 0
         self.full_window: i64 = 0  # while large inflight messages narrow ``window``, else 0
         self.max_packet: i64 = 0  # the client's Maximum Packet Size, 0 = none
-        self.simple: bool = True  # no PUBLISH needs a look at size, alias or topic
-        self.mark: bytes = b""  # it is the uplink of another gateway: what it gets bears our name
-        self.remote: Remote | None = None  # the connection was dialled: what is at its other end
+        self.simple: bool = True  # PUBLISHes need no size check, alias or topic mapping
+        self.mark: bytes = b""  # our origin properties, if the peer is another gateway's uplink
+        self.remote: Remote | None = None  # set for an uplink's outbound connection
         self.aliases_in: dict[int, bytes] = {}
         self.aliases_out: dict[bytes, int] = {}
         self.alias_out_max: i64 = 0
@@ -413,13 +413,13 @@ class Client:
         self.nodes: list[Node] = []  # Sparkplug nodes that were born on it
         self.acks: Fifo[PendingAck] = Fifo()  # PUBACK, in the order of the PUBLISHes
         self.recs: Fifo[PendingAck] = Fifo()  # PUBREC
-        self.unacked: i64 = 0  # incoming QoS 1 not answered yet
-        self.kept0: i64 = 0  # the commit that has what it sent last at QoS 0 and the disk is to have
-        self.answering: bool = False  # some of ``acks`` may leave at the end of the turn
+        self.unacked: i64 = 0  # inbound QoS 1 without a PUBACK yet
+        self.qos0_commit: i64 = 0  # number of the commit with its last persisted QoS 0 message
+        self.answering: bool = False  # is in ``Core.answering``
         self.keep_alive_ms: i64 = 0
         self.heard: i64 = now
         self.opened: i64 = now
-        self.watch: object = None  # the Watch of who probes this client
+        self.watch: object = None  # the Watch of a device probe
 
     @property
     def blocked(self) -> bool:
@@ -427,16 +427,15 @@ class Client:
         return self.gate.reasons != 0
 
     def take(self) -> bytes:
-        """All bytes to write, once."""
         self.waiting = 0
         return self.out.take()
 
     def jammed(self) -> bool:
-        """Congested, gone, or its batch full; a call, since every sending may change it."""
+        """Tell whether sending must stop; every send can change this."""
         return self.congested or self.closing or self.batch >= BATCH_MAX
 
     def set_quick(self) -> None:
-        held = self.congested or self.behind0
+        held = self.congested or self.qos0_queued
         if not self.connected or self.closing or held or not self.simple:
             self.quick = 0
         else:

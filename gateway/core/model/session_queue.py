@@ -8,7 +8,7 @@ from gateway.core.base.fifo import Fifo
 
 if TYPE_CHECKING:
     from gateway.core.model.broker_state import Core
-    from gateway.core.model.session import Delivery, Rank
+    from gateway.core.model.session import Delivery, PriorityQueue
 
 
 @final
@@ -34,7 +34,7 @@ class SessionQueue:
         self._count(core, fifo, -1, -d.message.size)
         return d
 
-    def remove(self, core: "Core", ranks: "list[Rank] | None", deliveries: "list[Delivery]") -> None:
+    def remove(self, core: "Core", ranks: "list[PriorityQueue] | None", deliveries: "list[Delivery]") -> None:
         unwanted = set(deliveries)
         for fifo in self._fifos(ranks):
             for _ in range(len(fifo)):
@@ -42,14 +42,14 @@ class SessionQueue:
                 if d not in unwanted:
                     self.push(core, fifo, d)
 
-    def clear(self, core: "Core", ranks: "list[Rank] | None") -> None:
+    def clear(self, core: "Core", ranks: "list[PriorityQueue] | None") -> None:
         for fifo in self._fifos(ranks):
             fifo.clear()
         core.waiting -= self.bytes
         self.bytes = 0
         self.prioritized = 0
 
-    def _fifos(self, ranks: "list[Rank] | None") -> "list[Fifo[Delivery]]":
+    def _fifos(self, ranks: "list[PriorityQueue] | None") -> "list[Fifo[Delivery]]":
         return [self.qos0, self.qos12] + [fifo for r in ranks or [] for fifo in [r.qos0, r.qos12]]
 
     def _count(self, core: "Core", fifo: "Fifo[Delivery]", messages: i64, size: i64) -> None:

@@ -1,4 +1,4 @@
-"""Sparkplug edge nodes as their messages show them: who speaks on which topic, where in its sequence a node stands."""
+"""The state of Sparkplug edge nodes, derived from their messages: topics, births and sequence numbers."""
 
 from typing import TYPE_CHECKING, Final, final
 
@@ -19,28 +19,28 @@ NDATA: Final = 2
 DDATA: Final = 3
 NDEATH: Final = 4
 DDEATH: Final = 5
-COMMAND: Final = 6  # from here on what hosts say
+COMMAND: Final = 6  # kinds from here on are sent by hosts
 NCMD: Final = 6
 DCMD: Final = 7
 
 TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD", "DCMD")
-ALIVE_KEY: Final = "bridge.alive"  # in the store's meta: UTC ms up to which what came is on disk
-SOURCES_MAX: Final = 100_000  # topics; beyond it messages are kept as all others, but nothing is known of their nodes
+ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
+SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
 
-# what happened to a node
+# kinds of node events
 BORN: Final = 0  # ``a`` = 1: the birth repeats the bdSeq of the last death
 DIED: Final = 1
 STALE_DEATH: Final = 2  # an NDEATH of a session before this one
-EARLY: Final = 3  # data without a birth on its connection, told once until there is one
+EARLY: Final = 3  # data before a birth; reported once until the next birth
 GAP: Final = 4  # ``a`` was expected, ``b`` came
-FILLED: Final = 5  # what a gap left out has come after all
-OLD_BIRTH: Final = 6  # a birth of before the one in force
+FILLED: Final = 5  # the messages of a sequence gap arrived late
+OLD_BIRTH: Final = 6  # a birth older than the current one
 LEFT: Final = 7  # its connection is gone; ``a`` = 1: by DISCONNECT 0x00
-FORGOTTEN: Final = 8  # others needed its room
+FORGOTTEN: Final = 8  # evicted at the node limit
 
-ROOM: Final = 10  # of the nodes a tenth is forgotten at a time
-PATIENCE: Final = 1000  # names refused before it is looked again who could be forgotten
+ROOM: Final = 10  # a tenth of the nodes is evicted at a time
+PATIENCE: Final = 1000  # refused topics between two eviction attempts
 
 
 TAP_MESSAGES_MAX: Final = 200
@@ -49,7 +49,7 @@ TAP_BYTES_MAX: Final = 1_048_576
 
 @final
 class Tap:
-    """The latest messages of a node, kept while somebody looks at its values; they are numbered from 1."""
+    """A node's latest messages, numbered from 1 and buffered while its values are being viewed."""
 
     def __init__(self) -> None:
         self.number: int = 0  # of the last one
@@ -65,30 +65,29 @@ class Tap:
             self.bytes -= len(gone)
 
     def after(self, number: int) -> list[tuple[int, str, bytes]] | None:
-        """Those above that number; None when some of them are gone."""
+        """Return the messages after ``number``; None if some were already discarded."""
         wanted = self.number - number
         if wanted < 0 or wanted > len(self.messages):
             return None
         return self.messages[len(self.messages) - wanted :]
 
     def clear(self) -> None:
-        """Only what comes from now on."""
         self.messages = []
         self.bytes = 0
 
 
 @final
 class Node:
-    """An edge node, and what tells a gap from a message that came late or twice. Payload times are its own, in ms."""
+    """An edge node, with the state to tell sequence gaps from late and duplicate messages. Payload times are in ms."""
 
     def __init__(self, group: str, edge: str) -> None:
         self.group = group
         self.edge = edge
         self.key = group + "/" + edge
-        self.client: Client | None = None  # the connection that gave the birth, while it stands
-        self.speaker: Client | None = None  # the one whose data came without a birth
+        self.client: Client | None = None  # the open connection that sent the birth
+        self.speaker: Client | None = None  # the connection that sent data without a birth
         self.born: bool = False
-        self.epoch: i64 = 0  # counts the births in force
+        self.epoch: i64 = 0  # number of accepted births
         self.expected: i64 = -1  # the next sequence number, -1 = any
         self.bd_seq: i64 = -1
         self.dead_bd_seq: i64 = -1  # of the last death
@@ -97,26 +96,26 @@ class Node:
         self.heard: i64 = 0  # UTC ms of the last message that was in order
         self.early: bool = False
         self.missing: set[int] = set()  # sequence numbers that a gap left out
-        self.hashes: list[int] | None = None  # of what came at QoS > 0, by sequence number
+        self.hashes: list[int] | None = None  # of QoS 1 and 2 payloads, by sequence number
         self.epochs: list[int] = []
         self.sources: list[Source] = []
         self.tap: Tap | None = None
 
     def stays(self) -> bool:
-        """It is connected, or has a birth that others rely on."""
+        """Tell whether the node is connected or has a birth, which protects it from eviction."""
         speaker = self.speaker
         if self.born or self.client is not None or (speaker is not None and not speaker.closed):
             return True
         return any(source.births for source in self.sources)
 
     def forget(self) -> None:
-        """What came may have to come again."""
+        """Reset duplicate detection."""
         self.hashes = None
 
 
 @final
 class Source:
-    """A topic of a node or device; counts what came on it."""
+    """A topic of a node or device, with its message counters."""
 
     def __init__(self, node: Node, kind: int, topic: str, device: str) -> None:
         self.node = node
@@ -130,7 +129,7 @@ class Source:
         self.qos2: i64 = 0
         self.late: i64 = 0
         self.repeated: i64 = 0
-        self.resent: i64 = 0  # of these on a later connection
+        self.resent: i64 = 0  # duplicates on a later connection
         self.historical: i64 = 0
         self.unreadable: i64 = 0
         self.rebirth: bool = False  # of an NBIRTH: it has Node Control/Rebirth
@@ -146,9 +145,9 @@ class Source:
 
 @final
 class Birth:
-    """A birth and what it holds for: messages of its node from ingest id ``id`` on, up to the next one.
+    """A birth, valid for its node's messages from ingest id ``id`` up to the next birth.
 
-    Only the birth in force has its payload here: of those before there may be any number, and disk is cheaper than RAM.
+    Only the current birth has its payload in RAM, since there can be any number of earlier ones.
     """
 
     def __init__(self, id: int, received: int, payload: bytes) -> None:
@@ -160,7 +159,7 @@ class Birth:
 
 @final
 class Event:
-    """Something that the bridge should know of a node; ``at`` in UTC ms, ``a`` and ``b`` as the kind says."""
+    """A node event for the bridge; ``at`` is in UTC ms, and ``a`` and ``b`` depend on the kind."""
 
     def __init__(self, kind: int, node: Node, source: Source | None, at: int, a: int, b: int) -> None:
         self.kind = kind
@@ -170,7 +169,7 @@ class Event:
         self.a = a
         self.b = b
         self.client: Client | None = node.client
-        self.heard: int = node.heard  # before it
+        self.heard: int = node.heard  # before this event
 
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:
@@ -190,9 +189,7 @@ def last_heard(node: Node) -> int:
 
 @final
 class Nodes:
-    """All that were heard of, and what the core needs for them. Caps bound what a peer can make: at them those are
-    forgotten that have no birth and no connection, and none else.
-    """
+    """All tracked nodes. At the limits, only nodes without a birth and a connection are evicted."""
 
     def __init__(self) -> None:
         self.by_key: dict[str, Node] = {}
@@ -200,23 +197,23 @@ class Nodes:
         self.full: bool = False
         self._told: bool = False
         self._refused: int = PATIENCE
-        self.superseded: list[Source] = []  # birth topics with more than the birth in force
+        self.superseded: list[Source] = []  # birth topics that still have earlier births
         self.events: list[Event] = []
         self.scan = Scan()
-        # ingest ids, which are positions of the log
-        self.ids_end: i64 = 0  # those below it are never given again
+        # ingest ids, which are log offsets
+        self.ids_end: i64 = 0  # ids below it are never reused
         self.ids_wanted: i64 = 0
-        self.utc_offset_ms: i64 = 0  # UTC is gateway time and this
+        self.utc_offset_ms: i64 = 0  # UTC minus monotonic time
         self.utc_exact: bool = False  # the wall clock is synchronised
 
     def take_full(self) -> bool:
-        """Whether the caps were reached; told once."""
+        """Return True once when the limits are reached."""
         full = self.full and not self._told
         self._told = self.full
         return full
 
     def crowded(self, topic: str) -> bool:
-        """Whether there is no room for the source of this topic, and it is worth a look who could be forgotten."""
+        """Tell whether this topic exceeds the limits and an eviction attempt is due."""
         if len(self.sources) < SOURCES_MAX and len(self.by_key) < NODES_MAX:
             return False
         if not topic.startswith(NAMESPACE) or topic in self.sources:
@@ -225,7 +222,7 @@ class Nodes:
         return self._refused > PATIENCE
 
     def make_room(self) -> list[Node]:
-        """Forget those who were silent the longest; whoever keeps routes must drop them."""
+        """Evict the longest-silent nodes; the caller must invalidate cached routes."""
         self._refused = 0
         silent = [node for node in self.by_key.values() if not node.stays()]
         silent.sort(key=last_heard)
@@ -240,7 +237,7 @@ class Nodes:
         return gone
 
     def source_of(self, topic: str) -> Source | None:
-        """The source of a Sparkplug topic, new or known; None for others, and for what is beyond the caps."""
+        """Get or create the source of a Sparkplug topic; None for other topics and beyond the limits."""
         if not topic.startswith(NAMESPACE):
             return None
         known = self.sources.get(topic)

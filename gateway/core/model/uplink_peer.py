@@ -1,4 +1,4 @@
-"""The other end of a dialled connection: what topics are called there, and what it takes."""
+"""The remote broker of an uplink connection: its topic mapping and capabilities."""
 
 from typing import Final, final
 
@@ -15,7 +15,7 @@ CACHED_TOPIC_BYTES_MAX: Final = 256
 
 @final
 class Remote:
-    """Lives as long as the connection. ``origin`` is this gateway's name to others."""
+    """Per-connection state. ``origin`` is this gateway's id."""
 
     def __init__(self, login: Login, rules: list[Rule], origin: str, hops_max: int) -> None:
         self.login = login
@@ -27,24 +27,24 @@ class Remote:
         self.bare: bytes = publish_properties(self.mark, -1, 0, None) if login.version == V5 else b""
         self.qos_max: i64 = 2
         self.retains: bool = True
-        self.window: i64 = 0  # while it takes messages
-        self.there: bytes = b""  # what the topic of the message in hand is called there
-        self.received: int = 0  # messages that it has brought
-        self.present: bool = False  # it knew the session
+        self.window: i64 = 0  # inflight window when not paused
+        self.there: bytes = b""  # remote topic of the message being sent
+        self.received: int = 0  # messages
+        self.present: bool = False  # Session Present
         self.keep_alive_ms: i64 = 0
-        self.pinged: i64 = 0  # gateway ms
-        self.asked: dict[int, list[str]] = {}  # filters of SUBSCRIBEs that are not answered, by packet id
-        self.forgetting: dict[int, bool] = {}  # packet ids of UNSUBSCRIBEs that are not answered
-        self.until: i64 = 0  # gateway ms to which nothing is sent, since it refused something for now; 0 = it is sent
+        self.pinged: i64 = 0  # monotonic ms
+        self.asked: dict[int, list[str]] = {}  # filters of pending SUBSCRIBEs, by packet id
+        self.unsubscribing: dict[int, bool] = {}  # packet ids of pending UNSUBSCRIBEs
+        self.until: i64 = 0  # end of the pause after a temporary refusal, 0 = not paused
         self.pause_ms: i64 = 0
-        self.progress: i64 = 0  # what was settled when it last paused
-        self.last_word: str = ""  # why the connection ends
+        self.progress: i64 = 0  # ``Session.settled`` at the last pause
+        self.close_reason: str = ""
         self.code: int = 0  # of the remote's DISCONNECT
         self.refused: bool = False  # by CONNACK
         self._names: dict[bytes, bytes] = {}
 
     def name(self, topic: bytes) -> bytes:
-        """What a topic of here is called there; b"" when no rule covers it."""
+        """Map a local topic to the remote one; b"" if no rule covers it."""
         known = self._names.get(topic)
         if known is not None:
             return known
@@ -60,7 +60,7 @@ class Remote:
         return there
 
     def local(self, topic: str) -> str:
-        """What a topic of there is called here; "" when no rule covers it, or it would be too long."""
+        """Map a remote topic to the local one; "" if no rule covers it or the result is too long."""
         rule = rule_for(self.rules, topic, False)
         here = "" if rule is None else renamed(topic, rule.remote, rule.local)
         return here if len(here.encode()) <= 65_535 else ""

@@ -1,4 +1,4 @@
-"""Connections that were dialled, and what comes of them."""
+"""The state shared by all uplinks: connections, events and dead letters."""
 
 from typing import final
 
@@ -8,8 +8,8 @@ from gateway.core.model.session import Client, Delivery, Session
 
 
 @final
-class Dead:
-    """A message that a remote does not take; it stays in its queue until its copy in the dead letter is kept."""
+class DeadLetter:
+    """A refused message; it stays queued until its dead-letter copy is durable."""
 
     def __init__(self, session: Session, delivery: Delivery, reason: str, code: int) -> None:
         self.session = session
@@ -21,31 +21,29 @@ class Dead:
 
 @final
 class Uplinks:
-    """Connections that were dialled, and what comes of them."""
-
     def __init__(self) -> None:
-        self.calls: dict[str, Client] = {}  # by name, those being made too
+        self.calls: dict[str, Client] = {}  # by uplink name, including handshakes in progress
         self.events: list[Event] = []
-        self.dead: list[Dead] = []  # no copy yet
-        self.buried: list[Dead] = []  # the copy is on its way to the disk
-        self.mark: bytes = b""  # on what was handed on from here before; b"" = there are no uplinks
-        self.origin: str = ""  # the name of this gateway to others
+        self.dead: list[DeadLetter] = []  # no copy yet
+        self.copying: list[DeadLetter] = []  # the copy awaits its commit
+        self.mark: bytes = b""  # this gateway's encoded origin property; b"" = no uplinks
+        self.origin: str = ""  # this gateway's id
         self.hops_max: int = 0
         self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
 
-        self.too_large: dict[str, int] = {}  # by name: messages of a remote above our own limit
-        self.careful: dict[str, int] = {}  # likewise: one at a time until so many are settled, to find a bad one
+        self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
+        # by client id: send singly up to this settled count, to find a poison message
+        self.isolating: dict[str, int] = {}
 
-    def came_back(self, name: str, data: bytes) -> None:
-        """A heartbeat."""
+    def heartbeat_returned(self, name: str, data: bytes) -> None:
         event = Event(name, BEAT)
         event.data = data
         self.events.append(event)
 
     def dials_as(self, client_id: str) -> bool:
-        """Whether one waits for the CONNACK to a CONNECT with this client id: then who gets such a one is itself.
+        """Tell whether an uplink awaits its CONNACK under this client id, which reveals a connection to ourselves.
 
-        With 5.0 what goes out bears the name of this gateway; with 3.1.1 it would go round for ever.
+        MQTT 5 detects the loop by the origin property; with 3.1.1, messages would loop forever.
         """
         for c in self.calls.values():
             if c.session is None and c.remote is not None and c.remote.login.client_id == client_id:
@@ -53,6 +51,6 @@ class Uplinks:
         return False
 
     def count(self, s: Session, reason: int) -> None:
-        """The remote has refused a message."""
+        """Count a refusal by the remote."""
         counts = self.refused.setdefault(s.client_id, {})
         counts[reason] = counts.get(reason, 0) + 1

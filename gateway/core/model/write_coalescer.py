@@ -1,7 +1,6 @@
-"""The flush-state cache: for which connections PUBLISHes wait unflushed, and when they must go.
+"""Write coalescing on the direct and device paths: tracks connections with unflushed PUBLISHes.
 
-It exists only while the direct or the device path gathers. The count of what waits is the client's own
-(``Client.waiting``): it is taken together with the bytes, so that no write can fall between a flush and its count.
+Their number is in ``Client.waiting``, which is reset when the bytes are taken, so the two always agree.
 """
 
 from typing import Final, final
@@ -15,8 +14,6 @@ EVICTED: Final = "Client session was evicted due to cache size limit"
 
 @final
 class Entry:
-    """Times in gateway ms."""
-
     def __init__(self, now: i64) -> None:
         self.wrote: i64 = now
         self.flushed: i64 = now
@@ -24,9 +21,9 @@ class Entry:
 
 @final
 class FlushCache:
-    """``size_max`` entries, one for each connection that was written to within ``expiration_ms``.
+    """An LRU cache of up to ``size_max`` connections that were written to within ``expiration_ms``.
 
-    Every ``interval_ms`` those go whose last flush is more than ``idle_ms`` ago; while nothing waits, nothing runs.
+    While output is pending, a check every ``interval_ms`` flushes those not flushed for ``idle_ms``.
     """
 
     def __init__(self, size_max: i64, expiration_ms: i64, interval_ms: i64, idle_ms: i64) -> None:
@@ -34,17 +31,17 @@ class FlushCache:
         self.expiration_ms = expiration_ms
         self.interval_ms = interval_ms
         self.idle_ms = idle_ms
-        self.evicted: int = 0  # connections, because there were too many
-        self.run_at: i64 = 0  # gateway ms of the next look at those that wait, 0 = none does
-        self._entries: dict[Client, Entry] = {}  # that written to longest ago first
-        self._last: Client | None = None  # that at the end
-        self._waiting: dict[Client, bool] = {}  # and some that were flushed meanwhile
+        self.evicted: int = 0  # connections, at the size limit
+        self.run_at: i64 = 0  # time of the next idle check, 0 = none
+        self._entries: dict[Client, Entry] = {}  # least recently written first
+        self._last: Client | None = None  # most recently written
+        self._waiting: dict[Client, bool] = {}  # with pending output; may be stale
 
     def __len__(self) -> int:
         return len(self._entries)
 
     def wrote(self, c: Client, now: i64) -> bool:
-        """A PUBLISH was put on the connection; True when it must be flushed now, for there are enough."""
+        """Record a buffered PUBLISH; return True if the connection must be flushed now."""
         c.waiting += 1
         e = self._entries.get(c)
         if e is None:
@@ -64,7 +61,7 @@ class FlushCache:
         return False
 
     def overflow(self) -> Client | None:
-        """Take out the one written to longest ago while there are too many; what waits for it must be flushed."""
+        """Evict the least recently written connection if the cache is too large; the caller must flush it."""
         if len(self._entries) <= self.size_max:
             return None
         oldest = next(iter(self._entries))
@@ -73,13 +70,11 @@ class FlushCache:
         return oldest
 
     def flushed(self, c: Client, now: i64) -> None:
-        """Everything that waited has been written."""
         e = self._entries.get(c)
         if e is not None:
             e.flushed = now
 
     def forget(self, c: Client) -> None:
-        """The connection has ended, or its entry has."""
         self._entries.pop(c, None)
         self._waiting.pop(c, False)
         if not self._waiting:
@@ -88,7 +83,7 @@ class FlushCache:
             self._last = None
 
     def run(self, now: i64) -> list[Client]:
-        """Those to flush: idle for too long, or expired."""
+        """Return the idle and expired connections to flush."""
         due: list[Client] = []
         if self.run_at and now >= self.run_at:
             for c in list(self._waiting):
@@ -110,7 +105,7 @@ class FlushCache:
         return due
 
     def due(self) -> i64:
-        """Gateway ms at which run() has something to do, 0 = never."""
+        """Return when to call run() next, 0 = never."""
         at = self.run_at
         if self._entries:
             expires: i64 = next(iter(self._entries.values())).wrote + self.expiration_ms
@@ -119,5 +114,5 @@ class FlushCache:
         return at
 
     def everything(self) -> list[Client]:
-        """All for which something waits."""
+        """Return all connections with pending output."""
         return [c for c in self._waiting if c.waiting]

@@ -1,4 +1,4 @@
-"""Which rules hold for a client: what it may do, and what is made of an APPLICATION's session."""
+"""Apply ACLs and client type rules to sessions."""
 
 from gateway.core.base.acl import Rights
 from gateway.core.base.identity import UNVERIFIED
@@ -13,7 +13,7 @@ from gateway.core.model.session import Session
 
 
 def rule_of(limits: Limits, client_id: str, username: str | None) -> ClientRule | None:
-    """The first rule that names this client; an empty pattern asks for nothing."""
+    """Return the first matching rule; an empty pattern matches any client."""
     for rule in limits.client_types:
         if rule.client_id and not matches(client_id, rule.client_id):
             continue
@@ -24,7 +24,7 @@ def rule_of(limits: Limits, client_id: str, username: str | None) -> ClientRule 
 
 
 def of_session(core: Core, s: Session) -> ClientRule | None:
-    """The rule that makes this session an APPLICATION's, connected or not; None = it is none."""
+    """Return the rule that makes this session an APPLICATION, or None."""
     if s.backlog is None or not core.limits.client_types or s.client_id == ENGINE_ID:
         return None
     rule = rule_of(core.limits, s.client_id, s.user or None)
@@ -49,14 +49,14 @@ def rights_for(core: Core, client_id: str, user: str, proof: int) -> Rights | No
 
 
 def rights_of(core: Core, s: Session) -> Rights | None:
-    """None = it may do everything: without rules, and what the gateway itself reads with."""
+    """Return the session's permissions; None = unrestricted, as for internal sessions."""
     if is_internal(s.client_id) or (s.client is None and s.client_id.startswith(DEAD_PREFIX)):
         return None
     return rights_for(core, s.client_id, s.user, s.proof)
 
 
 def apply(core: Core, s: Session) -> None:
-    """Take over what the rules say: at CONNECT, at the start, and when settings change."""
+    """Apply the rules at CONNECT, at start-up and on reload."""
     limits = core.limits
     uplink = s.uplink
     s.rights = rights_of(core, s)
@@ -93,8 +93,8 @@ def apply_all(core: Core) -> None:
         apply(core, s)
 
 
-def named(core: Core, s: Session, username: str | None) -> None:
-    """A client came with this user name: the rules go by it from now on."""
+def apply_login(core: Core, s: Session, username: str | None) -> None:
+    """Apply the user name of a new connection."""
     c = s.client
     set_user(core, s, username or "", UNVERIFIED if c is None else c.proof)
 
@@ -111,8 +111,8 @@ def set_user(core: Core, s: Session, user: str, proof: int) -> None:
     apply(core, s)
 
 
-def expect(core: Core, s: Session) -> None:
-    """A session is new: whether its first SUBSCRIBE reaches back."""
+def prepare_replay(core: Core, s: Session) -> None:
+    """Prepare a new session for replay if its rule asks for it."""
     rule = of_session(core, s)
     b = s.backlog
     if rule is None or b is None:

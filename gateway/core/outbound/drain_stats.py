@@ -1,4 +1,4 @@
-"""The pace at which a queue is drained: held to a rate where one is set, and measured for those who ask how long."""
+"""Resume rate-limited drains, and measure drain rates for the status report."""
 
 from typing import Final
 
@@ -12,7 +12,7 @@ SMOOTH: Final = 0.3  # weight of the newest second
 
 
 def run(core: Core, due: i64, now: i64) -> i64:
-    """Those that waited for their rate go on; returns ``due``, or when one has to be looked at before (gateway ms)."""
+    """Resume the throttled sessions; return the next wake-up time, at most ``due``."""
     waiting = core.apps.paced
     core.apps.paced = {}
     for s in waiting:
@@ -23,13 +23,13 @@ def run(core: Core, due: i64, now: i64) -> i64:
 
 
 def measure(core: Core, now: i64) -> None:
-    """Once a second: how fast the queues of those that are connected get shorter."""
-    gone = [s for s in core.apps.drains if s.client is None or not waits(s)]
+    """Sample the queues of connected sessions, once a second."""
+    gone = [s for s in core.apps.drains if s.client is None or not has_backlog(s)]
     for s in gone:
         del core.apps.drains[s]
     for c in core.clients:
         reader = c.session
-        if reader is None or not c.connected or not waits(reader):
+        if reader is None or not c.connected or not has_backlog(reader):
             continue
         drain = core.apps.drains.get(reader)
         if drain is None:
@@ -38,7 +38,7 @@ def measure(core: Core, now: i64) -> None:
             step(drain, reader, now)
 
 
-def waits(s: Session) -> bool:
+def has_backlog(s: Session) -> bool:
     """More is queued than is in flight."""
     count = s.owed()
     return count > 0 and count > sum([len(b.held) for b in s.backlogs()])
@@ -63,13 +63,13 @@ def step(drain: Drain, s: Session, now: i64) -> None:
 
 
 def rate_of(core: Core, s: Session) -> int | None:
-    """Messages per second that it takes from its queue; None = nothing waits, or it was not measured yet."""
+    """Return the drain rate in messages/s; None without a backlog or a measurement."""
     drain = core.apps.drains.get(s)
     return None if drain is None or drain.rate < 0 else round(drain.rate)
 
 
 def eta_s(core: Core, s: Session) -> int | None:
-    """Seconds until its queue is empty, if all goes on as it does; None = never, or not known."""
+    """Estimate the seconds until the queue is empty; None = never or unknown."""
     drain = core.apps.drains.get(s)
     if drain is None or drain.rate < 0 or drain.shrinks < 0.5:
         return None

@@ -1,7 +1,7 @@
-"""The three outbound paths: which one a client is on, and when what was written for it leaves.
+"""Choose a client's outbound path, and decide when its output is flushed.
 
-Direct (sessions that end with the connection), persistent DEVICE and persistent APPLICATION. On the first two
-PUBLISHes may gather over loop turns (write_coalescer.py); on the third, PUBLISH and PUBREL gather within one batch.
+The direct (non-persistent) and DEVICE paths may coalesce PUBLISHes across loop iterations (write_coalescer.py). The
+APPLICATION path batches PUBLISH and PUBREL within one iteration.
 """
 
 from typing import Final
@@ -14,13 +14,13 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import APPLICATION, DEVICE, DIRECT, Backlog, Client, Delivery, Session
 from gateway.core.model.write_coalescer import EVICTED, FlushCache
-from gateway.core.outbound.client_policy import named, of_session
+from gateway.core.outbound.client_policy import apply_login, of_session
 
 NAMES: Final = ["direct", "device", "application"]  # by path
 
 
 def flush_cache(limits: Limits) -> FlushCache | None:
-    """None when nothing gathers on the direct and the device path."""
+    """Create the coalescer; None if neither the direct nor the device path uses it."""
     if limits.write_and_flush and limits.device_write_and_flush:
         return None
     return FlushCache(
@@ -29,19 +29,19 @@ def flush_cache(limits: Limits) -> FlushCache | None:
 
 
 def choose(core: Core, c: Client, s: Session, username: str | None) -> None:
-    """The client's path for as long as it is connected; it says how its queue is delivered, not where that is."""
-    named(core, s, username)
+    """Choose the connection's path, which affects delivery but not storage."""
+    apply_login(core, s, username)
     if s.backlog is None:
         c.path = DIRECT
     elif of_session(core, s) is not None:
         c.path = APPLICATION
     else:
         c.path = DEVICE
-    settle(core, c)
+    configure(core, c)
 
 
-def settle(core: Core, c: Client) -> None:
-    """What the limits say of its path. A count of 0 or 1 gathers nothing."""
+def configure(core: Core, c: Client) -> None:
+    """Apply the path's settings; a count of 0 or 1 disables coalescing."""
     limits = core.limits
     c.buffer = 0
     if c.path != APPLICATION:
@@ -50,11 +50,11 @@ def settle(core: Core, c: Client) -> None:
         at_once = limits.write_and_flush if direct else limits.device_write_and_flush
         if not at_once and count > 1:
             c.buffer = count
-    c.gathers = c.buffer != 0 or c.path == APPLICATION
+    c.coalesces = c.buffer != 0 or c.path == APPLICATION
 
 
 def reload(core: Core) -> None:
-    """New limits: what waits under the old ones leaves."""
+    """Flush pending output and apply new limits."""
     old = core.flush
     if old is not None:
         for c in old.everything():
@@ -62,37 +62,37 @@ def reload(core: Core) -> None:
     core.flush = flush_cache(core.limits)
     for c in core.clients:
         if c.session is not None:
-            settle(core, c)
+            configure(core, c)
 
 
-def gather(core: Core, c: Client, d: Delivery, now: i64) -> None:
-    """A PUBLISH was put on a connection whose path gathers: now or later."""
+def coalesce(core: Core, c: Client, d: Delivery, now: i64) -> None:
+    """Flush or coalesce a PUBLISH that was just buffered."""
     if c.path == APPLICATION:
-        gather_in_batch(core, c)
+        add_to_batch(core, c)
     elif c.in_sends:
-        pass  # it leaves with this turn
+        pass  # already scheduled for this loop iteration
     elif d.retain or fills_window(c, d):
         core.touch(c)
     else:
-        hold_back(core, c, now)
+        delay_flush(core, c, now)
 
 
 def fills_window(c: Client, d: Delivery) -> bool:
-    """Then no other can follow before the client has seen what waits."""
+    """Tell whether this delivery takes the last slot, so that waiting for more is pointless."""
     s = c.session
     if s is None or d.qos == 0:
         return False
     return s.inflight.used + (0 if d.counted else 1) >= c.window
 
 
-def gather_in_batch(core: Core, c: Client) -> None:
+def add_to_batch(core: Core, c: Client) -> None:
     if c.in_batch:
         c.batch += 1
     core.touch(c)
 
 
-def hold_back(core: Core, c: Client, now: i64) -> None:
-    """It waits for others, if the count, the cache and the connection allow."""
+def delay_flush(core: Core, c: Client, now: i64) -> None:
+    """Delay the flush, unless the count is reached or the connection is congested."""
     flush = core.flush
     assert flush is not None
     armed = flush.run_at
@@ -108,7 +108,7 @@ def hold_back(core: Core, c: Client, now: i64) -> None:
 
 
 def beyond_limits(core: Core, b: Backlog, m: Message, now: i64) -> str:
-    """Why the oldest of a device's queue is dropped: more wait than the limit, or its time to live is over."""
+    """Return the drop reason if a DEVICE's oldest message exceeds the queue limit or its TTL, else ""."""
     limits = core.limits
     if limits.device_limit and queued(b) > limits.device_limit:
         return QUEUE_FULL
@@ -120,7 +120,7 @@ def beyond_limits(core: Core, b: Backlog, m: Message, now: i64) -> str:
 
 
 def queued(b: Backlog) -> i64:
-    """Messages that wait there; QoS 0 goes first when there are too many of its priority."""
+    """Count queued messages. A QoS 0 queue counts its whole priority, so that QoS 0 is dropped first."""
     n = b.count - len(b.held)
     s = b.session
     if s is not None and s.ranks is not None:
@@ -132,7 +132,7 @@ def queued(b: Backlog) -> i64:
 
 
 def tick(core: Core, flush: FlushCache, due: i64, now: i64) -> i64:
-    """What has waited long enough leaves; returns ``due``, or the next look if that comes before it (gateway ms)."""
+    """Flush the connections that are due; return the next wake-up time, at most ``due``."""
     for c in flush.run(now):
         core.touch(c)
     at = flush.due()

@@ -1,4 +1,4 @@
-"""What cannot leave at once: the queue of a memory session, and QoS 0 past it."""
+"""QoS 0 delivery, and the queue limits and drop policies of non-persistent sessions."""
 
 from typing import Final
 
@@ -7,20 +7,20 @@ from mypy_extensions import i64
 from gateway.core.base.counters import CONGESTED, QOS0_OFFLINE, QUEUE_FULL, TOO_LARGE
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import DROP_NEWEST, PUSH_BACK
-from gateway.core.log.priority_queues import of
+from gateway.core.log.priority_queues import queue_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Delivery, Session
 from gateway.core.outbound.send import drop, start, write
 
-SHARE_BYTES: Final = 65_536  # that a queue may have though all together have too many: those of others are to blame
+SHARE_BYTES: Final = 65_536  # every queue may use this much, even above the broker-wide limit
 
 
 def deliver0(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """QoS 0 to a connected session: now, past a full window; when congested it waits or is dropped."""
+    """Send QoS 0 regardless of the inflight window; queue or drop it under congestion."""
     c = s.client
     if c is None:
         drop(core, s, d, QOS0_OFFLINE, now)
-    elif c.congested or c.behind0 or not c.connected:
+    elif c.congested or c.qos0_queued or not c.connected:
         if s.backlog is None and core.limits.mqueue_store_qos0:
             enqueue(core, s, d, now)
         else:
@@ -32,7 +32,7 @@ def deliver0(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 
 def offer(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """QoS 1/2 in memory: into the window or the queue."""
+    """Send a non-durable QoS 1 or 2 delivery, or queue it."""
     c = s.client
     if (
         c is not None
@@ -48,21 +48,21 @@ def offer(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 
 def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """Into a memory session's queue; above its limits the oldest QoS 0 goes first, else the oldest."""
+    """Queue in memory. At the limits, drop the oldest QoS 0 message first, otherwise the oldest."""
     limits = core.limits
     size = d.message.size
     queue = s.queue.qos12
     queue0 = s.queue.qos0
     if s.ranks is not None:
-        r = of(core, s, d.message.topic)
+        r = queue_for(core, s, d.message.topic)
         queue = r.qos12
         queue0 = r.qos0
     pushes = limits.mqueue_policy == PUSH_BACK
-    if not pushes or d.qos == 0 or d.group is not None:  # else its publisher was held back while this was full
+    if not pushes or d.qos == 0 or d.group is not None:  # otherwise backpressure enforced the limit
         while full(core, s, queue, queue0, size):
             victims = oldest(s, queue, queue0)
             if pushes and d.qos == 0 and not queue0:
-                victims = None  # it displaces none that a publisher waited for
+                victims = None  # QoS 0 must not displace QoS 1 or 2
             if limits.mqueue_policy == DROP_NEWEST or victims is None:
                 drop(core, s, d, QUEUE_FULL, now)
                 return
@@ -72,12 +72,12 @@ def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
     if s.ranks is not None:
         c = s.client
         if d.qos == 0 and c is not None:
-            c.behind0 = True
+            c.qos0_queued = True
             c.set_quick()
 
 
 def oldest(s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery]) -> Fifo[Delivery] | None:
-    """Where the next to give up stands: in the same queue, else (all are too large together) in that of lowest rank."""
+    """Choose the FIFO to drop from: of the same priority, else the lowest one (the byte limit is shared)."""
     if queue0:
         return queue0
     if queue:
@@ -91,10 +91,10 @@ def oldest(s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery]) -> Fifo[De
 
 
 def queue_full(core: Core, s: Session, topic: bytes, size: i64) -> bool:
-    """A message of this topic has no room; with priorities each has its own count, and the bytes are those of all."""
+    """Check the message limit of the topic's priority and the session's byte limit."""
     if s.ranks is None:
         return full(core, s, s.queue.qos12, s.queue.qos0, size)
-    r = of(core, s, topic)
+    r = queue_for(core, s, topic)
     return full(core, s, r.qos12, r.qos0, size)
 
 
@@ -111,8 +111,8 @@ def full(core: Core, s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery], 
 
 
 def waiting(core: Core, s: Session, topic: bytes) -> int:
-    """Messages in the queue that one of this topic would join."""
+    """Return the length of the topic's queue."""
     if s.ranks is None:
         return len(s.queue.qos12) + len(s.queue.qos0)
-    r = of(core, s, topic)
+    r = queue_for(core, s, topic)
     return len(r.qos12) + len(r.qos0)

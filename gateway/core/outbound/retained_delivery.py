@@ -1,8 +1,7 @@
-"""Retained messages for new subscriptions, at the pace of the one who gets them.
+"""Deliver retained messages to new subscriptions, at the subscriber's pace.
 
-There may be more of them than a queue or a connection takes; since they are kept anyway, the rest waits where it is.
-A persistent session takes them into its queue a small batch at a time. Until the last one is acknowledged, a flag in
-the subscription's row makes a restart begin again.
+They can exceed any queue, so they are read from the retained store on demand. A persistent session queues them in small
+batches. Until the last one is acknowledged, a flag in the subscription's row makes a restart begin again.
 """
 
 from typing import Final
@@ -12,28 +11,28 @@ from mypy_extensions import i64
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.store_batch import SubscriptionRow
 from gateway.core.base.topics import Subscription
-from gateway.core.log.deferred_write import may_hold, one_kept
+from gateway.core.log.deferred_write import append_copy, may_defer
 from gateway.core.log.durable_queue import delivery
-from gateway.core.log.priority_queues import lane
+from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import REPLAYED, Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Feed, Session, Target
+from gateway.core.model.session import RetainedCursor, Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, waiting
 from gateway.core.outbound.scheduler import pump
 
 PENDING: Final = 0x40  # that flag, in a reserved bit of the options
 BATCH_MESSAGES: Final = 256
 BATCH_BYTES: Final = 65_536
-QUEUE_MESSAGES: Final = 500  # that may fill a memory session's queue where its length has no limit
+QUEUE_MESSAGES: Final = 500  # limit for an in-memory queue of unlimited length
 
 
 def add(core: Core, s: Session, subs: list[Subscription], now: i64) -> None:
     """Start on new subscriptions; each takes the place of what the same filter still had to get."""
     filters = {sub.filter for sub in subs}
     old = [f for f in s.feeds if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters]
-    s.feeds = Fifo(old + [Feed(sub, core.retained.scan(sub.filter)) for sub in subs])
-    feed(core, s, now)
+    s.feeds = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter)) for sub in subs])
+    pump_retained(core, s, now)
     if s.feeds and s.durable:
         core.feeding[s] = True
         for f in s.feeds:
@@ -48,7 +47,7 @@ def resume(core: Core, rows: list[SubscriptionRow]) -> None:
     for sid, filter, options, _ in rows:
         s = core.by_sid.get(sid)
         if options & PENDING and s is not None and filter in s.subscriptions:
-            f = Feed(s.subscriptions[filter], core.retained.scan(filter))
+            f = RetainedCursor(s.subscriptions[filter], core.retained.scan(filter))
             f.stored = True
             s.feeds.append(f)
             core.feeding[s] = True
@@ -67,12 +66,12 @@ def pending_flag(s: Session, filter: str) -> int:
 def check(core: Core, now: i64) -> None:
     """Once a second: a batch may have ended without an acknowledgement, or the store may have room again."""
     for s in list(core.feeding):
-        feed(core, s, now)
+        pump_retained(core, s, now)
         if not s.feeds:
             del core.feeding[s]
 
 
-def feed(core: Core, s: Session, now: i64) -> None:
+def pump_retained(core: Core, s: Session, now: i64) -> None:
     """Send on while there is room; call again when there may be more."""
     budget = batch_bytes(core, s) if s.feeds and s.durable else 0
     fed_to = s.fed_to
@@ -94,7 +93,7 @@ def feed(core: Core, s: Session, now: i64) -> None:
             budget -= max(m.size, BATCH_BYTES // BATCH_MESSAGES)
             into_queue(core, s, f, m, now)
         elif not logged and room(core, s, m, sub):
-            one(core, s, sub, m, now)
+            deliver_one(core, s, sub, m, now)
         else:
             break
         f.scan.after = entry.order
@@ -112,12 +111,12 @@ def batch_bytes(core: Core, s: Session) -> i64:
     return BATCH_BYTES
 
 
-def finish(core: Core, s: Session, f: Feed, now: i64) -> bool:
+def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
     if f.stored:
         if s.fed_to and any(b.count > 0 and b.lowest(core.log.next_seq) <= s.fed_to for b in s.backlogs()):
             return False
         store_row(core, s, f.subscription.filter, 0)
-        core.lazy(now)
+        core.commit_lazily(now)
     elif f.subscription.flagged:
         core.wait(REPLAYED, None, s, 0, f.subscription.filter.encode())
     s.feeds.popleft()
@@ -131,26 +130,26 @@ def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
         core.commit.lazy_at = now
 
 
-def into_queue(core: Core, s: Session, f: Feed, kept: Message, now: i64) -> None:
+def into_queue(core: Core, s: Session, f: RetainedCursor, kept: Message, now: i64) -> None:
     sub = f.subscription
     m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
     s.matched += 1
     t = Target(s, None, sub.qos, False, True, [sub.identifier] if sub.identifier else None)
     if s.ranks is not None:
-        t.backlog = lane(core, s, m.topic, False)
-    defer = f.stored and granted(core, m, sub) == 1 and may_hold(core, [t])
-    copy = one_kept(core, t, m, now if defer else 0)
+        t.backlog = backlog_for(core, s, m.topic, False)
+    defer = f.stored and granted(core, m, sub) == 1 and may_defer(core, [t])
+    copy = append_copy(core, t, m, now if defer else 0)
     copy.promised = True
     s.fed_to = copy.seq
 
 
 def granted(core: Core, m: Message, sub: Subscription) -> int:
-    """The QoS at which it goes out."""
+    """Return the delivery QoS."""
     return max(m.qos, sub.qos) if core.limits.upgrade_qos else min(m.qos, sub.qos)
 
 
 def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
-    """QoS 0 goes straight to the connection; the others may fill half of the queue, so that live messages have room."""
+    """Check for room. QoS 0 is sent directly; QoS 1 and 2 leave half of the queue to live messages."""
     c = s.client
     if c is None or not c.connected or c.closing:
         return False
@@ -167,8 +166,8 @@ def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
     return bytes_max == 0 or s.queue.bytes + m.size <= bytes_max // 2
 
 
-def one(core: Core, s: Session, sub: Subscription, kept: Message, now: i64) -> None:
-    """A retained message goes out as such [MQTT-3.3.1-8]."""
+def deliver_one(core: Core, s: Session, sub: Subscription, kept: Message, now: i64) -> None:
+    """Deliver with the RETAIN flag set [MQTT-3.3.1-8]."""
     m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
     ids = [sub.identifier] if sub.identifier else None
     s.matched += 1

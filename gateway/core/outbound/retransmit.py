@@ -1,7 +1,7 @@
-"""Patience that ends on a live connection: deliveries that go out again, incoming QoS 2 ids that are given up.
+"""Retransmit unacknowledged packets on a live connection, and time out missing PUBRELs.
 
-Both are off unless an operator asks for them. The first is for 3.1 and 3.1.1 alone: 5.0 forbids it [MQTT-4.4.0-1].
-The second gives up exactly once: a message whose PUBREL never came is taken for a new one when it is sent again.
+Both are off by default. MQTT 5 forbids such retransmission [MQTT-4.4.0-1]. The timeout forfeits exactly-once delivery:
+a message that is retransmitted after it counts as new.
 """
 
 from mypy_extensions import i64
@@ -19,7 +19,7 @@ def check(core: Core, now: i64) -> None:
     if core.limits.retry_ms:
         for c in core.clients:
             s = c.session
-            # who has not read the first copy needs no second
+            # skip clients that have not read the first copy
             if (
                 s is not None
                 and c.remote is None
@@ -29,15 +29,15 @@ def check(core: Core, now: i64) -> None:
                 and not c.unsent
                 and not c.out.size
             ):
-                again(core, c, s, now)
+                retransmit_overdue(core, c, s, now)
     if core.limits.await_rel_ms:
         for s in core.by_sid.values():
             if s.awaiting:
-                give_up(core, s, now)
+                expire_awaiting(core, s, now)
 
 
-def again(core: Core, c: Client, s: Session, now: i64) -> None:
-    """PUBLISH with DUP, or PUBREL, in the order of the first sending."""
+def retransmit_overdue(core: Core, c: Client, s: Session, now: i64) -> None:
+    """Retransmit PUBLISH (with DUP) or PUBREL in the original order."""
     if s.inflight.resend or c.congested:
         return
     every: i64 = core.limits.retry_ms
@@ -54,12 +54,12 @@ def again(core: Core, c: Client, s: Session, now: i64) -> None:
             core.send(c, encode_ack(PUBREL, packet_id, 0, c.version))
 
 
-def give_up(core: Core, s: Session, now: i64) -> None:
-    """Ids whose PUBREL does not come; those of before a restart are counted from the first look at them."""
+def expire_awaiting(core: Core, s: Session, now: i64) -> None:
+    """Release the ids whose PUBREL is overdue; restored ids are timed from the first check."""
     limit: i64 = core.limits.await_rel_ms
     for packet_id, number in list(s.awaiting.items()):
         if number > core.log.durable_commit:
-            continue  # not answered yet
+            continue  # PUBREC not sent yet
         since = s.awaiting_since.get(packet_id, 0)
         if since == 0:
             at: int = now
@@ -69,5 +69,5 @@ def give_up(core: Core, s: Session, now: i64) -> None:
             del s.awaiting_since[packet_id]
             if s.durable:
                 core.dirty_session(s)
-                core.lazy(now)
-            core.log_lines.append(f"{s.client_id}: no PUBREL came for packet id {packet_id}: given up")
+                core.commit_lazily(now)
+            core.log_lines.append(f"{s.client_id}: PUBREL timeout: packet id {packet_id} released")

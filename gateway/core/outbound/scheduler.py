@@ -1,30 +1,30 @@
-"""What waits goes on: as much as the window and the connection take, after an acknowledgement, a write or a commit."""
+"""Send queued messages as far as the window and the connection allow, after an acknowledgement, write or commit."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import pop, settle
-from gateway.core.log.priority_queues import barrier, turn, zero_waits
+from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_round
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
-from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, Rank, Session
-from gateway.core.outbound.flush_policy import beyond_limits, gather_in_batch
-from gateway.core.outbound.send import drop, start, start_again, write
+from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, PriorityQueue, Session
+from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
+from gateway.core.outbound.send import drop, retransmit_restored, start, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
 
 
-def staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
-    """Message and packet id of a QoS 2 delivery are on disk."""
+def send_staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
+    """Send a QoS 2 delivery whose message and packet id are now on disk."""
     d = s.inflight.by_id.get(packet_id)
     if d is None or d.state != STAGED:
         return
     s.inflight.unstage(d)
     c = s.client
     if c is None or not d.counted:
-        if c is not None and c.connected:  # else the CONNACK sees to it
+        if c is not None and c.connected:  # otherwise it is sent after the CONNACK
             s.inflight.schedule_resend(packet_id)
             pump(core, s, now)
         return
@@ -33,8 +33,8 @@ def staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
         pump(core, s, now)
 
 
-def waits(s: Session) -> bool:
-    """Whether pump() might find something: most acknowledgements free a slot that nothing waits for."""
+def has_queued(s: Session) -> bool:
+    """Tell cheaply whether pump() might have work; after most acknowledgements it has none."""
     b = s.backlog
     if b is not None and (b.ram or not b.live):
         return True
@@ -56,18 +56,18 @@ def pump(core: Core, s: Session, now: i64) -> None:
 
 
 def trickle(core: Core, s: Session, c: Client, now: i64) -> None:
-    """To a congested connection that has room again: as many as slots are free, whatever the QoS."""
+    """Send one message of any QoS per free slot to a congested connection below its high watermark."""
     n: i64 = c.window - s.inflight.used
     high = core.high()
-    while n > 0 and not s.inflight.resend and c.unsent + c.out.size <= high and one(core, s, c, now):
+    while n > 0 and not s.inflight.resend and c.unsent + c.out.size <= high and send_next(core, s, c, now):
         n -= 1
 
 
-def one(core: Core, s: Session, c: Client, now: i64) -> bool:
-    """The next that waits goes, or is dropped. False when none may."""
+def send_next(core: Core, s: Session, c: Client, now: i64) -> bool:
+    """Send or drop the next queued message; return False if none can be."""
     ranks = s.ranks
     if ranks is not None:
-        return one_ranked(core, s, c, ranks, now)
+        return send_by_priority(core, s, c, ranks, now)
     if s.queue.qos0:
         send0(core, s, c, s.queue.qos0, now)
         return True
@@ -81,7 +81,7 @@ def one(core: Core, s: Session, c: Client, now: i64) -> bool:
 
 
 def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
-    """At most BATCH_MAX in a turn, so that others get theirs; on_writable() goes on. Its end always flushes."""
+    """Send and flush at most BATCH_MAX packets per loop iteration, for fairness; on_writable() continues."""
     c.in_batch = True
     pump_all(core, s, c, now)
     c.in_batch = False
@@ -91,11 +91,11 @@ def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
 
 
 def pump_all(core: Core, s: Session, c: Client, now: i64) -> None:
-    if s.inflight.resend and not send_again(core, s, c, now):
+    if s.inflight.resend and not retransmit_inflight(core, s, c, now):
         return
     ranks = s.ranks
     if ranks is not None:
-        while not c.jammed() and one_ranked(core, s, c, ranks, now):
+        while not c.jammed() and send_by_priority(core, s, c, ranks, now):
             pass
         return
     while s.queue.qos0:
@@ -121,7 +121,7 @@ def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -
 
 
 def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i64) -> bool:
-    """The window has room for the first of a queue in memory; False when no packet id may be used."""
+    """Send the head of an in-memory queue into a free slot; return False if no packet id is available."""
     d = s.queue.pop(core, queue)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
@@ -131,16 +131,16 @@ def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i6
     return True
 
 
-def one_ranked(core: Core, s: Session, c: Client, ranks: list[Rank], now: i64) -> bool:
-    """One message of the rank whose turn it is: its QoS 0 first, which needs no slot.
+def send_by_priority(core: Core, s: Session, c: Client, ranks: list[PriorityQueue], now: i64) -> bool:
+    """Send one message of the scheduled priority, QoS 0 first because it needs no slot.
 
-    False when nothing waits, when it must be read first, or when the window is full and that rank has no QoS 0: a lower
-    one that has some does not overtake it.
+    Return False if nothing is queued or loaded, or if that priority waits for a slot. QoS 0 messages of a lower
+    priority do not overtake it.
     """
     before = barrier(core, s)
-    r = turn(core, ranks, before)
+    r = next_in_round(core, ranks, before)
     if r is None:
-        behind(c, s)
+        resume_qos0(c, s)
         return False
     zero = r.zero
     b = r.backlog
@@ -162,7 +162,7 @@ def one_ranked(core: Core, s: Session, c: Client, ranks: list[Rank], now: i64) -
     else:
         return False
     r.credit -= 1
-    behind(c, s)
+    resume_qos0(c, s)
     return True
 
 
@@ -170,15 +170,14 @@ def ready(b: Backlog, before: i64) -> bool:
     return bool(b.ram) and (before == 0 or b.ram.head().message.seq < before)
 
 
-def behind(c: Client, s: Session) -> None:
-    """Once no QoS 0 waits, fresh ones go straight."""
-    if c.behind0 and not zero_waits(s):
-        c.behind0 = False
+def resume_qos0(c: Client, s: Session) -> None:
+    """Re-enable the QoS 0 fast path once no QoS 0 is queued."""
+    if c.qos0_queued and not has_queued_qos0(s):
+        c.qos0_queued = False
         c.set_quick()
 
 
 def pump_backlog(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> None:
-    """One FIFO over all topics."""
     going = True
     while going:
         while b.ram and not c.jammed():
@@ -190,17 +189,14 @@ def pump_backlog(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> Non
 
 
 def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
-    """The first of a durable queue goes, or is dropped; False when it must wait.
-
-    QoS 1 does not overtake a QoS 2 that is on its way to the disk.
-    """
+    """Send or drop the head of a durable queue; return False if it must wait. QoS 1 never overtakes staged QoS 2."""
     d = b.ram.head()
     if d.packet_id:
         if d.state == SENT and s.inflight.used >= c.window:
             return False
         pop(b)
         if d.state == SENT:
-            start_again(core, s, c, d, now)
+            retransmit_restored(core, s, c, d, now)
     elif d.message.deadline and d.message.deadline < now:
         drop(core, s, pop(b), EXPIRED, now)
     elif c.path == DEVICE and (limited := beyond_limits(core, b, d.message, now)):
@@ -240,8 +236,8 @@ def throttled(core: Core, s: Session, now: i64) -> bool:
     return wait != 0
 
 
-def send_again(core: Core, s: Session, c: Client, now: i64) -> bool:
-    """What was in flight when the last connection ended: same ids, same order, DUP [MQTT-4.4.0-1]; True when done."""
+def retransmit_inflight(core: Core, s: Session, c: Client, now: i64) -> bool:
+    """Retransmit after a reconnect, with the same ids and order [MQTT-4.4.0-1]; return True when finished."""
     while s.inflight.resend:
         packet_id = s.inflight.resend.head()
         d = s.inflight.by_id.get(packet_id)
@@ -263,15 +259,15 @@ def send_again(core: Core, s: Session, c: Client, now: i64) -> bool:
             s.inflight.resent()
             if d.state == RELEASED:
                 d.sent_at = now
-                pubrel_again(core, c, packet_id)
+                retransmit_pubrel(core, c, packet_id)
     return True
 
 
-def pubrel_again(core: Core, c: Client, packet_id: int) -> None:
+def retransmit_pubrel(core: Core, c: Client, packet_id: int) -> None:
     data = encode_ack(PUBREL, packet_id, 0, c.version)
     core.ledger.pubrel_sent += 1
     if c.in_batch:
         c.out.write(data)
-        gather_in_batch(core, c)
+        add_to_batch(core, c)
     else:
         core.send(c, data)

@@ -1,20 +1,20 @@
-"""One delivery on its way to its client: the window, packet ids, the first sending and the repeated one."""
+"""Send one delivery: take a packet id and a window slot, encode the PUBLISH, or drop it."""
 
 from typing import Final
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import LOOP, TOO_LARGE
-from gateway.core.base.loop_prevention import handed_on
-from gateway.core.log.durable_queue import hold, push, settle
+from gateway.core.base.loop_prevention import add_hop
+from gateway.core.log.durable_queue import push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
 from gateway.core.model.broker_state import IDS, STAGED_SEND, Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
-from gateway.core.model.uplink_state import Dead
-from gateway.core.outbound.flush_policy import gather
-from gateway.core.outbound.uplink_encode import bare, encoded_there, unfit
+from gateway.core.model.uplink_state import DeadLetter
+from gateway.core.outbound.flush_policy import coalesce
+from gateway.core.outbound.uplink_encode import bare, drop_reason, encode_for_remote
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
@@ -22,7 +22,7 @@ from gateway.mqtt.packets import V5
 ALIASES_MAX: Final = 1024  # of one connection, whatever its client offers
 ALIAS_BYTES_MAX: Final = 256  # of a topic that gets one
 INFLIGHT_BYTES_MIN: Final = 131_072  # that a client may have inflight when memory is tight
-ROOM: Final = 512  # more than a PUBLISH without subscription identifiers adds to its message
+ROOM: Final = 512  # upper bound of the PUBLISH overhead without subscription identifiers
 
 
 def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
@@ -32,11 +32,11 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     remote = c.remote
     if d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
         out.write_publish(m.topic, d.packet_id, m.middle() if c.version == V5 else b"", m.payload)
-    elif remote is not None and d.qos == 1 and not dup and bare(d):  # start() has looked whether it is fit
+    elif remote is not None and d.qos == 1 and not dup and bare(d):  # start() has checked it
         out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
     else:
         rest: int = len(m.payload) if remote is None and len(m.payload) >= SHARED_MIN else 0
-        frame = encoded(c, d, dup, now, True, rest) if remote is None else encoded_there(c, remote, d, dup, now)
+        frame = encoded(c, d, dup, now, True, rest) if remote is None else encode_for_remote(c, remote, d, dup, now)
         if not frame or (c.max_packet and len(frame) + rest > c.max_packet):
             return False
         out.write(frame)
@@ -45,8 +45,8 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     core.memory.unflushed += m.size
     if out.size > core.limits.out_high_bytes:
         congest(c)
-    if c.gathers:
-        gather(core, c, d, now)
+    if c.coalesces:
+        coalesce(core, c, d, now)
     elif not c.in_sends:
         c.in_sends = True
         core.sends.append(c)
@@ -69,9 +69,9 @@ def count_sent(core: Core, d: Delivery) -> None:
 
 
 def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: int = 0) -> bytes:
-    """The PUBLISH as it goes to this client; a new topic alias stands only when it is ``sending``.
+    """Encode the PUBLISH for this client; a new topic alias is registered only when ``sending``.
 
-    With the payload's length in ``rest``, the payload is left for the caller to write.
+    With the payload's length in ``rest``, the caller writes the payload.
     """
     m = d.message
     payload = b"" if rest else m.payload
@@ -94,7 +94,7 @@ def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: in
         elif len(c.aliases_out) < min(c.alias_out_max, ALIASES_MAX) and len(topic) <= ALIAS_BYTES_MAX:
             alias = len(c.aliases_out) + 1
             fresh = True
-    props = handed_on(m.forwarded(), c.mark) if c.mark else m.forwarded()
+    props = add_hop(m.forwarded(), c.mark) if c.mark else m.forwarded()
     frame = encode_publish(version, topic, payload, qos, d.retain, dup, packet_id, props, expiry, alias, ids, rest)
     if fresh:
         if c.max_packet and len(frame) + rest > c.max_packet:
@@ -126,19 +126,19 @@ def update_congestion(core: Core, c: Client, unsent: i64, buffered: i64) -> bool
 
 
 def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
-    """It ends here, counted; a durable one is settled with the next commit."""
+    """Drop and count a delivery; a durable one is settled with the next commit."""
     g = d.group
     b = d.backlog
     if g is not None:
         s.matched -= 1
-    if b is not None and b.ended and not b.outer:
+    if b is not None and b.ended and not b.external:
         if b.sid == 0:
             s.matched -= 1  # evicted while inflight, and its acknowledgement will not come
-        return  # counted when it ended
+        return  # counted when its queue ended
     if s.uplink is not None and reason == TOO_LARGE:
-        reason = why_unfit(s, d, now)
+        reason = uplink_drop_reason(s, d, now)
         if b is not None and reason != LOOP:
-            bury(core, s, d, reason, 0)
+            dead_letter(core, s, d, reason, 0)
             return
     if g is not None:
         core.ledger.drop(g.sid, reason, 1)
@@ -149,20 +149,20 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
         settle(core, b, d, now)
 
 
-def why_unfit(s: Session, d: Delivery, now: i64) -> str:
+def uplink_drop_reason(s: Session, d: Delivery, now: i64) -> str:
     c = s.client
     if c is None or c.remote is None:
         return TOO_LARGE
-    return unfit(c, c.remote, d, now) or TOO_LARGE
+    return drop_reason(c, c.remote, d, now) or TOO_LARGE
 
 
-def bury(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
-    """The remote of an uplink does not take it: with the next commit it goes to the dead letter (dead_letter.py)."""
+def dead_letter(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
+    """Schedule a message that the uplink's remote refuses for the dead-letter queue."""
     b = d.backlog
     assert b is not None
     if not d.held:
-        hold(b, d)
-    core.uplinks.dead.append(Dead(s, d, reason, code))
+        b.held.add(d)
+    core.uplinks.dead.append(DeadLetter(s, d, reason, code))
     core.commit.urgent = True
 
 
@@ -188,7 +188,7 @@ def take_id(core: Core, s: Session, now: i64) -> i64:
 
 
 def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
-    """A delivery takes a slot; QoS 2 of a durable queue waits until message and packet id are on disk."""
+    """Put a delivery inflight; False = no packet id yet. Durable QoS 2 waits for the commit of its id."""
     if not c.simple and not fits(c, d, now):
         drop(core, s, d, TOO_LARGE, now)
         return True
@@ -202,8 +202,8 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
     if d.message.size * s.inflight.used > INFLIGHT_BYTES_MIN:
         limit_inflight(core, s, c, d.message.size)
     if d.backlog is not None:
-        hold(d.backlog, d)
-        if d.qos == 2 and capped(c, d):
+        d.backlog.held.add(d)
+        if d.qos == 2 and stays_qos2(c, d):
             s.inflight.stage(d)
             core.dirty_session(s)
             core.wait(STAGED_SEND, None, s, packet_id, b"")
@@ -225,20 +225,20 @@ def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
 
 
 def fits(c: Client, d: Delivery, now: i64) -> bool:
-    """Within the Maximum Packet Size, and of an uplink fit to be handed on."""
+    """Check the Maximum Packet Size and, for an uplink, its forwarding rules."""
     remote = c.remote
     if remote is not None:
         remote.there = remote.name(d.message.topic)
         if remote.there and c.max_packet == 0 and bare(d):
             return True
-        return not unfit(c, remote, d, now)
+        return not drop_reason(c, remote, d, now)
     if c.max_packet == 0 or (d.identifiers is None and d.message.size + ROOM <= c.max_packet):
         return True
     return len(encoded(c, d, False, now, False)) <= c.max_packet
 
 
-def capped(c: Client, d: Delivery) -> bool:
-    """Whether it stays QoS 2: a remote may take less."""
+def stays_qos2(c: Client, d: Delivery) -> bool:
+    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2."""
     remote = c.remote
     if remote is not None and remote.qos_max < 2:
         d.qos = 1
@@ -246,8 +246,8 @@ def capped(c: Client, d: Delivery) -> bool:
     return True
 
 
-def straight(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64) -> bool:
-    """Most deliveries: nothing waits and the window has room. False: the message must join the queue."""
+def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64) -> bool:
+    """Fast path for an empty queue and a free slot; return False if the message must be queued."""
     c = s.client
     if c is None or not c.connected or c.congested or c.closing:
         return False
@@ -267,11 +267,11 @@ def straight(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64
     return True
 
 
-def start_again(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
-    """QoS 2 of before a crash keeps its id and its place [MQTT-4.4.0-1]."""
+def retransmit_restored(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
+    """Retransmit a restored delivery with its original packet id and order [MQTT-4.4.0-1]."""
     b = d.backlog
     assert b is not None
-    hold(b, d)
+    b.held.add(d)
     d.sent_at = now
     s.inflight.remove(d)
     if write(core, c, d, True, now):

@@ -1,4 +1,4 @@
-"""Which member of a shared group gets a message."""
+"""Load-balancing strategies for shared subscriptions."""
 
 from zlib import crc32
 
@@ -16,7 +16,7 @@ def eligible(g: Group, s: Session) -> bool:
 
 
 def has_room(s: Session) -> bool:
-    """It can take a QoS > 0 message at once."""
+    """Tell whether the member can take a QoS 1 or 2 message now."""
     c = s.client
     if (
         c is None
@@ -32,9 +32,9 @@ def has_room(s: Session) -> bool:
 
 
 def pick(core: Core, g: Group, m: Message, room: bool) -> Session | None:
-    """A connected member, or None; with ``room`` only one that can take a QoS > 0 message at once.
+    """Pick a connected member, or None; with ``room``, only one that has a free slot.
 
-    Under hash_topic and sticky nobody stands in for one that has no room: its messages wait for it.
+    With hash_topic and sticky, messages wait for a busy member instead of going to another.
     """
     strategy = core.limits.shared_strategy
     if strategy == HASH_TOPIC:
@@ -44,11 +44,11 @@ def pick(core: Core, g: Group, m: Message, room: bool) -> Session | None:
     elif strategy == LEAST_INFLIGHT:
         return least_inflight(g, room)
     else:
-        return in_turn(g, room)
+        return round_robin(g, room)
     return None if s is None or (room and not has_room(s)) else s
 
 
-def in_turn(g: Group, room: bool) -> Session | None:
+def round_robin(g: Group, room: bool) -> Session | None:
     n = len(g.members)
     for i in range(n):
         at = (g.turn + i) % n
@@ -60,7 +60,7 @@ def in_turn(g: Group, room: bool) -> Session | None:
 
 
 def least_inflight(g: Group, room: bool) -> Session | None:
-    """Of those with the fewest the next in turn."""
+    """Pick the least loaded member; break ties by round-robin."""
     n = len(g.members)
     best: Session | None = None
     best_at = 0
@@ -81,7 +81,7 @@ def least_inflight(g: Group, room: bool) -> Session | None:
 
 
 def by_topic(g: Group, topic: bytes) -> Session | None:
-    """The same one for a topic as long as nobody comes or goes."""
+    """Pick by topic hash, which is stable while the connected members stay the same."""
     here = [s for s in g.members if eligible(g, s)]
     return here[crc32(topic) % len(here)] if here else None
 
@@ -89,13 +89,13 @@ def by_topic(g: Group, topic: bytes) -> Session | None:
 def sticky(g: Group) -> Session | None:
     s = g.sticky
     if s is None or s not in g.members or not eligible(g, s):
-        s = in_turn(g, False)
+        s = round_robin(g, False)
         g.sticky = s
     return s
 
 
 def next_pair(core: Core, g: Group, b: Backlog) -> tuple[Delivery, Session] | None:
-    """The next of what waits that a member can take: the first, but that by topic one passes those who have no room."""
+    """Return the next delivery and its member; only hash_topic skips the messages of busy members."""
     d = b.ram.head()
     s = pick(core, g, d.message, True)
     if s is not None:

@@ -1,14 +1,14 @@
-"""Shared subscriptions: each message to one member; durable as soon as one member is.
+"""Shared subscriptions: deliver each message to one member.
 
-A durable group has its own queue in the log and members take from it, so a message
-that a memory member never acknowledged is still there for the others.
+A group with a persistent member has its own durable queue, so a message that a non-persistent member never acknowledged
+remains available to the others.
 """
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2, TOO_LARGE
 from gateway.core.base.limits import HASH_TOPIC
-from gateway.core.log.durable_queue import add, delivery, give_back, online, pop, put_back, settle, take, unload
+from gateway.core.log.durable_queue import add, delivery, online, pop, put_back, requeue, settle, take, unload
 from gateway.core.log.priority_queues import in_memory
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
@@ -33,7 +33,7 @@ def adapt(core: Core, g: Group, s: Session, d: Delivery) -> None:
 
 
 def dispatch(core: Core, g: Group, m: Message, t: Target, now: i64) -> None:
-    """A message that matched the group; in the log already when the group is durable and QoS > 0."""
+    """Deliver to a group. For a durable group, QoS 1 and 2 messages are already in the log."""
     b = g.backlog
     if b is not None and m.seq:
         add(core, b, m, t)
@@ -73,7 +73,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             c: Client | None = pair[1].client if pair is not None else None
             if pair is None or c is None:
                 if core.limits.shared_strategy == HASH_TOPIC and not b.at_end() and refill(core, b, True):
-                    continue  # there may be some for others behind those whose member has no room
+                    continue  # later messages may be for members that have room
                 return
             d, s = pair
             adapt(core, g, s, d)
@@ -101,7 +101,7 @@ def pump_groups(core: Core, s: Session, now: i64) -> None:
 
 
 def regroup(core: Core, g: Group, now: i64) -> None:
-    """A member has gone, or the strategy is another: what waited for one may be for others now."""
+    """Redistribute queued messages after a member left or the strategy changed."""
     b = g.backlog
     if b is None:
         return
@@ -112,10 +112,7 @@ def regroup(core: Core, g: Group, now: i64) -> None:
 
 
 def hand_over(core: Core, s: Session, now: i64) -> None:
-    """A session ends: what it held of its groups goes to another member.
-
-    QoS 2 that was sent goes to nobody else [MQTT-4.8.2-5].
-    """
+    """Pass an ending session's shared messages to other members, except QoS 2 already sent [MQTT-4.8.2-5]."""
     back: list[Delivery] = []
     for d in list(s.inflight.by_id.values()):
         g = d.group
@@ -133,7 +130,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
         g = d.group
         assert g is not None
         if d.backlog is not None:
-            give_back(core, d.backlog, d)
+            requeue(core, d.backlog, d)
         else:
             d.state = 0
             other = pick(core, g, d.message, False) if g.members else None

@@ -1,16 +1,16 @@
-"""What a receiving client answers: PUBACK, PUBREC, PUBCOMP."""
+"""Handle PUBACK, PUBREC and PUBCOMP from subscribers."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import REFUSED
 from gateway.core.base.identity import quoted
-from gateway.core.log.deferred_write import answered
+from gateway.core.log.deferred_write import record_ack
 from gateway.core.log.durable_queue import settle
 from gateway.core.model.broker_state import RELEASE, Core
 from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.outbound.retained_delivery import feed
-from gateway.core.outbound.scheduler import pump, waits
+from gateway.core.outbound.retained_delivery import pump_retained
+from gateway.core.outbound.scheduler import has_queued, pump
 from gateway.core.outbound.send import drop
 from gateway.core.outbound.shared_subscriptions import pump_groups
 from gateway.core.outbound.uplink_nack import refused
@@ -21,7 +21,6 @@ from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, reason_name
 
 
 def complete(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """The delivery is over and its slot free."""
     s.settled += 1
     free_slot(core, s, d, now)
 
@@ -34,15 +33,15 @@ def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
         c.full_window = 0
     if d.qos == 2 and s.backlog is not None:
         core.dirty_session(s)
-        core.lazy(now)
-    if waits(s):
+        core.commit_lazily(now)
+    if has_queued(s):
         pump(core, s, now)
-    if core.parked:
+    if core.paused_clients:
         core.retry = True
     if s.groups:
         pump_groups(core, s, now)
     if s.feeds:
-        feed(core, s, now)
+        pump_retained(core, s, now)
 
 
 def settled(core: Core, d: Delivery, now: i64) -> None:
@@ -80,7 +79,7 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
         on_refusal(core, s, d, p.reason, now)
         return
     if d.backlog is not None:
-        answered(core, s, d, now)
+        record_ack(core, s, d, now)
     settled(core, d, now)
     complete(core, s, d, now)
 
@@ -115,7 +114,7 @@ def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
 
 
 def released(core: Core, s: Session, packet_id: int, now: i64) -> None:
-    """The PUBREC is on disk: its PUBREL may leave."""
+    """Send PUBREL once the PUBREC is committed."""
     d = s.inflight.by_id.get(packet_id)
     if d is None or d.state != RELEASING:
         return

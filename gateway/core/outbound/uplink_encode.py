@@ -1,9 +1,9 @@
-"""A PUBLISH as it goes over an uplink: the remote's topic, the mark of this gateway, what the remote takes."""
+"""Encode a PUBLISH for an uplink: remote topic, loop-prevention properties and the remote's limits."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import LOOP, NO_RULE, TOO_LARGE
-from gateway.core.base.loop_prevention import handed_on, hops
+from gateway.core.base.loop_prevention import add_hop, hops
 from gateway.core.model.session import Client, Delivery
 from gateway.core.model.uplink_peer import Remote
 from gateway.mqtt.encode import publish_head, publish_properties
@@ -12,13 +12,13 @@ from gateway.mqtt.packets import V5
 
 
 def bare(d: Delivery) -> bool:
-    """Nothing but topic and payload."""
+    """Tell whether the delivery has no properties and no RETAIN flag."""
     m = d.message
     return not d.retain and m.deadline == 0 and not m.props and not m.received
 
 
-def encoded_there(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bytes:
-    """The bytes; b"" when it cannot be handed on, which unfit() explains."""
+def encode_for_remote(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bytes:
+    """Encode the PUBLISH; b"" if it cannot be forwarded."""
     m = d.message
     topic = remote.name(m.topic)
     if not topic:
@@ -44,16 +44,16 @@ def encoded_there(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -
 
 
 def properties(remote: Remote, d: Delivery, now: i64) -> bytes:
-    """Encoded, with their length."""
+    """Encode the properties with their length."""
     m = d.message
     expiry: int = -1
     if m.deadline:
         expiry = max(0, (m.deadline - now + 999) // 1000)  # reduced by the time waited [MQTT-3.3.2-6]
-    return publish_properties(handed_on(m.forwarded(), remote.mark), expiry, 0, None)
+    return publish_properties(add_hop(m.forwarded(), remote.mark), expiry, 0, None)
 
 
-def unfit(c: Client, remote: Remote, d: Delivery, now: i64) -> str:
-    """Why the remote is not to get it, as the reason of a drop; "" = it is."""
+def drop_reason(c: Client, remote: Remote, d: Delivery, now: i64) -> str:
+    """Return the drop reason if the message cannot be forwarded, else ""."""
     m = d.message
     topic = remote.name(m.topic)
     if not topic:

@@ -67,7 +67,7 @@ def _set_evicting(core: Core, on: bool, now: i64) -> None:
     if core.quota.evicting != on:
         core.quota.evicting = on
         core.commit.meta[META_KEY] = int(on)
-        core.lazy(now)
+        core.commit_lazily(now)
         core.retry = True
 
 

@@ -104,7 +104,7 @@ def _held(core: Core) -> i64:
 
 
 def _window(b: Backlog) -> i64:
-    return b.ram_bytes + len(b.ram) * DELIVERY_BYTES + b.at_hand
+    return b.ram_bytes + len(b.ram) * DELIVERY_BYTES + b.fetched_bytes
 
 
 def _release_inflight(core: Core, s: Session) -> None:

@@ -12,9 +12,9 @@ from mypy_extensions import i64
 from gateway.core.base.counters import DAMAGED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import gaps, replay
-from gateway.core.log.deferred_write import one_kept
+from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import online, owner_name
-from gateway.core.log.readahead import RETRY_MS_MAX, owed_target, placed, request
+from gateway.core.log.readahead import RETRY_MS_MAX, owed_target, request, rows_by_segment
 from gateway.core.log.write_stall import disk_behind, must_wait
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
@@ -44,7 +44,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
             if now - retry.since >= LASTING_MS:
                 _probe(core, b)
             if b.history is not None and b.history.counting:
-                replay.go_on(core, b)
+                replay.read_next_segments(core, b)
             pump_owner(core, b, now)
         elif now - retry.failed_at > QUIET_MS and not b.reading:
             del core.read_errors.retries[b]
@@ -109,7 +109,7 @@ def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
     if must_wait(core) and (b.count or not online(b)):
         return  # a full store takes copies only when they are delivered next
     progress = False
-    for _, parts in placed(core, reading, rows, None):
+    for _, parts in rows_by_segment(core, reading, rows, None):
         for id, part in parts.items():
             gap = b.gaps.get(id)
             if gap is not None and not part.unreadable and id not in gap.recovered:
@@ -131,7 +131,7 @@ def _requeue(core: Core, b: Backlog, gap: Gap, part: Part) -> None:
             continue
         t = Target(b.session, b.group, stored.qos, False, stored.retain_as_published, stored.identifiers)
         t.backlog = b
-        copy = one_kept(core, t, e.message)
+        copy = append_copy(core, t, e.message)
         copy.promised = True
         gap.copies.append(copy)
         if gap.count:

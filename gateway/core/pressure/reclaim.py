@@ -12,7 +12,7 @@ from gateway.core.base.counters import EVICTED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import replay_retention
 from gateway.core.log.durable_queue import owner_name
-from gateway.core.log.readahead import has_unreadable, placed, request
+from gateway.core.log.readahead import has_unreadable, request, rows_by_segment
 from gateway.core.log.retention import drop_oldest, oldest_segments
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.message import Segment
@@ -60,8 +60,8 @@ def run(core: Core, now: i64) -> None:
 def _excess(core: Core) -> i64:
     """Return the bytes above the quota that will remain after the pending deletes."""
     quota: i64 = core.limits.store_bytes_max
-    flying = core.flying
-    freed = core.commit.freed + (flying.freed if flying is not None else 0)
+    committing = core.committing
+    freed = core.commit.freed + (committing.freed if committing is not None else 0)
     return min(core.quota.fill(quota), core.quota.used_bytes - freed) - quota
 
 
@@ -116,7 +116,7 @@ def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None
     q.reading = False
     freed = core.commit.freed
     before = core.ledger.dropped(0)
-    found = placed(core, reading, rows, None)
+    found = rows_by_segment(core, reading, rows, None)
     goals = {b: b.bytes - reading.size for b in reading.others if q.evicting}
     failed = False
     for segment, parts in found:

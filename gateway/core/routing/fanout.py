@@ -1,12 +1,12 @@
-"""From a message to its targets: into the log for those that are kept, to the others at once; the retained store."""
+"""Fan-out: append a message to the log for durable targets, deliver it, and update the retained store."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.counters import DISK, QUEUE_FULL, RETAINED_FULL
-from gateway.core.log.deferred_write import keep, one_kept
-from gateway.core.log.durable_queue import add, delivery, settle_place
-from gateway.core.log.group_commit import commit, enter, pack_targets, sid_of
-from gateway.core.log.priority_queues import lane
+from gateway.core.log.deferred_write import append_copy, defer_write
+from gateway.core.log.durable_queue import add, delivery, settle_offset
+from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
+from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.write_stall import must_wait, overdrawn
 from gateway.core.model.broker_state import Core
@@ -15,14 +15,14 @@ from gateway.core.model.record_format import pack_message
 from gateway.core.model.session import Backlog, Route, Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import drop, straight
+from gateway.core.outbound.send import drop, send_directly
 from gateway.core.outbound.shared_subscriptions import dispatch
 
 
-def deliver_all(core: Core, route: Route, m: Message, s: Session | None, hold: bool, now: i64) -> bool:
-    """To every target; into the log when one of them is kept (``hold``: not at once). False when nobody matched."""
+def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> bool:
+    """Deliver to every target; ``defer`` defers the log write. Return False if no subscriber matched."""
     if route.durable and (m.qos > 0 or core.limits.upgrade_qos):
-        into_log(core, route, m, s, hold, now)
+        into_log(core, route, m, s, defer, now)
     matched = False
     for t in route.targets:
         o = t.owner
@@ -32,9 +32,9 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, hold: b
         matched = True
         b = t.backlog
         if b is not None and t.kept and m.seq:
-            join(core, o, b, m, t, now)
+            enqueue_durable(core, o, b, m, t, now)
         else:
-            deliver_low(core, o, t, m, now)
+            deliver_unlogged(core, o, t, m, now)
     for t in route.groups:
         g = t.group
         assert g is not None
@@ -43,54 +43,54 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, hold: b
     return matched
 
 
-def into_log(core: Core, route: Route, m: Message, s: Session | None, hold: bool, now: i64) -> None:
-    """Give it its position, before it is delivered: a queue that reads on must find it."""
+def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:
+    """Append to the log. This precedes delivery, because a queue that refills must find the message."""
     if route.no_local and s is not None:
         own = [t for t in route.durable if not (t.no_local and t.owner is s)]
         if not own:
             return
-        enter(core, m, own, pack_targets(own))
+        assign_offset(core, m, own, pack_targets(own))
     else:
-        enter(core, m, route.durable, route.key)
-    if hold and (not m.waits or m.seq < core.nodes.ids_end):
+        assign_offset(core, m, route.durable, route.key)
+    if defer and (not m.waits or m.seq < core.nodes.ids_end):
         m.waits = False
-        keep(core, m, now)
+        defer_write(core, m, now)
     else:
         commit(core, m)
         if m.waits:
             core.commit.staged.append(m)
 
 
-def join(core: Core, o: Session, b: Backlog, m: Message, t: Target, now: i64) -> None:
+def enqueue_durable(core: Core, o: Session, b: Backlog, m: Message, t: Target, now: i64) -> None:
     o.matched += 1
     if o.full_bytes and is_full(o, m):
-        turn_away(core, b, m, now)
-    elif not straight(core, o, b, m, t, now):
+        drop_newest(core, b, m, now)
+    elif not send_directly(core, o, b, m, t, now):
         add(core, b, m, t)
         if b.ram and o.client is not None:
             pump(core, o, now)
         if t.qos == 0 and b.count:
-            hold_zero(o)
+            keep_qos0_order(o)
 
 
 def is_full(o: Session, m: Message) -> bool:
     return sum([b.bytes for b in o.backlogs()]) + m.size > o.full_bytes
 
 
-def turn_away(core: Core, b: Backlog, m: Message, now: i64) -> None:
-    """It is in the log already, maybe for others: for this queue it is settled at once, and counted."""
+def drop_newest(core: Core, b: Backlog, m: Message, now: i64) -> None:
+    """Drop a new message for a full queue; it stays in the log for other queues."""
     b.count += 1
     b.bytes += m.size
     if b.live:
         b.loaded = m.seq
     core.ledger.drop(b.sid, QUEUE_FULL, 1)
     m.dropped = True
-    settle_place(core, b, m, False, now)
+    settle_offset(core, b, m, False, now)
 
 
-def deliver_kept(core: Core, route: Route, m: Message, s: Session | None, hold: bool, now: i64) -> None:
-    """Only to those that get it from the log."""
-    into_log(core, route, m, s, hold, now)
+def deliver_durable(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:
+    """Deliver only to durable targets."""
+    into_log(core, route, m, s, defer, now)
     if m.seq:
         for t in m.targets:
             o = t.owner
@@ -98,18 +98,18 @@ def deliver_kept(core: Core, route: Route, m: Message, s: Session | None, hold: 
             if o is not None:
                 b = t.backlog
                 assert b is not None
-                join(core, o, b, m, t, now)
+                enqueue_durable(core, o, b, m, t, now)
             elif g is not None:
                 dispatch(core, g, m, t, now)
 
 
 def deliver_rest(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
-    """To all but those that get it from the log."""
+    """Deliver only to non-durable targets."""
     for t in route.targets:
         o = t.owner
         assert o is not None
         if not t.kept and not (t.no_local and o is s):
-            deliver_low(core, o, t, m, now)
+            deliver_unlogged(core, o, t, m, now)
     for t in route.groups:
         g = t.group
         if g is not None and not t.kept:
@@ -136,41 +136,41 @@ def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i6
         deliver_all(core, route, m, s, False, now)
 
 
-def deliver_low(core: Core, o: Session, t: Target, m: Message, now: i64) -> None:
-    """A delivery that needs no place in the log: memory sessions, and QoS 0."""
+def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) -> None:
+    """Deliver a message without a log offset: QoS 0, or to a non-persistent session."""
     o.matched += 1
     d = delivery(core, m, t.qos, t.retain_as_published, t.identifiers, None)
     if d.qos == 0:
-        if t.kept and core.limits.mqueue_store_qos0_persistent and held_up(o):
-            if must_wait(core):  # nobody can be held back for it
+        if t.kept and core.limits.mqueue_store_qos0_persistent and qos0_blocked(o):
+            if must_wait(core):  # its publisher cannot be paused here
                 drop(core, o, d, DISK, now)
                 return
             zero = Target(o, None, t.qos, False, t.retain_as_published, t.identifiers)
-            zero.backlog = lane(core, o, m.topic, True)
-            one_kept(core, zero, m)
-            hold_zero(o)
+            zero.backlog = backlog_for(core, o, m.topic, True)
+            append_copy(core, zero, m)
+            keep_qos0_order(o)
         else:
             deliver0(core, o, d, now)
     else:
         offer(core, o, d, now)
 
 
-def hold_zero(s: Session) -> None:
-    """QoS 0 waits on disk, be it that it must be read first: what comes now must not pass it."""
+def keep_qos0_order(s: Session) -> None:
+    """Keep new QoS 0 messages from overtaking those in the durable queue."""
     c = s.client
-    if c is not None and not c.behind0:
-        c.behind0 = True
+    if c is not None and not c.qos0_queued:
+        c.qos0_queued = True
         c.set_quick()
 
 
-def held_up(s: Session) -> bool:
-    """QoS 0 cannot leave now."""
+def qos0_blocked(s: Session) -> bool:
+    """Tell whether QoS 0 cannot be sent now."""
     c = s.client
-    return c is None or not c.connected or c.congested or c.behind0
+    return c is None or not c.connected or c.congested or c.qos0_queued
 
 
 def retain(core: Core, route: Route, m: Message) -> None:
-    """The last message of the topic; an empty payload clears and is itself not kept [MQTT-3.3.1-6, -7]."""
+    """Set the topic's retained message; an empty payload clears it [MQTT-3.3.1-6, -7]."""
     if m.payload and not admits_retained(core, route.name, m.size):
         core.ledger.drop(0, RETAINED_FULL, 1)
         if core.retained.get(route.name) is not None:

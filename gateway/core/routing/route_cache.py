@@ -1,11 +1,14 @@
-"""From a topic to its targets, remembered until a subscription changes."""
+"""Resolve topics to routes, cached until a subscription changes.
+
+Optional features attach here, once per route: the Sparkplug source, an uplink's topic mapping and engine capture.
+"""
 
 from typing import Final
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription, check_name_levels
 from gateway.core.log.group_commit import pack_targets, sid_of
-from gateway.core.log.priority_queues import lane
+from gateway.core.log.priority_queues import backlog_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Group, Route, Session, Target
 from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
@@ -26,9 +29,9 @@ CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time
 
 
 def resolve(core: Core, c: Client, topic: bytes) -> Route:
-    """The route of a topic that this connection has not used since the last change. Raises PacketError."""
+    """Look up a topic that missed the connection's cache. Raises PacketError."""
     remote = c.remote
-    route = known(core, topic) if remote is None else brought(core, remote, topic)
+    route = local_route(core, topic) if remote is None else remote_route(core, remote, topic)
     s = c.session
     if s is not None and (
         (s.rights is not None and not s.rights.may_write(route.name)) or is_uplink_status(core, route.name)
@@ -55,21 +58,21 @@ def charge(core: Core, size: int) -> None:
     cache.bytes += size
 
 
-def known(core: Core, topic: bytes) -> Route:
+def local_route(core: Core, topic: bytes) -> Route:
     found = core.routes.by_topic.get(topic)
     if found is not None and found.generation == core.trie.generation:
         return found
     name = check_topic_name(topic)
-    before = 2 if name.startswith(DELAYED) else 0  # levels that are none of the topic that counts
+    before = 2 if name.startswith(DELAYED) else 0  # the prefix does not count
     if not check_name_levels(name, core.limits.max_topic_levels + before):
         raise PacketError(TOPIC_NAME_INVALID, "too many topic levels")
     return build(core, topic, name)
 
 
-def brought(core: Core, remote: Remote, topic: bytes) -> Route:
-    """Where a topic of an uplink's remote leads here; a closed route where no rule brings it.
+def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
+    """Resolve a topic from an uplink's remote; the route is closed if no rule covers it.
 
-    So it is for one that has too many levels for here: a connection that ends because of it gets it again.
+    So is a topic with too many levels, since disconnecting would only cause a retransmission.
     """
     name = check_topic_name(topic)
     local = remote.local(name)
@@ -79,7 +82,7 @@ def brought(core: Core, remote: Remote, topic: bytes) -> Route:
         route.special = True
         return route
     here = local.encode()
-    route = known(core, here)
+    route = local_route(core, here)
     if here == topic:
         return route
     made = Route(here, local, route.generation)
@@ -92,7 +95,7 @@ def brought(core: Core, remote: Remote, topic: bytes) -> Route:
 
 
 def denied(core: Core, s: Session, route: Route) -> Route:
-    """The route of a topic for one who may not publish there: its own, since others may."""
+    """Return a private, closed route for a client that may not publish on the topic."""
     core.log_lines.append(f"{s.client_id}: may not publish on {route.name}")
     own = Route(route.topic, route.name, route.generation)
     own.closed = True
@@ -101,7 +104,7 @@ def denied(core: Core, s: Session, route: Route) -> Route:
 
 
 def route_of(core: Core, name: str) -> Route:
-    """For messages of the broker's own: wills, $SYS."""
+    """Resolve a topic for the broker's own messages, such as wills and $SYS."""
     topic = name.encode()
     found = core.routes.by_topic.get(topic)
     if found is not None and found.generation == core.trie.generation:
@@ -114,7 +117,7 @@ def build(core: Core, topic: bytes, name: str) -> Route:
         forget_silent(core)
     route = Route(topic, name, core.trie.generation)
     if name.startswith(DELAYED):
-        postpone(route, core.limits)
+        parse_delayed(route, core.limits)
     else:
         find_targets(core, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
@@ -131,8 +134,8 @@ def forget_silent(core: Core) -> None:
         core.trie.generation += 1
 
 
-def postpone(route: Route, limits: Limits) -> None:
-    """What is published there goes on later: now it has no targets."""
+def parse_delayed(route: Route, limits: Limits) -> None:
+    """Parse a $delayed topic into a route without targets."""
     route.closed = True
     route.special = True
     route.delayed = True
@@ -159,14 +162,14 @@ def find_targets(core: Core, route: Route) -> None:
         if session is not None:
             if session.rights is not None and session.rights.withholds(name):
                 continue
-            if captured and session.outer is not None:
+            if captured and session.external is not None:
                 continue  # it comes from the engine
             t = target(session, None, subs)
             route.targets.append(t)
             limits = core.limits
             t.kept = session.durable and (t.qos > 0 or limits.upgrade_qos or limits.mqueue_store_qos0_persistent)
-            if t.kept and (session.ranks is not None or session.overtakes):
-                t.backlog = lane(core, session, topic, t.qos == 0 and not limits.upgrade_qos)
+            if t.kept and (session.ranks is not None or session.live_first):
+                t.backlog = backlog_for(core, session, topic, t.qos == 0 and not limits.upgrade_qos)
             route.no_local = route.no_local or t.no_local
         else:
             group = core.group_by_sid[sid]
@@ -182,7 +185,7 @@ def find_targets(core: Core, route: Route) -> None:
     if core.limits.bridge:
         route.source = core.nodes.source_of(name)
         if core.nodes.take_full():
-            core.alarms.append("more Sparkplug nodes or topics than are followed: what they say is no longer raised")
+            core.alarms.append("too many Sparkplug nodes or topics: new ones are not tracked or upgraded to QoS 1")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
 
 
@@ -210,10 +213,10 @@ def intern_targets(core: Core, route: Route) -> None:
 
 
 def is_closed(limits: Limits, name: str) -> bool:
-    """Clients do not publish what the broker says of itself, and the births that it shows are those that came."""
+    """Tell whether a topic is closed to direct publishing: $delayed, $SYS, certificates and the gateway's own."""
     if name.startswith(DELAYED):
         return True
-    ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridges say there how they are
+    ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridge status
     return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics
 
 

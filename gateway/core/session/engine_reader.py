@@ -1,6 +1,6 @@
-"""Sessions of APPLICATIONs that read from an engine: its messages come into memory, and each that is settled is told.
+"""APPLICATION sessions that read from an engine: queue its messages in memory and report each one settled.
 
-What was not settled when the connection ends is forgotten here: the engine still has it.
+Unsettled messages are discarded on disconnect, since the engine still has them.
 """
 
 from typing import Final
@@ -14,7 +14,7 @@ from gateway.core.log.priority_queues import in_memory, put
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED, Arrived
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Outer, Session, Target
+from gateway.core.model.session import Backlog, EngineReader, Session, Target
 from gateway.core.outbound.client_policy import of_session, rule_of
 from gateway.core.outbound.memory_queue import deliver0
 from gateway.core.outbound.scheduler import pump
@@ -25,39 +25,38 @@ CACHED_TOPICS_MAX: Final = 1024  # for each connected reader: about 0.5 MB at mo
 
 
 def filters_of(core: Core, s: Session) -> list[str]:
-    """Shared subscriptions have a queue of their own, here."""
+    """Return the filters for the engine; shared subscriptions use local queues."""
     return [filter for filter in s.subscriptions if filter not in core.groups]
 
 
-def settle_type(core: Core, s: Session) -> None:
-    """It reads from the engine exactly while there is one and its rule makes it an APPLICATION."""
+def update_source(core: Core, s: Session) -> None:
+    """Attach the session to the engine if there is one and it is an APPLICATION; otherwise detach it."""
     wanted = core.engine.on and s.uplink is None and of_session(core, s) is not None
-    if wanted == (s.outer is not None):
+    if wanted == (s.external is not None):
         return
     if wanted:
         b = Backlog(s.sid, 0)
         b.session = s
-        b.ended = True  # as far as the log here goes
-        b.outer = True
-        s.outer = Outer(b)
+        b.ended = True  # it has no part in the local log
+        b.external = True
+        s.external = EngineReader(b)
     else:
         withdraw(core, s)
-        s.outer = None
+        s.external = None
         core.engine.tell(ENDED, s.client_id, [])
     core.trie.generation += 1
 
 
-def known(core: Core, s: Session) -> None:
-    """At the start."""
-    settle_type(core, s)
-    if s.outer is not None and s.client is None:
+def announce(core: Core, s: Session) -> None:
+    """Announce an offline session at start-up."""
+    update_source(core, s)
+    if s.external is not None and s.client is None:
         core.engine.tell(KNOWN, s.client_id, filters_of(core, s))
 
 
-def came(core: Core, s: Session, p: Connect) -> None:
-    """It has a connection."""
-    settle_type(core, s)
-    o = s.outer
+def connected(core: Core, s: Session, p: Connect) -> None:
+    update_source(core, s)
+    o = s.external
     if o is not None:
         b = s.backlog
         o.behind = b is not None and b.count > 0
@@ -68,28 +67,26 @@ def came(core: Core, s: Session, p: Connect) -> None:
             core.engine.tell(ENDED, s.client_id, [], True)
 
 
-def asked(core: Core, s: Session) -> None:
-    """Its subscriptions have changed."""
+def filters_changed(core: Core, s: Session) -> None:
     core.engine.tell(FILTERS, s.client_id, filters_of(core, s))
 
 
-def left(core: Core, s: Session) -> None:
-    """Its connection has ended."""
+def disconnected(core: Core, s: Session) -> None:
     withdraw(core, s)
-    if s.outer is not None:
-        s.outer.targets = {}
+    if s.external is not None:
+        s.external.targets = {}
     core.engine.tell(CLOSED, s.client_id, [])
 
 
 def ended(core: Core, s: Session) -> None:
     withdraw(core, s)
-    s.outer = None
+    s.external = None
     core.engine.tell(ENDED, s.client_id, [])
 
 
 def withdraw(core: Core, s: Session) -> None:
-    """What came from the engine and is not settled is not there any more; it will come again."""
-    o = s.outer
+    """Discard the unsettled messages from the engine, which will redeliver them."""
+    o = s.external
     if o is None or not o.waiting:
         return
     b = o.backlog
@@ -102,8 +99,8 @@ def withdraw(core: Core, s: Session) -> None:
     b.held.clear()
 
 
-def target_of(core: Core, s: Session, o: Outer, topic: bytes) -> Target | None:
-    """How it goes to this session; None when none of its subscriptions asks for it, or it may not have it."""
+def target_of(core: Core, s: Session, o: EngineReader, topic: bytes) -> Target | None:
+    """Return the delivery options for a topic; None if it is not subscribed to or the ACL denies it."""
     if o.generation != core.trie.generation or len(o.targets) >= CACHED_TOPICS_MAX:
         o.generation = core.trie.generation
         o.targets = {}
@@ -121,9 +118,9 @@ def target_of(core: Core, s: Session, o: Outer, topic: bytes) -> Target | None:
     return found
 
 
-def bring(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
-    """Messages of the engine for this session, in their order; those it did not ask for are settled at once."""
-    o = s.outer
+def deliver(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
+    """Queue messages from the engine in order; those without a subscription are settled at once."""
+    o = s.external
     if o is None:
         return
     b = o.backlog
@@ -149,8 +146,8 @@ def bring(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
 
 
 def room(core: Core, s: Session, most: i64) -> i64:
-    """How many messages of the engine it may be given now; those that wait for it in the log here go first."""
-    o = s.outer
+    """Return how many engine messages the session can take now; its local backlog goes first."""
+    o = s.external
     c = s.client
     if o is None or c is None or c.closing or s.queue.bytes >= core.limits.window_bytes:
         return 0

@@ -1,4 +1,4 @@
-"""Persistent sessions that the broker makes itself: they are there whether anybody comes for them or not."""
+"""Internal sessions, which the broker creates for uplinks, dead letters and the engine."""
 
 from mypy_extensions import i64
 
@@ -13,8 +13,8 @@ from gateway.core.session.subscribe import subscribe, unsubscribe
 from gateway.mqtt.packets import V5, Filter
 
 
-def resident(core: Core, client_id: str) -> Session:
-    """The session of this client id, which never expires; made where it is missing."""
+def ensure_session(core: Core, client_id: str) -> Session:
+    """Get or create a persistent session that never expires."""
     s = core.sessions.get(client_id)
     if s is None:
         s = new_session(core, core.next_sid, client_id, True)
@@ -26,8 +26,8 @@ def resident(core: Core, client_id: str) -> Session:
     return s
 
 
-def subscribed(core: Core, s: Session, wanted: list[Filter], now: i64) -> None:
-    """Its subscriptions become these; what is no filter is named in an alarm."""
+def set_subscriptions(core: Core, s: Session, wanted: list[Filter], now: i64) -> None:
+    """Replace the session's subscriptions; an invalid filter raises an alarm."""
     filters = {f.filter for f in wanted}
     for filter in list(s.subscriptions):
         if filter not in filters:
@@ -37,14 +37,14 @@ def subscribed(core: Core, s: Session, wanted: list[Filter], now: i64) -> None:
         if old is None or old.qos != f.qos or old.no_local != f.no_local:
             code = 0x80 if f.filter.startswith(SHARE) else subscribe(core, V5, s, f, 0)
             if code >= 0x80:
-                core.alarms.append(f"{s.client_id}: {f.filter!r} is no topic filter: nothing is handed on by it")
+                core.alarms.append(f"{s.client_id}: {f.filter!r} is not a valid topic filter: ignored")
     if s.fresh:
         core.wait(RETAINED, None, s, 0, b"")
 
 
-def grave(core: Core, uplink: Uplink) -> None:
-    """What waits for who comes for the dead letters of an uplink; a reader may have ended it, or its subscription."""
-    s = resident(core, DEAD_PREFIX + uplink.name)
+def ensure_dead_letter_session(core: Core, uplink: Uplink) -> None:
+    """Create an uplink's dead-letter session and subscription; a reader may have removed either."""
+    s = ensure_session(core, DEAD_PREFIX + uplink.name)
     filter = uplink.dead_topic + "/#"
     if filter not in s.subscriptions:
         subscribe(core, V5, s, Filter(filter, 1, False, False, 2), 0)

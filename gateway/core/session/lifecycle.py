@@ -1,4 +1,4 @@
-"""A connection from CONNECT to its end, and the life of its session."""
+"""The life cycle of connections and sessions: CONNECT, takeover, disconnect and expiry."""
 
 from mypy_extensions import i64
 
@@ -12,18 +12,18 @@ from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.inbound import backpressure, rate_limit
 from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log import quota_shares
-from gateway.core.log.deferred_write import harvest
+from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.log.durable_queue import end, unload
-from gateway.core.log.priority_queues import enable, in_memory, overtake, sids, zero_waits
+from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory, set_live_first, sids
 from gateway.core.model.broker_state import CONNACKED, Core
 from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
-from gateway.core.model.client_history import Seen, remember
+from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
-from gateway.core.outbound.client_policy import expect, is_internal
+from gateway.core.outbound.client_policy import is_internal, prepare_replay
 from gateway.core.outbound.flush_policy import choose
-from gateway.core.outbound.retained_delivery import feed
+from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, regroup
@@ -31,7 +31,7 @@ from gateway.core.routing.authorize import connect_refusal
 from gateway.core.routing.route_cache import is_closed
 from gateway.core.session import engine_reader, probe, stored_state
 from gateway.core.session.subscribe import leave, withdraw_from
-from gateway.core.session.wills import connection_ended, keep_will, session_ended
+from gateway.core.session.wills import connection_ended, session_ended, store_will
 from gateway.core.sparkplug.ingest import connection_ended as nodes_left
 from gateway.mqtt.decode import check_topic_name
 from gateway.mqtt.encode import encode, fit
@@ -53,7 +53,7 @@ from gateway.mqtt.reasons import (
 
 
 def on_connect(core: Core, c: Client, p: Connect) -> None:
-    """Check what can be checked at once; then the driver is asked whether the client may come in."""
+    """Validate a CONNECT, then ask the driver to authenticate it."""
     if c.connect is not None:
         raise ProtocolError("second CONNECT")  # [MQTT-3.1.0-2]
     c.connect = p
@@ -85,9 +85,9 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
         core.touch(c)
         return
     c.gate.close(CONNECTING)
-    core.door.asked += 1
-    c.order = core.door.asked
-    core.door.asking.append(c)
+    core.admission.asked += 1
+    c.order = core.admission.asked
+    core.admission.pending.append(c)
 
 
 def client_id_refusal(core: Core, p: Connect) -> str:
@@ -106,7 +106,7 @@ def client_id_refusal(core: Core, p: Connect) -> str:
 
 
 def refuse(core: Core, c: Client, reason: int, why: str) -> None:
-    """CONNACK with a reason, and the end of the connection [MQTT-3.2.2-7]."""
+    """Send a failing CONNACK and close the connection [MQTT-3.2.2-7]."""
     core.ledger.connections_refused += 1
     p = c.connect
     if p is not None:
@@ -148,7 +148,7 @@ def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
 
 
 def expiry_of(core: Core, p: Connect) -> tuple[int, int]:
-    """Session expiry interval in s, and the least that a rule for this client id grants to one that resumes."""
+    """Return the granted session expiry and the configured minimum for this client id, in seconds."""
     limits = core.limits
     least = 0
     if not p.clean_start:
@@ -179,14 +179,14 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     s = core.sessions.get(client_id)
     rival = ""
     if s is not None and s.client is not None:
-        if s.client.order > c.order:  # its password took longer than that of the one that replaces it [MQTT-3.1.4-3]
+        if s.client.order > c.order:  # a later CONNECT was authenticated first [MQTT-3.1.4-3]
             disconnect(core, c, SESSION_TAKEN_OVER, now)
             return
         core.ledger.takeovers += 1
         rival = s.client.peer
         disconnect(core, s.client, SESSION_TAKEN_OVER, now)
         s = core.sessions.get(client_id)
-    changed = False  # something durable that the CONNACK speaks of
+    changed = False  # the CONNACK depends on a durable change
     if s is not None and p.clean_start:
         changed = s.durable
         log_clean_start(core, c, s, p)
@@ -207,12 +207,12 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     if s.durable:
         reserve_ids(core, s, now)
     note_connect(core, c, s, p, rival, now)
-    settle_properties(core, c, p)
+    apply_properties(core, c, p)
     other_user = s.user != (p.username or "") or s.proof != c.proof
-    settle_path(core, c, s, p)
-    keep_will(core, s, p.will)
-    if not present and s.outer is None:
-        expect(core, s)
+    choose_path(core, c, s, p)
+    store_will(core, s, p.will)
+    if not present and s.external is None:
+        prepare_replay(core, s)
     elif s.rights is not None and other_user:
         withdraw_from(core, s, s.rights, now)
     if core.watches:
@@ -222,7 +222,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     if s.durable or changed or p.will is not None or client_id in core.commit.wills:
         core.wait(CONNACKED, c, s, 0, data)
     else:
-        connacked(core, c, data, now)
+        send_connack(core, c, data, now)
 
 
 def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
@@ -240,15 +240,15 @@ def note_connect(core: Core, c: Client, s: Session, p: Connect, rival: str, now:
     c.seen = seen
 
 
-def taken_over(core: Core, seen: Seen, rival: str, peer: str, now: i64) -> None:
-    """One or two are a client that comes back sooner than it is missed; what goes on is told ever more rarely."""
-    before = seen.quarrels
+def taken_over(core: Core, seen: ClientHistory, rival: str, peer: str, now: i64) -> None:
+    """Log a takeover. A few are normal reconnects; the 5th, 50th, 500th, ... raises an alarm."""
+    before = seen.takeovers
     seen.taken(rival, now)
     core.log_lines.append(f"{seen.client_id}: {peer} takes over from {rival}")
-    if seen.quarrels > before and str(seen.quarrels).rstrip("0") == "5":
+    if seen.takeovers > before and str(seen.takeovers).rstrip("0") == "5":
         core.alarms.append(
-            f"two clients have the client id {seen.client_id}: {rival} and {peer} have ended each other's connection "
-            f"{seen.quarrels} times; give one of them another id"
+            f"two clients have the client id {seen.client_id}: {rival} and {peer} have disconnected each other "
+            f"{seen.takeovers} times; give one of them another id"
         )
 
 
@@ -266,8 +266,8 @@ def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
     return s
 
 
-def settle_properties(core: Core, c: Client, p: Connect) -> None:
-    """What the client asked for, within what the limits allow."""
+def apply_properties(core: Core, c: Client, p: Connect) -> None:
+    """Apply the CONNECT's options within the limits."""
     limits = core.limits
     properties = p.properties if p.properties is not None else Properties()
     receive_maximum = properties.receive_maximum if properties.receive_maximum > 0 else 65535
@@ -282,10 +282,10 @@ def settle_properties(core: Core, c: Client, p: Connect) -> None:
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
 
 
-def settle_path(core: Core, c: Client, s: Session, p: Connect) -> None:
+def choose_path(core: Core, c: Client, s: Session, p: Connect) -> None:
     choose(core, c, s, p.username)
     if core.engine.on:
-        engine_reader.came(core, s, p)
+        engine_reader.connected(core, s, p)
 
 
 def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, expiry_s: int) -> Connack:
@@ -307,8 +307,8 @@ def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, exp
     return Connack(present, 0, out)
 
 
-def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
-    """The CONNACK leaves; what was in flight goes out again, then what waits."""
+def send_connack(core: Core, c: Client, data: bytes, now: i64) -> None:
+    """Send the CONNACK and resume the session."""
     s = c.session
     if c.closed or c.closing or s is None or s.client is not c:
         return
@@ -318,24 +318,24 @@ def connacked(core: Core, c: Client, data: bytes, now: i64) -> None:
         core.log_lines.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
     core.send(c, data)
     stored_state.connected(core, s, now)
-    go_on(core, c, s, now)
+    resume_session(core, c, s, now)
 
 
-def go_on(core: Core, c: Client, s: Session, now: i64) -> None:
-    """The session has a connection again."""
+def resume_session(core: Core, c: Client, s: Session, now: i64) -> None:
+    """Retransmit the inflight messages on a new connection, then send the queued ones."""
     c.connected = True
     c.heard = now
-    c.behind0 = zero_waits(s)
+    c.qos0_queued = has_queued_qos0(s)
     c.set_quick()
     core.unblock(c, CONNECTING)
     for packet_id, d in s.inflight.by_id.items():
         b = d.backlog
-        waits = b is not None and b.session is s and not d.held  # its turn comes with the queue
+        waits = b is not None and b.session is s and not d.held  # retransmitted in queue order
         if d.state == RELEASED or (d.state == SENT and not waits):
             s.inflight.schedule_resend(packet_id)
     pump(core, s, now)
     pump_groups(core, s, now)
-    feed(core, s, now)
+    pump_retained(core, s, now)
 
 
 def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) -> None:
@@ -353,7 +353,7 @@ def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) ->
 
 
 def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> None:
-    """The server ends a connection: v5 is told why."""
+    """Close a connection; MQTT 5 peers get a DISCONNECT with the reason."""
     if c.closing or c.closed:
         return
     if c.version == V5 and c.connected:
@@ -382,18 +382,18 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = 
     if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):
         s.rights = None  # dead letters are collected whatever becomes of their last reader
         core.trie.generation += 1
-    if s.overtakes:
-        overtake(core, s, False)
+    if s.live_first:
+        set_live_first(core, s, False)
     if c.seen is not None:
         c.seen.left(s.matched, now)
     if c.nodes:
         nodes_left(core, c, clean, now)
     s.inflight.disconnected()
-    if s.outer is not None:
-        engine_reader.left(core, s)
+    if s.external is not None:
+        engine_reader.disconnected(core, s)
     if s.backlog is not None:
         if core.log.deferred:
-            harvest(core, s.sid)
+            commit_for_session(core, s.sid)
         for b in s.backlogs():
             unload(core, b)
     connection_ended(core, s, clean, now)
@@ -410,7 +410,7 @@ def keep_offline(core: Core, s: Session, now: i64) -> None:
         s.deadline = now + s.expiry_s * 1000
         core.timer(s.deadline, SESSION_TIMER, s.sid)
     core.session_row(s, s.deadline)
-    core.lazy(now)
+    core.commit_lazily(now)
 
 
 def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
@@ -419,13 +419,13 @@ def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
 
 
 def end_session(core: Core, s: Session, now: i64) -> None:
-    """The session is over: subscriptions go, what waited for it is dropped and counted."""
+    """Delete a session and its subscriptions; drop and count its messages."""
     session_ended(core, s, now)
-    if s.outer is not None:
+    if s.external is not None:
         engine_reader.ended(core, s)
     s.fresh = []
-    if core.parked:
-        core.retry = True  # its full queue may have held publishers back
+    if core.paused_clients:
+        core.retry = True  # its full queue may have paused publishers
     for filter in s.subscriptions:
         if filter not in core.groups:
             core.trie.remove(filter, s.sid)
@@ -449,7 +449,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
         for key in [k for k in core.commit.subscriptions if k[0] == s.sid]:
             del core.commit.subscriptions[key]
         core.commit.gone.extend([s.sid, *sids(s)])
-        core.lazy(now)
+        core.commit_lazily(now)
     else:
         n = len([d for d in s.inflight.by_id.values() if d.state <= SENT])
         for d in in_memory(s):

@@ -1,6 +1,6 @@
-"""A client under watch: what it sends is seen, its acknowledgements can be kept back, its connections refused.
+"""Device probes: capture a client's packets, withhold its acknowledgements or refuse its connections.
 
-For a probe of how a device behaves when the link fails. A client that nobody watches pays one test for a packet.
+This shows how a device behaves when its link fails. Other clients pay one check per packet.
 """
 
 from gateway.core.inbound.publisher_acks import release_acks
@@ -12,7 +12,7 @@ from gateway.mqtt.packets import PUBACK, PUBREC, Connect, Packet
 
 
 def watch(core: Core, w: Watch, now: int) -> None:
-    """From now on; a present connection is the first."""
+    """Start capturing, beginning with the current connection if there is one."""
     core.watches.append(w)
     for c in core.clients:
         s = c.session
@@ -34,7 +34,6 @@ def attach(w: Watch, c: Client, now: int) -> None:
 
 
 def packet(c: Client, p: Packet, now: int) -> None:
-    """The driver decoded it."""
     w = c.watch
     assert isinstance(w, Watch)
     w.packet(c, p, now)
@@ -47,7 +46,7 @@ def closed(c: Client, now: int) -> None:
 
 
 def refused(core: Core, p: Connect, now: int) -> bool:
-    """Whether this CONNECT is to be let go without an answer."""
+    """Tell whether a probe wants this CONNECT closed without a CONNACK."""
     for w in core.watches:
         if w.refuse and w.fits(p.client_id, p):
             w.note(REFUSED, now)
@@ -56,13 +55,13 @@ def refused(core: Core, p: Connect, now: int) -> bool:
 
 
 def withhold(c: Client) -> None:
-    """Keep back the acknowledgements to what it publishes from now on: one that is never done goes before them."""
+    """Withhold further acknowledgements by queueing one that never completes."""
     c.acks.append(PendingAck(c, PUBACK, 0))
     c.recs.append(PendingAck(c, PUBREC, 0))
 
 
 def release(core: Core, c: Client) -> None:
-    """Let what was kept back go."""
+    """Send the withheld acknowledgements."""
     for queue in (c.acks, c.recs):
         for a in [a for a in queue if a.packet_id == 0]:
             queue.remove(a)
@@ -70,7 +69,6 @@ def release(core: Core, c: Client) -> None:
 
 
 def unwatch(core: Core, w: Watch) -> None:
-    """All is as it was."""
     if w in core.watches:
         core.watches.remove(w)
     w.refuse = False

@@ -1,4 +1,4 @@
-"""The operator empties a queue: what waits is dropped and counted, session and subscriptions stay."""
+"""Purge a session's queue; the session and its subscriptions stay."""
 
 from typing import Final
 
@@ -11,32 +11,31 @@ from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Backlog, Session
 
 NO_QUEUE: Final = -1
-PRESENT: Final = -2  # what is on its way to it cannot be taken back
+PRESENT: Final = -2  # the client is connected, and sent messages cannot be recalled
 
 
 def discard(core: Core, s: Session, now: i64) -> int:
-    """Drop all that waits on disk for a session that is away, what it had not acknowledged included; how many.
+    """Drop an offline session's queued and unacknowledged messages; return their number.
 
-    A QoS 2 message whose PUBREC came is no longer the broker's to drop: its PUBREL is sent as ever. Messages of a
-    shared subscription belong to the group, and stay.
+    A QoS 2 message past its PUBREC still gets its PUBREL. Shared-subscription messages belong to the group and stay.
     """
     dropped = 0
     for b in s.backlogs():
         dropped += end(core, b, DISCARDED, now)
-        begin_anew(core, b)
-        core.moved_on(b, now)
+        reopen(core, b)
+        core.cursor_advanced(b, now)
     for d in list(s.inflight.by_id.values()):
         if d.state <= SENT and d.group is None:
             forget_inflight(core, s, d)
     core.dirty_session(s)
     core.commit.lazy_at = now  # a crash would bring them back
-    if core.parked:
+    if core.paused_clients:
         core.retry = True
     return dropped
 
 
-def begin_anew(core: Core, b: Backlog) -> None:
-    """As after reading all that there is."""
+def reopen(core: Core, b: Backlog) -> None:
+    """Reopen the queue, empty, at the end of the log."""
     b.ended = False
     b.history = None
     b.ahead = set()

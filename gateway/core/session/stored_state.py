@@ -37,7 +37,7 @@ def connected(core: Core, s: Session, now: i64) -> None:
     if s.incomplete:
         s.incomplete = False
         core.commit.counters.append((s.sid, DAMAGE_COUNTER, 0))
-        core.lazy(now)
+        core.commit_lazily(now)
 
 
 def save_inflight(core: Core) -> None:
@@ -67,7 +67,7 @@ def restore(core: Core, snapshot: Snapshot, now: i64) -> None:
     stored = str(snapshot.meta.get(INFLIGHT_KEY, ""))
     if stored:
         core.commit.meta[INFLIGHT_KEY] = ""
-        core.lazy(now)
+        core.commit_lazily(now)
         crc, _, text = stored.partition(" ")
         if crc == str(crc32(text.encode())):
             for entry in text.split():

@@ -1,4 +1,4 @@
-"""SUBSCRIBE and UNSUBSCRIBE, shared groups coming and going, retained messages for a new subscription."""
+"""SUBSCRIBE, UNSUBSCRIBE and the membership of shared groups."""
 
 from typing import Final
 
@@ -15,7 +15,7 @@ from gateway.core.model.client_history import names_each
 from gateway.core.model.session import Backlog, Client, Group, Session
 from gateway.core.outbound.retained_delivery import PENDING, add, pending_flag
 from gateway.core.outbound.shared_subscriptions import pump_group, regroup
-from gateway.core.session.engine_reader import asked
+from gateway.core.session.engine_reader import filters_changed
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import V5, Filter, Suback, Subscribe, Unsuback, Unsubscribe
@@ -27,7 +27,7 @@ from gateway.mqtt.reasons import (
     TOPIC_FILTER_INVALID,
 )
 
-TOLD_MAX: Final = 10  # filters of one client in a line of the log
+TOLD_MAX: Final = 10  # filters listed in one log line
 
 
 def check_request(c: Client, filters: list[str]) -> None:
@@ -41,7 +41,7 @@ def check_request(c: Client, filters: list[str]) -> None:
 
 
 def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> None:
-    """SUBACK leaves when the subscriptions are on disk; retained messages follow it."""
+    """Subscribe; send SUBACK after the commit, followed by the retained messages."""
     check_request(c, [f.filter for f in p.filters])
     identifier = 0
     properties = p.properties
@@ -58,18 +58,18 @@ def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> N
     if b is not None and b.history is not None and not b.history.end:
         begin(core, s, b, [sub for filter, sub in s.subscriptions.items() if filter not in core.groups])
     if s.durable:
-        core.answer_later(c, suback)
+        core.send_after_commit(c, suback)
         if s.fresh:
             core.wait(RETAINED, None, s, 0, b"")
     else:
         core.send(c, suback)
         send_retained(core, s, now)
     for g in s.groups[known:]:
-        pump_group(core, g, now)  # what waited while no member was there
+        pump_group(core, g, now)  # messages queued while no member was connected
 
 
 def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) -> int:
-    """One filter; returns its reason code."""
+    """Add one subscription and return its reason code."""
     refused = TOPIC_FILTER_INVALID if version == V5 else 0x80
     try:
         share, plain = split_share(f.filter)
@@ -87,7 +87,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     by_client = s.client is not None and s.uplink is None  # the others come from the settings
     if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):
         return QUOTA_EXCEEDED if version == V5 else 0x80
-    qos = f.qos if s.outer is None else min(f.qos, 1)  # an engine keeps no handshakes
+    qos = f.qos if s.external is None else min(f.qos, 1)  # engines store no QoS 2 state
     sub = Subscription(s.sid, f.filter, qos, f.no_local, f.retain_as_published, f.retain_handling, identifier)
     known = f.filter in s.subscriptions
     s.subscriptions[f.filter] = sub
@@ -96,7 +96,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     else:
         core.trie.add(sub)
         if f.retain_handling == 0 or (f.retain_handling == 1 and not known):
-            if known:  # asked for once more before it was answered: retained messages come once for both
+            if known:  # repeated before its SUBACK: send retained messages only once
                 s.fresh = [other for other in s.fresh if other.filter != f.filter]
             s.fresh.append(sub)
             if s.durable and qos:
@@ -111,8 +111,8 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
             identifier,
         )
         core.commit.urgent = True
-    if s.outer is not None:
-        asked(core, s)
+    if s.external is not None:
+        filters_changed(core, s)
     return qos
 
 
@@ -133,7 +133,7 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
         g.backlog = b
         core.commit.sessions[g.sid] = (g.sid, share, 1, 0, 0)
         core.dirty_backlog(b)
-        enter(core, g)  # routes must see that it is kept now
+        enter(core, g)  # invalidates the routes: the group is durable now
 
 
 def new_group(core: Core, sid: int, share: str, plain: str) -> Group:
@@ -145,7 +145,7 @@ def new_group(core: Core, sid: int, share: str, plain: str) -> Group:
 
 
 def enter(core: Core, g: Group) -> None:
-    """To the trie a group is one subscriber; QoS and options are each member's own."""
+    """Add the group to the trie as one subscriber; QoS and options are applied per member."""
     core.trie.add(Subscription(g.sid, g.filter, 2, False, True, 0, 0))
 
 
@@ -171,7 +171,7 @@ def end_group(core: Core, g: Group, now: i64) -> None:
         end(core, b, SESSION_END, now)
         core.commit.sessions.pop(g.sid, None)
         core.commit.gone.append(g.sid)
-        core.lazy(now)
+        core.commit_lazily(now)
     core.ledger.forget(g.sid)
 
 
@@ -180,7 +180,7 @@ def on_unsubscribe(core: Core, c: Client, s: Session, p: Unsubscribe, now: i64) 
     reasons = [0 if unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED for filter in p.filters]
     unsuback = encode(Unsuback(p.packet_id, reasons), c.version)
     if s.durable:
-        core.answer_later(c, unsuback)
+        core.send_after_commit(c, unsuback)
     else:
         core.send(c, unsuback)
 
@@ -201,13 +201,13 @@ def unsubscribe(core: Core, s: Session, filter: str, now: i64) -> bool:
         core.commit.subscriptions.pop(key, None)
         core.commit.unsubscribed[key] = True
         core.commit.urgent = True
-    if s.outer is not None:
-        asked(core, s)
+    if s.external is not None:
+        filters_changed(core, s)
     return True
 
 
 def withdraw(core: Core, now: i64) -> None:
-    """The rules have changed."""
+    """Check all subscriptions against changed ACL rules."""
     for s in list(core.by_sid.values()):
         if s.rights is not None:
             withdraw_from(core, s, s.rights, now)
@@ -234,13 +234,13 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
             continue
         g = core.groups.get(filter)
         if g is not None and g.backlog is not None and g.backlog.count:
-            core.alarms.append(f"{s.client_id}: no longer allowed and suspended: {filter}; the group keeps its queue")
+            core.alarms.append(f"{s.client_id}: subscription suspended by the ACL: {filter}; the group keeps its queue")
         elif unsubscribe(core, s, filter, now):
             ended.append(filter)
     if ended:
         more = f" and {len(ended) - TOLD_MAX} more" if len(ended) > TOLD_MAX else ""
         told = ", ".join(ended[:TOLD_MAX])
-        core.alarms.append(f"{s.client_id}: no longer allowed and ended: its subscription to {told}{more}")
+        core.alarms.append(f"{s.client_id}: subscription removed by the ACL: {told}{more}")
 
 
 def send_retained(core: Core, s: Session, now: i64) -> None:

@@ -1,4 +1,4 @@
-"""Wills: on disk from CONNECT on, published or dropped once, whatever happens in between."""
+"""Will messages: persisted at CONNECT, then published or dropped exactly once, even across a crash."""
 
 from mypy_extensions import i64
 
@@ -18,8 +18,8 @@ from gateway.mqtt.packets import Will
 from sparkplug.aware import stamp_death
 
 
-def keep_will(core: Core, s: Session, w: Will | None) -> None:
-    """The will of a new connection takes the place of a pending one [MQTT-3.1.3-9]."""
+def store_will(core: Core, s: Session, w: Will | None) -> None:
+    """Store a new connection's will, replacing a pending one [MQTT-3.1.3-9]."""
     s.will = w
     s.will_at = 0
     core.will_row(s.client_id, pack_will(w, 0, Identity(s.user, s.proof)) if w is not None else None)

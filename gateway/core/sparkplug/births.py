@@ -1,7 +1,7 @@
-"""Births of Sparkplug nodes and devices: on disk until no queued message refers to them, shown as certificates.
+"""Store Sparkplug births and publish them as certificates.
 
-A birth names what later messages only number. It holds for the messages of its node from its own ingest id up to the
-next birth's, so the one before stays as long as some queue still has a message from before the next.
+A birth defines the aliases for its node's messages, from its own ingest id up to the next birth. A superseded birth is
+therefore stored for as long as any queue has a message from that range.
 """
 
 from collections.abc import Iterable
@@ -29,11 +29,10 @@ def row_key(source: Source, birth: Birth) -> str:
     return f"{KEY}{birth.id} {source.topic}"
 
 
-def keep_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -> None:
-    """A birth is in force: kept, and retained under its certificate topic
-    [tck-id-conformance-mqtt-aware-store, tck-id-conformance-mqtt-aware-nbirth-mqtt-retain].
+def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -> None:
+    """Store the current birth and retain its certificate. ``id`` is its ingest id, or the next one if unqueued.
 
-    ``id`` is the ingest id that it has, or the next one where no queue takes it.
+    [tck-id-conformance-mqtt-aware-store, tck-id-conformance-mqtt-aware-nbirth-mqtt-retain]
     """
     birth = Birth(id, now + core.nodes.utc_offset_ms, payload)
     birth.cost = quota.row_cost(len(row_key(source, birth)) + 8 + len(payload))
@@ -54,7 +53,7 @@ def keep_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) ->
     if not disk_behind(core):
         core.commit.bridge[row_key(source, birth)] = u64(birth.received) + payload
         core.commit.bytes += len(payload)
-        core.lazy(now)
+        core.commit_lazily(now)
     m = certify(core, source, payload)
     if m is not None:
         deliver_own(core, route_of(core, m.topic.decode()), m, None, now)
@@ -80,7 +79,7 @@ def delete_oldest(core: Core, source: Source, now: i64) -> None:
     birth = source.births.pop(0)
     core.quota.births.used -= birth.cost
     core.commit.bridge[row_key(source, birth)] = None
-    core.lazy(now)
+    core.commit_lazily(now)
 
 
 def forget_source(core: Core, source: Source, now: i64) -> None:
@@ -92,7 +91,7 @@ def forget_source(core: Core, source: Source, now: i64) -> None:
 
 
 def certify(core: Core, source: Source, payload: bytes) -> Message | None:
-    """The retained copy; it is made of the kept birth at each start."""
+    """Retain the certificate in RAM; it is rebuilt from the stored birth at start-up."""
     topic = certificate(source.topic, payload)
     if topic is None:
         return None
@@ -102,11 +101,11 @@ def certify(core: Core, source: Source, payload: bytes) -> Message | None:
 
 
 def prune(core: Core, now: i64) -> None:
-    """Let go of births that no queued message refers to any more."""
+    """Delete the superseded births that no queued message refers to."""
     low: i64 = core.log.next_seq
     for b in all_backlogs(core):
         low = min(low, b.lowest(core.log.next_seq))
-    for segment in core.log.replayable.values():  # somebody may still begin with these
+    for segment in core.log.replayable.values():  # a replay may still need these
         low = min(low, segment.first)
     left: list[Source] = []
     for source in core.nodes.superseded:
@@ -119,16 +118,13 @@ def prune(core: Core, now: i64) -> None:
 
 
 def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None:
-    """At the start: births, certificates, and the state of the nodes that they tell of.
-
-    While the bridge is off nobody follows the nodes: what is kept of before would be shown as if it still held.
-    """
+    """Restore births, certificates and node state. With the bridge off, delete them, since they would go stale."""
     for key, data in rows:
         if not key.startswith(KEY):
             continue
         if not core.limits.bridge:
             core.commit.bridge[key] = None
-            core.lazy(now)
+            core.commit_lazily(now)
             continue
         id, _, topic = key[len(KEY) :].partition(" ")
         source = core.nodes.source_of(topic)
@@ -138,9 +134,9 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         except Corrupt:
             source = None
         if source is None or not id.isdecimal():
-            core.alarms.append(f"stored birth {key!r} makes no sense: left out")
+            core.alarms.append(f"stored birth {key!r} is damaged: skipped")
             core.commit.bridge[key] = None
-            core.lazy(now)
+            core.commit_lazily(now)
             continue
         birth = Birth(int(id), received, b"")
         birth.cost = quota.row_cost(len(key) + len(data))
@@ -173,7 +169,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
 
 
 def forget_births(core: Core, now: i64) -> None:
-    """The bridge is switched off."""
+    """Delete all births when the bridge is switched off."""
     for source in core.nodes.sources.values():
         forget_source(core, source, now)
     for node in core.nodes.by_key.values():

@@ -1,7 +1,6 @@
-"""Sparkplug messages on arrival: live, late or here already; and the envelope that says so.
+"""Classify Sparkplug messages as live, late or duplicate, and detect sequence gaps.
 
-The payload stays as it came: of it only sequence number, timestamp and bdSeq are looked at. What is decided here is
-what collectors are told beside it, and what counts as a gap.
+The payload is only scanned, for its sequence number, timestamp and bdSeq. Collectors get the result as user properties.
 """
 
 from typing import Final
@@ -35,14 +34,14 @@ LIVE: Final = 0
 LATE: Final = 1
 REPEATED: Final = 2
 
-IDS_KEY: Final = "ingest.ids"  # in the store's meta: ids below it may have been given
+IDS_KEY: Final = "ingest.ids"  # meta key: ids below it may have been used
 ID_BLOCK: Final = 65_536
 SEQ: Final = 256
-AHEAD_MS: Final = 60_000  # what a node's clock may be ahead of ours
+AHEAD_MS: Final = 60_000  # tolerated skew of a node's clock
 
 
 def reserve(core: Core) -> None:
-    """Ids come from blocks whose end is on disk before they are seen: a crash never gives one twice."""
+    """Persist ingest ids in blocks before use, so that a crash never reuses one."""
     if core.nodes.ids_wanted - core.log.next_seq < ID_BLOCK // 2:
         core.nodes.ids_wanted = core.log.next_seq + ID_BLOCK
         wanted: int = core.nodes.ids_wanted
@@ -51,11 +50,8 @@ def reserve(core: Core) -> None:
         core.commit.urgent = True
 
 
-def enclosed(core: Core, m: Message, late: i64, now: i64) -> Message:
-    """What collectors get of ``m``: the same at QoS 1 at least, with an envelope, and only once it is on disk.
-
-    Its ingest id is its position in the log.
-    """
+def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
+    """Copy a message for collectors: at least QoS 1, sent only after its commit, with its log offset as ingest id."""
     reserve(core)
     qos: int = m.qos
     made = Message(m.topic, m.payload, qos if qos else 1, m.retain, without_prefix(m.props, PREFIX), m.deadline)
@@ -65,10 +61,10 @@ def enclosed(core: Core, m: Message, late: i64, now: i64) -> Message:
     return made
 
 
-def arrive(core: Core, c: Client | None, source: Source, payload: bytes, qos: i64, now: i64) -> i64:
-    """Take note of a message of a node (not of a command): LIVE, LATE, or REPEATED, which is to be given to nobody.
+def classify(core: Core, c: Client | None, source: Source, payload: bytes, qos: i64, now: i64) -> i64:
+    """Record a node's message (not a command); return LIVE, LATE or REPEATED (not to be delivered).
 
-    ``c`` is None for a will. Call it once, when nothing can put the message off any more.
+    ``c`` is None for a will. Call it once, after the message has passed backpressure.
     """
     node = source.node
     kind = source.kind
@@ -78,13 +74,13 @@ def arrive(core: Core, c: Client | None, source: Source, payload: bytes, qos: i6
         source.unreadable += 1
         if kind > DBIRTH:
             return LIVE
-        source.late += 1  # a birth that says nothing: the one in force stays
+        source.late += 1  # an unreadable birth does not replace the current one
         return LATE
     if kind == NDEATH:
         return on_death(core, source, now)
     if scan.historical:
         source.historical += 1
-    if qos and scan.seq >= 0 and scan.timestamp > 0 and is_repeated(node, c, source, payload, scan.seq):
+    if qos and scan.seq >= 0 and scan.timestamp > 0 and is_duplicate(node, c, source, payload, scan.seq):
         source.repeated += 1
         return REPEATED
     if kind == NBIRTH:
@@ -101,10 +97,10 @@ def arrive(core: Core, c: Client | None, source: Source, payload: bytes, qos: i6
     return verdict
 
 
-def is_repeated(node: Node, c: Client | None, source: Source, payload: bytes, seq: i64) -> bool:
-    """Whether it came before: same topic, sequence number and bytes, the payload's own time among them.
+def is_duplicate(node: Node, c: Client | None, source: Source, payload: bytes, seq: i64) -> bool:
+    """Detect a duplicate by topic, sequence number and payload, which includes its timestamp.
 
-    A counter that has gone round brings the same number in its order, so what is in order is no repetition.
+    Sequence numbers wrap around, so a message with the expected number is not a duplicate.
     """
     hashes = node.hashes
     if hashes is None:
@@ -124,7 +120,7 @@ def is_repeated(node: Node, c: Client | None, source: Source, payload: bytes, se
     return False
 
 
-def tell(core: Core, kind: int, node: Node, source: Source | None, now: i64, a: i64, b: i64) -> None:
+def emit(core: Core, kind: int, node: Node, source: Source | None, now: i64, a: i64, b: i64) -> None:
     at: int = now + core.nodes.utc_offset_ms
     first: int = a
     second: int = b
@@ -132,15 +128,15 @@ def tell(core: Core, kind: int, node: Node, source: Source | None, now: i64, a: 
 
 
 def on_death(core: Core, source: Source, now: i64) -> i64:
-    """[tck-id-operational-behavior-edge-node-birth-sequence-wait]: of another session than this one it says nothing."""
+    """Handle NDEATH; ignore one of another session [tck-id-operational-behavior-edge-node-birth-sequence-wait]."""
     node = source.node
     bd_seq = core.nodes.scan.bd_seq
     if node.born and bd_seq >= 0 and node.bd_seq >= 0 and bd_seq != node.bd_seq:
         source.late += 1
-        tell(core, STALE_DEATH, node, source, now, bd_seq, node.bd_seq)
+        emit(core, STALE_DEATH, node, source, now, bd_seq, node.bd_seq)
         return LATE
     if node.born:
-        tell(core, DIED, node, source, now, bd_seq, node.bd_seq)
+        emit(core, DIED, node, source, now, bd_seq, node.bd_seq)
     node.born = False
     node.dead_bd_seq = bd_seq
     node.expected = -1
@@ -149,7 +145,7 @@ def on_death(core: Core, source: Source, now: i64) -> i64:
 
 
 def was_ahead(core: Core, node: Node, now: i64) -> bool:
-    """Its birth bears a time that is still to come: its clock was wrong then, and has been set back."""
+    """Tell whether the birth is dated in the future, which means that the node's clock was set back since."""
     return core.nodes.utc_exact and node.birth_time > now + core.nodes.utc_offset_ms + AHEAD_MS
 
 
@@ -159,7 +155,7 @@ def on_birth(core: Core, c: Client | None, source: Source, now: i64) -> i64:
     time = scan.timestamp
     same = c is not None and node.client is c
     if same and node.born and 0 < time < node.birth_time and not was_ahead(core, node, now):
-        tell(core, OLD_BIRTH, node, source, now, time, node.birth_time)
+        emit(core, OLD_BIRTH, node, source, now, time, node.birth_time)
         return LATE
     doubtful = not node.born and scan.bd_seq >= 0 and scan.bd_seq == node.dead_bd_seq
     if c is not None and not same:
@@ -179,19 +175,19 @@ def on_birth(core: Core, c: Client | None, source: Source, now: i64) -> i64:
     node.missing = set()
     node.early = False
     source.rebirth = scan.rebirth
-    tell(core, BORN, node, source, now, 1 if doubtful else 0, scan.bd_seq)
+    emit(core, BORN, node, source, now, 1 if doubtful else 0, scan.bd_seq)
     return LIVE
 
 
 def on_data(core: Core, c: Client | None, source: Source, now: i64) -> i64:
-    """All but NBIRTH and NDEATH."""
+    """Classify any message other than NBIRTH and NDEATH."""
     node = source.node
     scan = core.nodes.scan
     if not node.born or node.client is None:
         if not node.early:
             node.early = True
             node.speaker = c
-            tell(core, EARLY, node, source, now, scan.seq, 0)
+            emit(core, EARLY, node, source, now, scan.seq, 0)
         return LATE
     time = scan.timestamp
     seq = scan.seq
@@ -208,14 +204,14 @@ def on_data(core: Core, c: Client | None, source: Source, now: i64) -> i64:
     ahead = (seq - expected + SEQ) % SEQ
     if scan.historical or 0 < time < node.birth_time or (ahead >= SEQ // 2 and 0 < time < node.newest):
         if source.kind == DBIRTH:
-            tell(core, OLD_BIRTH, node, source, now, time, node.birth_time)
+            emit(core, OLD_BIRTH, node, source, now, time, node.birth_time)
         found: int = seq
         if found in node.missing:
             node.missing.remove(found)
             if not node.missing:
-                tell(core, FILLED, node, source, now, 0, 0)
+                emit(core, FILLED, node, source, now, 0, 0)
         return LATE
-    tell(core, GAP, node, source, now, expected, seq)
+    emit(core, GAP, node, source, now, expected, seq)
     at = expected
     while at != seq:
         left_out: int = at
@@ -228,21 +224,21 @@ def on_data(core: Core, c: Client | None, source: Source, now: i64) -> i64:
 
 
 def connection_ended(core: Core, c: Client, clean: bool, now: i64) -> None:
-    """Its nodes have to be born anew, here or elsewhere."""
+    """Detach the connection's nodes, which now need a new birth."""
     for node in c.nodes:
-        tell(core, LEFT, node, None, now, 1 if clean else 0, 0)
+        emit(core, LEFT, node, None, now, 1 if clean else 0, 0)
         node.client = None
     c.nodes = []
 
 
-def forget_repeats(core: Core) -> None:
-    """Publishes were given back to their publishers: when they come again they are no repetitions."""
+def reset_duplicates(core: Core) -> None:
+    """Reset duplicate detection after publishes were refused, so that their retransmissions are accepted."""
     for node in core.nodes.by_key.values():
         node.forget()
 
 
 def command_deadline(core: Core, route: Route, deadline: i64, now: i64) -> i64:
-    """A command that comes late does harm."""
+    """Cap the expiry of NCMD and DCMD, since a late command can do harm."""
     source = route.source
     if source is None or source.kind < COMMAND or not core.limits.command_expiry_ms:
         return deadline

@@ -1,4 +1,4 @@
-"""What the broker knows of its flows, for who judges them: clients, who keeps what for whom, where topics lead."""
+"""Data for the doctor: clients, queues ("keepers") and the routes of published topics ("flows")."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -7,7 +7,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
 from gateway.core.model.broker_state import Core
-from gateway.core.model.client_history import Seen
+from gateway.core.model.client_history import ClientHistory
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.session import Group, Route, Session, Target
 from gateway.core.outbound.client_policy import of_session
@@ -20,10 +20,7 @@ TOPICS_MAX: Final = 2000  # looked up for one report; each costs a few microseco
 
 
 def facts(core: Core, now: i64) -> Row:
-    """Plain rows for JSON; times in ms and s, sizes in bytes, rates in messages/s.
-
-    ``clients``, ``keepers`` and ``flows`` are iterators, good for use over many turns.
-    """
+    """Return JSON rows; ``clients``, ``keepers`` and ``flows`` are iterators, safe across loop iterations."""
     flush = core.flush
     leads, left_out = known_topics(core)
     return {
@@ -52,7 +49,7 @@ def keeper_rows(core: Core, now: i64) -> Iterator[Row]:
             yield group_row(core, g, now)
 
 
-def client_row(core: Core, seen: Seen, now: i64) -> Row:
+def client_row(core: Core, seen: ClientHistory, now: i64) -> Row:
     since: i64 = now - max(seen.came_at, seen.left_at)
     return {
         "client_id": seen.client_id,
@@ -67,9 +64,9 @@ def client_row(core: Core, seen: Seen, now: i64) -> Row:
         "expiry_s": seen.expiry_s if seen.expiry_s >= 0 else None,
         "max_packet": seen.max_packet or None,
         "connects": seen.connects,
-        "quarrels": seen.quarrels,
+        "quarrels": seen.takeovers,
         "rival": seen.rival,
-        "silences": seen.silences,
+        "silences": seen.timeouts,
         "asked": dict(seen.asked) if seen.asked is not None else {},
         "asked_more": seen.asked_more,
         "publishes": seen.topics is not None,
@@ -80,7 +77,6 @@ def client_row(core: Core, seen: Seen, now: i64) -> Row:
 
 
 def keeper_row(core: Core, s: Session, now: i64) -> Row:
-    """A session, as somebody for whom messages may be kept."""
     seen = core.seen.get(s.client_id)
     unacked: i64 = 0
     for d in s.inflight.by_id.values():
@@ -99,8 +95,8 @@ def keeper_row(core: Core, s: Session, now: i64) -> Row:
     }
 
 
-def rate_of(s: Session, seen: Seen | None, now: i64) -> float | None:
-    """Messages per second that matched since its client came or left; None = not known yet."""
+def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:
+    """Return the matched messages per second since the last connect or disconnect; None = unknown."""
     if seen is None:
         return None
     passed: i64 = now - max(seen.came_at, seen.left_at)
@@ -129,11 +125,11 @@ def group_row(core: Core, g: Group, now: i64) -> Row:
     }
 
 
-def known_topics(core: Core) -> tuple[list[tuple[Seen, str, int]], int]:
-    """What clients published on, with the QoS as bits, and how many were left out: each client has its share."""
+def known_topics(core: Core) -> tuple[list[tuple[ClientHistory, str, int]], int]:
+    """Sample published topics and their QoS bits evenly across clients; also return the number omitted."""
     publishers = [seen for seen in core.seen.values() if seen.topics]
     share = max(1, TOPICS_MAX // max(1, len(publishers)))
-    rows: list[tuple[Seen, str, int]] = []
+    rows: list[tuple[ClientHistory, str, int]] = []
     left_out = 0
     for seen in publishers:
         topics = seen.topics
@@ -149,13 +145,12 @@ def known_topics(core: Core) -> tuple[list[tuple[Seen, str, int]], int]:
     return rows, left_out
 
 
-def flow_rows(core: Core, leads: list[tuple[Seen, str, int]]) -> Iterator[Row]:
-    """Where these lead."""
+def flow_rows(core: Core, leads: list[tuple[ClientHistory, str, int]]) -> Iterator[Row]:
     for seen, topic, bits in leads:
         yield flow_row(core, seen, topic, bits)
 
 
-def flow_row(core: Core, seen: Seen, topic: str, bits: int) -> Row:
+def flow_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> Row:
     route = route_of(core, topic)
     return {
         "publisher": seen.client_id,
@@ -168,14 +163,14 @@ def flow_row(core: Core, seen: Seen, topic: str, bits: int) -> Row:
 
 
 def targets_of(core: Core, route: Route) -> list[Target]:
-    """Behind an engine are those who read from it."""
+    """Return the route's targets, with the engine replaced by its readers."""
     out: list[Target] = []
     for t in [*route.targets, *route.groups]:
         if t.owner is None or t.owner is not core.engine.writer:
             out.append(t)
             continue
         for s in core.by_sid.values():
-            o = s.outer
+            o = s.external
             found = None if o is None else target_of(core, s, o, route.topic)
             if found is not None:
                 out.append(found)

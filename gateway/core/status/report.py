@@ -1,4 +1,4 @@
-"""What the broker says of itself: status, sessions, and the $SYS topics."""
+"""Status reports, session listings and the $SYS topics."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -50,7 +50,7 @@ def status(core: Core, now: i64) -> Row:
         "retained": len(core.retained),
         "delayed": delayed_row(core, now),
         "subscriptions": len(core.trie),
-        "parked": len(core.parked),
+        "parked": len(core.paused_clients),
         "store": {
             **full_store.status(core),
             "segments": len(core.log.segments),
@@ -65,7 +65,6 @@ def status(core: Core, now: i64) -> Row:
 
 
 def delayed_row(core: Core, now: i64) -> Row:
-    """Messages that wait for their time, and when the next one is due."""
     waiting = core.delayed
     return {
         "messages": len(waiting.rows),
@@ -75,7 +74,7 @@ def delayed_row(core: Core, now: i64) -> Row:
 
 
 def drain_row(core: Core) -> Row:
-    """Queues of connected sessions, together: how many, messages/s, and when the last of them is empty."""
+    """Summarize the draining queues: their number, total rate and longest ETA."""
     rates = [rate for s in core.apps.drains if (rate := rate_of(core, s)) is not None]
     etas = [eta_s(core, s) for s in core.apps.drains]
     known = [eta for eta in etas if eta is not None]
@@ -103,7 +102,7 @@ def queued_bytes(s: Session) -> int:
 
 
 def in_flight(s: Session, of: list[Backlog]) -> list[Delivery]:
-    """What these queues still owe, but what does not wait there."""
+    """Return the unacknowledged deliveries from these queues."""
     return [d for d in s.inflight.by_id.values() if d.state <= SENT and d.backlog in of]
 
 
@@ -117,7 +116,7 @@ def waiting_bytes(queues: list[Backlog], sent: list[Delivery]) -> int:
 
 
 def rank_rows(core: Core, s: Session) -> list[Row]:
-    """What waits under each priority, the highest first, and what was dropped there so far; 0 = topics without one."""
+    """Report queue size and drops per priority, highest first; 0 is the default priority."""
     rows: list[Row] = []
     for r in s.ranks or []:
         memory = [*r.qos0, *r.qos12]
@@ -142,7 +141,7 @@ def oldest(core: Core, now: i64) -> int:
 
 
 def longest(core: Core, most: int, now: i64) -> list[Row]:
-    """At most so many sessions and groups in brief: those with the longest queues, then the persistent, by name."""
+    """Summarize up to ``most`` sessions and groups, sorted by queue length, persistence and name."""
     found = [(-queued(s), not s.durable, s.client_id, False) for s in core.sessions.values()]
     for share, g in core.groups.items():
         b = g.backlog
@@ -158,7 +157,7 @@ def longest(core: Core, most: int, now: i64) -> list[Row]:
 
 
 def session_rows(core: Core, now: i64) -> Iterator[Row]:
-    """Sessions and groups, good for use over many turns: who has gone in the meantime is left out."""
+    """Iterate over sessions and groups, skipping those that end in the meantime."""
     for client_id in list(core.sessions):
         s = core.sessions.get(client_id)
         if s is not None:
@@ -170,7 +169,7 @@ def session_rows(core: Core, now: i64) -> Iterator[Row]:
 
 
 def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Row:
-    """``brief``: of subscriptions only their number, nothing by priority."""
+    """Describe a session; ``brief`` only counts its subscriptions and omits the priorities."""
     c = s.client
     age: i64 = 0
     for b in s.backlogs():
@@ -247,7 +246,7 @@ def group_row(core: Core, g: Group, now: i64) -> Row:
 
 
 def publish_sys(core: Core, version: str, now: i64) -> None:
-    """The topics of mosquitto by its names, and the ledger beside them; retained in memory, sent when they change."""
+    """Publish the changed $SYS topics (Mosquitto's names, plus drop counts), retained in RAM only."""
     values = sys_values(core, version, now)
     for topic, _ in core.retained.match(SYS + "sessions/#"):
         if topic[len(SYS) :] not in values:  # its session has ended

@@ -1,6 +1,6 @@
-"""Dialled connections: the handshake with its roles reversed, and what only a client does.
+"""The client side of an uplink connection: handshake, subscriptions and keep alive.
 
-Once the remote has accepted, the connection carries the uplink's session as any other carries a client's.
+After the CONNACK, the connection carries the uplink's session like any client connection.
 """
 
 from typing import Final
@@ -19,17 +19,17 @@ from gateway.core.base.uplink_config import (
     Login,
     Uplink,
 )
-from gateway.core.log.durable_queue import give_back
-from gateway.core.log.priority_queues import overtake
+from gateway.core.log.durable_queue import requeue
+from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT, WAITING
 from gateway.core.model.session import APPLICATION, Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.outbound import flush_policy
 from gateway.core.outbound.send import reserve_ids
-from gateway.core.outbound.uplink_nack import resume, thrown_out
+from gateway.core.outbound.uplink_nack import isolate_poison, resume
 from gateway.core.session import stored_state
-from gateway.core.session.lifecycle import detach, disconnect, go_on
+from gateway.core.session.lifecycle import detach, disconnect, resume_session
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.errors import ProtocolError
@@ -68,21 +68,21 @@ RETURN_CODES: Final = [
     "bad user name or password",
     "not authorized",
 ]  # of a CONNACK of 3.1.1
-PING_SHARE: Final = 500  # thousandths of the keep alive after which a PINGREQ leaves
+PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
 
 
 def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Client:
-    """A transport is open: send the CONNECT. Another connection of this uplink ends."""
+    """Send CONNECT on an open transport, closing the uplink's previous connection."""
     uplink = s.uplink
     assert uplink is not None
     uplinks = core.uplinks
     before = uplinks.calls.get(uplink.name)
     if before is not None:
-        hang_up(core, before, "dialled again", SESSION_TAKEN_OVER, now)
+        close(core, before, "replaced by a new connection", SESSION_TAKEN_OVER, now)
     opened: int = now
     c = Client(link, peer, core.limits.max_packet_bytes, opened)
     c.decoder = Decoder(core.limits.max_packet_bytes, login.version)
-    c.decoder.passes_over = login.version != V5  # 3.1.1 cannot be told of the limit, and sends again what is refused
+    c.decoder.passes_over = login.version != V5  # 3.1.1 cannot learn the limit and would retransmit
     c.version = login.version
     c.remote = Remote(login, uplink.rules, uplinks.origin, uplinks.hops_max)
     c.simple = False
@@ -94,7 +94,7 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
 
 
 def connect(core: Core, s: Session, uplink: Uplink, login: Login) -> Connect:
-    """Its session is to go on; but one of before another broker was in use may hold ids of QoS 2 that come again."""
+    """Build the CONNECT. With QoS 2, start clean after a failover: the old session may hold reused packet ids."""
     clean = s.user not in ("", login.remote) and bool([rule for rule in uplink.out_rules() if rule.qos == 2])
     properties: Properties | None = None
     if login.version == V5:
@@ -110,10 +110,10 @@ def connect(core: Core, s: Session, uplink: Uplink, login: Login) -> Connect:
     )
 
 
-def on_first(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
-    """What the remote says to the CONNECT. Raises PacketError."""
+def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
+    """Handle the CONNACK. Raises PacketError."""
     if p.type != CONNACK:
-        raise ProtocolError("the first packet of a server is CONNACK")
+        raise ProtocolError("the first packet from the server is not CONNACK")
     assert isinstance(p, Connack)
     name = remote.login.uplink
     if p.reason:
@@ -122,23 +122,23 @@ def on_first(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None
         return
     s = core.sessions.get(SESSION_PREFIX + name)
     if s is None or s.uplink is None:
-        hang_up(core, c, "no such uplink any more", 0, now)
+        close(core, c, "the uplink was removed", 0, now)
         return
-    if not takes(core, c, s, remote, p):
-        refuse(core, c, QOS_NOT_SUPPORTED, "the remote takes QoS 0 only")
+    if not apply_limits(core, c, s, remote, p):
+        refuse(core, c, QOS_NOT_SUPPORTED, "the remote supports only QoS 0")
         return
     attach(core, c, s, remote, p.session_present, now)
     event = Event(name, CONNECTED)
     event.present = p.session_present
     core.uplinks.events.append(event)
-    ask(core, c, s, remote)
-    if s.client_id not in core.uplinks.careful:
-        tell(core, c, remote)
-    go_on(core, c, s, now)
+    subscribe_rules(core, c, s, remote)
+    if s.client_id not in core.uplinks.isolating:
+        publish_status(core, c, remote)
+    resume_session(core, c, s, now)
 
 
-def takes(core: Core, c: Client, s: Session, remote: Remote, p: Connack) -> bool:
-    """What the remote allows, within our own limits; False when it cannot keep what the rules promise."""
+def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) -> bool:
+    """Apply the remote's limits; return False if it supports only QoS 0 and a rule needs more."""
     uplink = s.uplink
     assert uplink is not None
     properties = p.properties if p.properties is not None else Properties()
@@ -158,31 +158,31 @@ def takes(core: Core, c: Client, s: Session, remote: Remote, p: Connack) -> bool
 
 
 def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now: i64) -> None:
-    """The session goes on over this connection; at a broker that does not know it, it begins anew."""
+    """Attach the session to this connection; reset its protocol state if the remote has none."""
     remote.present = present and s.user == remote.login.remote
     if not remote.present:
-        begin_anew(core, s)
+        reset_session(core, s)
     if s.user != remote.login.remote:
         s.user = remote.login.remote
         core.dirty_session(s)
-        core.lazy(now)
+        core.commit_lazily(now)
     s.client = c
     stored_state.connecting(core, s, c.version)
     c.session = s
-    if s.client_id in core.uplinks.careful:
+    if s.client_id in core.uplinks.isolating:
         c.window = 1
-    overtake(core, s, True)
+    set_live_first(core, s, True)
     reserve_ids(core, s, now)
     c.path = APPLICATION
-    flush_policy.settle(core, c)
+    flush_policy.configure(core, c)
     remote.pinged = now
 
 
-def ask(core: Core, c: Client, s: Session, remote: Remote) -> None:
-    """SUBSCRIBE to what the "in" rules name, and to the heartbeat, which is to come back here."""
+def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote) -> None:
+    """Subscribe to the "in" rules and the heartbeat topic."""
     uplink = s.uplink
     assert uplink is not None
-    handling = 1 if remote.present else 0  # retained messages again where the remote is new
+    handling = 1 if remote.present else 0  # a new remote session gets retained messages again
     filters = [Filter(rule.there, rule.qos, True, True, handling) for rule in uplink.in_rules()]
     if remote.login.beat_topic:
         filters.append(Filter(remote.login.beat_topic, 0, False, False, 2))
@@ -193,7 +193,7 @@ def ask(core: Core, c: Client, s: Session, remote: Remote) -> None:
 
 
 def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[Filter]) -> None:
-    """One SUBSCRIBE, or several where the remote takes none so large."""
+    """Send SUBSCRIBE, split to fit the remote's Maximum Packet Size."""
     packet_id = free_id(s, remote)
     data = encode(Subscribe(packet_id, filters), c.version)
     if c.max_packet == 0 or len(data) <= c.max_packet:
@@ -208,11 +208,11 @@ def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[F
 
 
 def unsubscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[str]) -> None:
-    """What no rule names any more; the same in as many packets. FORGOTTEN follows when all are answered."""
+    """Send UNSUBSCRIBE, split likewise. FORGOTTEN follows the last UNSUBACK."""
     packet_id = free_id(s, remote)
     data = encode(Unsubscribe(packet_id, filters), c.version)
     if c.max_packet == 0 or len(data) <= c.max_packet:
-        remote.forgetting[packet_id] = True
+        remote.unsubscribing[packet_id] = True
         core.send(c, data)
     elif len(filters) > 1:
         half = len(filters) // 2
@@ -221,35 +221,35 @@ def unsubscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list
 
 
 def free_id(s: Session, remote: Remote) -> int:
-    """A packet id far from those that PUBLISHes get meanwhile."""
+    """Return a free packet id far from those that PUBLISHes will use next."""
     packet_id: int = (s.packet_ids.counter + 32_768) % 65_535 + 1
-    while packet_id in s.inflight.by_id or packet_id in remote.asked or packet_id in remote.forgetting:
+    while packet_id in s.inflight.by_id or packet_id in remote.asked or packet_id in remote.unsubscribing:
         packet_id = packet_id % 65_535 + 1
     return packet_id
 
 
 def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: i64) -> None:
-    """A packet that only servers send. Raises PacketError for one that they must not."""
+    """Handle a packet that only servers send. Raises PacketError for any other."""
     if p.type == PINGRESP:
         return
     if p.type == UNSUBACK:
         assert isinstance(p, Unsuback)
-        if remote.forgetting.pop(p.packet_id, False) and not remote.forgetting:
+        if remote.unsubscribing.pop(p.packet_id, False) and not remote.unsubscribing:
             core.uplinks.events.append(Event(remote.login.uplink, FORGOTTEN))
         return
     if p.type == SUBACK:
         assert isinstance(p, Suback)
         filters = remote.asked.pop(p.packet_id, [])
         if len(p.reasons) != len(filters):
-            raise ProtocolError("SUBACK does not answer the SUBSCRIBE")
+            raise ProtocolError("SUBACK does not match the SUBSCRIBE")
         for filter, reason in zip(filters, p.reasons, strict=True):
             if reason >= 0x80:
                 core.uplinks.events.append(Event(remote.login.uplink, DENIED, reason, filter))
     elif p.type == DISCONNECT and c.version == V5:
         assert isinstance(p, Disconnect)
         remote.code = p.reason
-        remote.last_word = reason_name(p.reason)
-        thrown_out(core, s, p.reason)
+        remote.close_reason = reason_name(p.reason)
+        isolate_poison(core, s, p.reason)
         c.closing = True
         core.touch(c)
         detach(core, c, s, False, now)
@@ -266,42 +266,41 @@ def refuse(core: Core, c: Client, code: int, text: str) -> None:
     core.touch(c)
 
 
-def hang_up(core: Core, c: Client, text: str, reason: int, now: i64) -> None:
-    """End a dialled connection; ``text`` says why."""
+def close(core: Core, c: Client, text: str, reason: int, now: i64) -> None:
+    """Close an uplink connection; ``text`` is the reason to report."""
     remote = c.remote
     assert remote is not None
-    if not remote.last_word:
-        remote.last_word = text
+    if not remote.close_reason:
+        remote.close_reason = text
     disconnect(core, c, reason, now)
 
 
 def closed(core: Core, c: Client, remote: Remote) -> None:
-    """The socket is gone."""
     name = remote.login.uplink
     if core.uplinks.calls.get(name) is c:
         del core.uplinks.calls[name]
     if not remote.refused:
-        text = remote.last_word or "the remote has closed the connection"
+        text = remote.close_reason or "the remote has closed the connection"
         core.uplinks.events.append(Event(name, LOST, remote.code, text))
 
 
-def tell(core: Core, c: Client, remote: Remote) -> None:
-    """The status topic there says that it is connected."""
+def publish_status(core: Core, c: Client, remote: Remote) -> None:
+    """Publish "1" on the remote status topic."""
     if remote.login.status_topic:
         topic = remote.login.status_topic.encode()
         core.send(c, encode_publish(c.version, topic, b"1", 0, True, False, 0, b""))
 
 
-def beat(core: Core, c: Client, remote: Remote, data: bytes) -> None:
+def send_heartbeat(core: Core, c: Client, remote: Remote, data: bytes) -> None:
     s = c.session
-    if s is not None and s.client_id in core.uplinks.careful:
+    if s is not None and s.client_id in core.uplinks.isolating:
         return
     topic = remote.login.beat_topic.encode()
     core.send(c, encode_publish(c.version, topic, data, 0, False, False, 0, b""))
 
 
 def check(core: Core, now: i64) -> None:
-    """Once a second: PINGREQs, handshakes that take too long, pauses that are over."""
+    """Send PINGREQs, time out handshakes and end pauses; runs once a second."""
     late: i64 = core.limits.connect_timeout_ms
     for c in list(core.uplinks.calls.values()):
         remote = c.remote
@@ -310,35 +309,35 @@ def check(core: Core, now: i64) -> None:
             continue
         if s is None:
             if now - c.opened > late:
-                hang_up(core, c, "no answer to the CONNECT", KEEP_ALIVE_TIMEOUT, now)
+                close(core, c, "timed out waiting for CONNACK", KEEP_ALIVE_TIMEOUT, now)
             continue
         if remote.keep_alive_ms and (now - remote.pinged) * 1000 >= remote.keep_alive_ms * PING_SHARE:
             remote.pinged = now
             core.send(c, b"\xc0\x00")
-        if (remote.until and now >= remote.until) or (c.window == 1 and careful_no_more(core, s)):
+        if (remote.until and now >= remote.until) or (c.window == 1 and end_isolation(core, s)):
             resume(core, s, c, remote, now)
 
 
-def careful_no_more(core: Core, s: Session) -> bool:
-    """All that was in flight when the remote ended a connection because of one message has gone through."""
-    most = core.uplinks.careful.get(s.client_id)
+def end_isolation(core: Core, s: Session) -> bool:
+    """End poison-message isolation once all suspects are acknowledged."""
+    most = core.uplinks.isolating.get(s.client_id)
     if most is None or s.settled < most:
         return False
-    del core.uplinks.careful[s.client_id]
+    del core.uplinks.isolating[s.client_id]
     c = s.client
     if c is not None and c.remote is not None:
-        tell(core, c, c.remote)
+        publish_status(core, c, c.remote)
     return True
 
 
-def begin_anew(core: Core, s: Session) -> None:
-    """Call it while the session has no connection."""
+def reset_session(core: Core, s: Session) -> None:
+    """Requeue inflight messages and clear QoS 2 state. The session must be offline."""
     for d in list(s.inflight.by_id.values()):
         b = d.backlog
         if d.state > SENT:
             s.settled += 1
         elif b is not None and d.held:
-            give_back(core, b, d)
+            requeue(core, b, d)
         elif b is not None:
             forget_id(s, d)
     s.inflight.clear()
@@ -348,7 +347,7 @@ def begin_anew(core: Core, s: Session) -> None:
 
 
 def forget_id(s: Session, d: Delivery) -> None:
-    """A QoS 2 message of before a restart that has not come into flight again: it is like any other of its queue."""
+    """Turn a restored, not yet retransmitted delivery into an ordinary queued one."""
     b = d.backlog
     assert b is not None
     seq: int = d.message.seq

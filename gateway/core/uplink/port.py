@@ -1,4 +1,4 @@
-"""What the uplinks' driver has of the core: settings and connections go in, events come out."""
+"""The core's interface to the uplink driver."""
 
 from typing import final
 
@@ -9,7 +9,7 @@ from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, Event, 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy
-from gateway.core.session.internal import grave, resident, subscribed
+from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
 from gateway.core.uplink import handshake
@@ -19,19 +19,18 @@ from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 @final
 class UplinkPort:
-    """``now`` is gateway time in ms. An uplink's session is there from configure() on, connected or not."""
+    """An uplink's session exists from configure() on, connected or not."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
         self._uplinks: dict[str, Uplink] = {}  # by the client id of their sessions
 
     def configure(self, uplinks: list[Uplink], origin: str, hops_max: int, now: int) -> None:
-        """These are the uplinks from now on; their sessions get the subscriptions that the rules ask for.
+        """Replace the uplinks and subscribe their sessions according to the rules.
 
-        ``origin`` marks what this gateway hands on (user property ``uplink-origin``): unique among gateways, 1 to
-        128 characters. What has come through ``hops_max`` gateways goes no further. A session of an uplink that
-        is configured no more keeps what it has and gets nothing new; it ends when it has nothing.
-        A connection stays, but for one whose rules or limits have changed: that is closed, to be dialled anew.
+        ``origin`` (unique among gateways, 1 to 128 characters) is sent as the user property ``uplink-origin``. Messages
+        are not forwarded beyond ``hops_max`` gateways. A removed uplink keeps its queue but gets no new messages; its
+        session ends if it is empty. A connection is closed only if its rules or limits changed.
         """
         core = self._core
         core.uplinks.origin = origin
@@ -40,21 +39,18 @@ class UplinkPort:
         self._uplinks = {uplink.client_id: uplink for uplink in uplinks}
         for s in list(core.sessions.values()):
             if s.client_id.startswith(SESSION_PREFIX) and s.client_id not in self._uplinks:
-                leave(core, s, now)
+                retire(core, s, now)
         for uplink in uplinks:
-            enter(core, uplink, now)
+            set_up(core, uplink, now)
 
     def removed(self, client_id: str, now: int) -> None:
-        """An operator has ended this session: that of an uplink begins anew, with nothing that waits."""
+        """Recreate an uplink's session, empty, after an operator removed it."""
         uplink = self._uplinks.get(client_id)
         if uplink is not None:
-            enter(self._core, uplink, now)
+            set_up(self._core, uplink, now)
 
     def dial(self, link: object, peer: str, login: Login, now: int) -> Client:
-        """A transport to the remote is open: the CONNECT leaves. Another connection of this uplink is closed.
-
-        Called by net.connection.Connection; KeyError when no such uplink is configured.
-        """
+        """Send CONNECT on an open transport, closing any previous one. Raises KeyError for an unknown uplink."""
         core = self._core
         s = core.sessions[SESSION_PREFIX + login.uplink]
         if s.uplink is None:
@@ -65,7 +61,7 @@ class UplinkPort:
         """End its connection, if there is one; the remote publishes the will (status "0")."""
         c = self._core.uplinks.calls.get(name)
         if c is not None:
-            handshake.hang_up(self._core, c, "closed here", ADMINISTRATIVE_ACTION, now)
+            handshake.close(self._core, c, "closed by this gateway", ADMINISTRATIVE_ACTION, now)
 
     def beat(self, name: str, data: bytes, now: int) -> bool:
         """Publish ``data`` at QoS 0 on the remote's heartbeat topic; BEAT is the event of its return.
@@ -75,34 +71,27 @@ class UplinkPort:
         c = self._core.uplinks.calls.get(name)
         if c is None or c.remote is None or not c.connected or c.closing or not c.remote.login.beat_topic:
             return False
-        handshake.beat(self._core, c, c.remote, data)
+        handshake.send_heartbeat(self._core, c, c.remote, data)
         return True
 
     def unsubscribe(self, name: str, filters: list[str], now: int) -> None:
-        """End subscriptions that the remote's session has and no rule asks for; FORGOTTEN is the event of its answer.
-
-        Nothing happens when it is not connected.
-        """
+        """Remove remote subscriptions, if connected; a FORGOTTEN event confirms it."""
         c = self._core.uplinks.calls.get(name)
         if c is not None and c.remote is not None and c.session is not None and not c.closing and filters:
             handshake.unsubscribe(self._core, c, c.session, c.remote, filters)
 
     def received(self, name: str) -> int:
-        """Messages that its connection has brought."""
+        """Count the messages received on the current connection."""
         c = self._core.uplinks.calls.get(name)
         return c.remote.received if c is not None and c.remote is not None else 0
 
     def take_events(self) -> list[Event]:
-        """What happened since the last call, in its order."""
         events = self._core.uplinks.events
         self._core.uplinks.events = []
         return events
 
     def row(self, name: str, now: int) -> dict[str, object] | None:
-        """What ``forebay sessions`` shows of its session, and ``remote`` (of the last connection), ``session_present``,
-        ``pause_ms`` (until it sends again), ``refused`` (the remote's reason code -> messages), ``too_large`` (what
-        it sent and we do not take), ``dead_topic`` and ``dead_session``; None when there is no such uplink.
-        """
+        """Return the session's row of ``forebay sessions`` plus the uplink's fields; None for an unknown uplink."""
         core = self._core
         s = core.sessions.get(SESSION_PREFIX + name)
         if s is None or s.uplink is None:
@@ -120,38 +109,38 @@ class UplinkPort:
         return row
 
 
-def enter(core: Core, uplink: Uplink, now: i64) -> None:
-    """Its session, with the subscriptions of its rules."""
-    s = resident(core, uplink.client_id)
+def set_up(core: Core, uplink: Uplink, now: i64) -> None:
+    """Create or update the uplink's session and subscriptions."""
+    s = ensure_session(core, uplink.client_id)
     before = s.uplink
     s.uplink = uplink
     if before is not None and before.key() != uplink.key():
         c = core.uplinks.calls.get(uplink.name)
         if c is not None:
-            handshake.hang_up(core, c, "its settings have changed", ADMINISTRATIVE_ACTION, now)
+            handshake.close(core, c, "its settings have changed", ADMINISTRATIVE_ACTION, now)
     no_local = bool(uplink.in_rules())
     wanted: dict[str, Filter] = {}
     for rule in uplink.out_rules():
         known = wanted.get(rule.here)
         if known is None or known.qos < rule.qos:
             wanted[rule.here] = Filter(rule.here, rule.qos, no_local, True, 1)
-    subscribed(core, s, list(wanted.values()), now)
+    set_subscriptions(core, s, list(wanted.values()), now)
     client_policy.apply(core, s)
     if uplink.dead_topic:
-        grave(core, uplink)
+        ensure_dead_letter_session(core, uplink)
 
 
-def leave(core: Core, s: Session, now: i64) -> None:
-    """An uplink that is configured no more."""
+def retire(core: Core, s: Session, now: i64) -> None:
+    """Retire an uplink that is no longer configured."""
     name = s.client_id[len(SESSION_PREFIX) :]
     c = core.uplinks.calls.get(name)
     if c is not None:
-        handshake.hang_up(core, c, "configured no more", ADMINISTRATIVE_ACTION, now)
+        handshake.close(core, c, "no longer configured", ADMINISTRATIVE_ACTION, now)
     s.uplink = None
-    subscribed(core, s, [], now)
+    set_subscriptions(core, s, [], now)
     waits = s.owed()
     if waits:
         remove = f"forebay sessions remove '{s.client_id}'"
-        core.alarms.append(f"uplink {name} is configured no more: {waits} messages wait for it ({remove})")
+        core.alarms.append(f"uplink {name} is no longer configured: {waits} messages remain queued ({remove})")
     else:
         end_session(core, s, now)

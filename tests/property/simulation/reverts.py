@@ -14,7 +14,7 @@ from typing import NamedTuple
 from gateway.core.inbound.backpressure import _gate
 from gateway.core.inbound.publish import ingest
 from gateway.core.log.quota_shares import admits_retained
-from gateway.core.log.readahead import placed
+from gateway.core.log.readahead import rows_by_segment
 from gateway.core.log.retention import drop_oldest
 from gateway.core.pressure.reclaim import arrived
 from gateway.core.session.purge import discard
@@ -32,7 +32,7 @@ class Revert(NamedTuple):
 
 REVERTS = {
     "read_error_deletes_messages": Revert(
-        "failing_reads", "dropped: damaged", placed, 'data.get(id, b"")', 'data.get(id) or b""'
+        "failing_reads", "dropped: damaged", rows_by_segment, 'data.get(id, b"")', 'data.get(id) or b""'
     ),
     "repeated_will_corrupts_a_record": Revert(
         "wills sparkplug", "dropped: damaged|index out of range", ingest, "LIVE if late == REPEATED else late", "late"

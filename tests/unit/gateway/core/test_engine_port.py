@@ -244,7 +244,7 @@ def test_without_an_engine_what_waited_for_one_stays_and_is_told() -> None:
     publisher(broker).publish("plant/a", b"1")
     broker.crash()
     port_of(broker).configure(False, ["plant/#"], broker.now)
-    assert broker.router.take_alarms() == ["1 messages wait for an engine, and none is configured"]
+    assert broker.router.take_alarms() == ["1 messages are queued for an engine, but none is configured"]
     assert ENGINE_ID in broker.router.core.sessions
 
 

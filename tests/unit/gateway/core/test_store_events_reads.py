@@ -41,7 +41,7 @@ def test_an_answer_counts_once() -> None:
         b.router.on_segments(token, b.store.read_now(ids), b.now)
         assert len(backlog_of(b, "s").held) == 9
     assert not core.readings
-    assert not core.coming
+    assert not core.pending_reads
 
 
 def test_two_that_need_the_same_ask_once() -> None:

@@ -280,8 +280,8 @@ def test_subscriptions_that_lose_their_right_end(crash: bool) -> None:
         b.pump()
     assert list(session_of(b, "c").subscriptions) == ["in/anna"]
     assert core_of(b).groups == {}
-    (line,) = [line for line in b.router.take_alarms() if "no longer allowed" in line]
-    assert line == "c: no longer allowed and ended: its subscription to open/#, $share/g/open/#"
+    (line,) = [line for line in b.router.take_alarms() if "removed by the ACL" in line]
+    assert line == "c: subscription removed by the ACL: open/#, $share/g/open/#"
     b.crash()
     assert list(session_of(b, "c").subscriptions) == ["in/anna"]
     again = connect(b, "c", username="anna")

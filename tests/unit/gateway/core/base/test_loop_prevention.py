@@ -1,6 +1,6 @@
 """The mark of what was handed on, among other properties."""
 
-from gateway.core.base.loop_prevention import first_mark, handed_on, hops, is_from, origin_pair
+from gateway.core.base.loop_prevention import add_hop, first_mark, hops, is_from, origin_pair
 from gateway.mqtt.user_properties import encode_pair, find_value
 
 FORMAT = b"\x01\x01"
@@ -10,9 +10,9 @@ CORRELATION = b"\x09" + len(first_mark("g1")).to_bytes(2, "big") + first_mark("g
 
 def test_the_first_gateway_marks_and_the_next_ones_count() -> None:
     props = FORMAT + CONTENT
-    once = handed_on(props, first_mark("g1"))
+    once = add_hop(props, first_mark("g1"))
     assert once == props + encode_pair(b"uplink-origin", b"g1") + encode_pair(b"uplink-hops", b"1")
-    twice = handed_on(once + encode_pair(b"k", b"v"), first_mark("g2"))
+    twice = add_hop(once + encode_pair(b"k", b"v"), first_mark("g2"))
     assert twice == props + encode_pair(b"uplink-origin", b"g1") + encode_pair(b"uplink-hops", b"2") + encode_pair(
         b"k", b"v"
     )
@@ -26,13 +26,13 @@ def test_what_looks_like_a_mark_inside_another_property_is_none() -> None:
     assert find_value(CORRELATION, b"uplink-hops") == (0, 0)
     assert not is_from(CORRELATION, origin_pair("g1"))
     assert hops(CORRELATION) == 0
-    assert handed_on(CORRELATION, first_mark("g1")) == CORRELATION + first_mark("g1")
+    assert add_hop(CORRELATION, first_mark("g1")) == CORRELATION + first_mark("g1")
 
 
 def test_a_count_that_is_none_begins_again() -> None:
     for value in (b"", b"x", b"-1", b"99999"):
         props = encode_pair(b"uplink-hops", value)
         assert hops(props) == 0
-        assert handed_on(props, b"") == encode_pair(b"uplink-hops", b"1")
-    assert hops(handed_on(encode_pair(b"uplink-hops", b"9"), b"")) == 10
-    assert hops(handed_on(encode_pair(b"uplink-hops", b"999"), b"")) == 999
+        assert add_hop(props, b"") == encode_pair(b"uplink-hops", b"1")
+    assert hops(add_hop(encode_pair(b"uplink-hops", b"9"), b"")) == 10
+    assert hops(add_hop(encode_pair(b"uplink-hops", b"999"), b"")) == 999

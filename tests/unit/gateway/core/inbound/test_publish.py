@@ -16,13 +16,13 @@ def test_a_full_disk_pauses_and_room_resumes_in_order(version: int) -> None:
     pretend_usage(b, 10_000)
     for n in range(3):
         publisher.publish("t", str(n).encode(), 1)
-    assert len(core_of(b).parked) == 1
+    assert len(core_of(b).paused_clients) == 1
     client.expect_nothing()
     pretend_usage(b, 9_000)
     b.pump()
     assert [client.take().payload for _ in range(3)] == [b"0", b"1", b"2"]
     assert [publisher.expect("PUBACK").pid for _ in range(3)] == [1, 2, 3]
-    assert not core_of(b).parked
+    assert not core_of(b).paused_clients
 
 
 def test_a_publisher_may_be_paused_again_and_again() -> None:
@@ -35,7 +35,7 @@ def test_a_publisher_may_be_paused_again_and_again() -> None:
         core_of(b).retry = True
         pretend_usage(b, used if used > 9_999 else 10_002)
         b.pump()
-        assert len(core_of(b).parked) == 1
+        assert len(core_of(b).paused_clients) == 1
     pretend_usage(b, 0)
     b.pump()
     publisher.expect("PUBACK")
@@ -62,7 +62,7 @@ def test_a_full_memory_queue_pushes_back_until_it_drains_or_ends(end: str) -> No
     publisher = connect(b, "p", clean=True)
     for n in range(4):
         publisher.publish("t", str(n).encode(), 1)
-    assert core_of(b).parked
+    assert core_of(b).paused_clients
     if end == "leave":
         client.drop()
     else:
@@ -81,7 +81,7 @@ def test_a_queue_of_qos_0_that_drains_lets_publishers_go_on() -> None:
     publisher = connect(b, "p", clean=True)
     for n in range(6):
         publisher.publish("t", str(n).encode(), 1)
-    assert core_of(b).parked
+    assert core_of(b).paused_clients
     link = client.link
     assert hasattr(link, "read_on")
     link.read_on()
@@ -193,10 +193,10 @@ def test_retained_messages_wait_for_the_disk_at_qos_0_too() -> None:
     b.hold()
     for n in range(9):
         publisher.publish(f"t/{n}", b"x" * 400, 0, retain=True)
-    assert len(core_of(b).parked) == 1
+    assert len(core_of(b).paused_clients) == 1
     assert len(core_of(b).retained.match("t/#")) < 9
     b.release()
     b.pump()
     b.advance(2_000)
-    assert not core_of(b).parked
+    assert not core_of(b).paused_clients
     assert len(core_of(b).retained.match("t/#")) == 9

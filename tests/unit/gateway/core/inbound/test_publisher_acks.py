@@ -131,10 +131,10 @@ def test_a_disk_that_does_not_answer_does_not_cut_the_link() -> None:
     node.expect("PINGRESP")
     node.expect("PINGRESP")
     node.ping()
-    assert b.router.take_alarms() == ["the disk does not answer"]
+    assert b.router.take_alarms() == ["the disk is not responding"]
     b.release()
     node.expect_nothing()
-    assert b.router.take_alarms() == ["the disk answers again"]
+    assert b.router.take_alarms() == ["the disk is responding again"]
     b.hold()
     node.publish("spBv1.0/g/NDATA/n", b"x", 0)
     node.send(PING)

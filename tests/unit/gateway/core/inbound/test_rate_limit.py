@@ -27,7 +27,7 @@ def test_what_is_too_much_waits_and_none_is_lost(version: int, qos: int) -> None
     assert core_of(b).ledger.snapshot()[f"received_qos{qos}"] == 20
     assert [got.payload for got in reader.take_all()] == [str(n).encode() for n in range(20)]
     assert core_of(b).ledger.drops(0) == {}
-    assert core_of(b).log_lines == ["w: publishes faster than its rate limit: read more slowly"]
+    assert core_of(b).log_lines == ["w: publish rate limit exceeded: throttled"]
 
 
 def test_others_go_on_meanwhile_and_keep_alive_does_not_count_against_who_is_held() -> None:
@@ -79,7 +79,7 @@ def test_who_leaves_while_it_waits_leaves_nothing_behind() -> None:
     writer.drop()
     again = connect(b, "w")
     b.advance(2000)
-    assert not core_of(b).parked
+    assert not core_of(b).paused_clients
     assert again.put("t", b"", 1).reason in (0, 0x10)
     for n in range(12):
         again.buffer_publish("t", str(n).encode(), 1)

@@ -457,7 +457,7 @@ def test_what_needs_no_disk_goes_on_while_the_store_fails(broker: MemoryBroker) 
     station.drop()
     other.publish("t/a", b"nobody there")
     assert acknowledged(other) == []
-    assert len(broker.router.core.parked) == 1
+    assert len(broker.router.core.paused_clients) == 1
 
 
 def test_order_after_a_crash_when_held_and_other_messages_mix(broker: MemoryBroker) -> None:

@@ -20,11 +20,11 @@ def test_what_comes_back_stands_where_it_stood() -> None:
     first, third = entry(1), entry(3)
     durable_queue.push(b, entry(2))
     durable_queue.push(b, entry(4))
-    durable_queue.hold(b, third)
-    durable_queue.hold(b, first)
+    b.held.add(third)
+    b.held.add(first)
     b.loaded = 4
-    durable_queue.give_back(core, b, third)
-    durable_queue.give_back(core, b, first)
+    durable_queue.requeue(core, b, third)
+    durable_queue.requeue(core, b, first)
     assert [d.message.seq for d in b.ram] == [1, 2, 3, 4]
     assert not b.held
 
@@ -37,10 +37,10 @@ def test_acknowledged_before_an_older_one_that_came_back() -> None:
     first, second = entry(1, written), entry(2, written)
     b.loaded = 2
     for d in (first, second):
-        durable_queue.hold(b, d)
+        b.held.add(d)
         b.count += 1
-    durable_queue.give_back(core, b, first)
-    durable_queue.hold(b, durable_queue.pop(b))
+    durable_queue.requeue(core, b, first)
+    b.held.add(durable_queue.pop(b))
     assert [d.message.seq for d in b.held] == [2, 1]
     durable_queue.settle(core, b, second, 0)
     assert b.ahead == {2}
@@ -51,9 +51,9 @@ def test_what_comes_back_to_a_queue_that_was_unloaded_is_read_again() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     d = entry(5)
-    durable_queue.hold(b, d)
+    b.held.add(d)
     b.live, b.loaded = False, 2
-    durable_queue.give_back(core, b, d)
+    durable_queue.requeue(core, b, d)
     assert not b.ram
     assert not b.held
 
@@ -62,12 +62,12 @@ def test_one_message_that_is_never_acknowledged_lets_nothing_grow() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     written = Segment(1)
-    durable_queue.hold(b, entry(1, written))
+    b.held.add(entry(1, written))
     for seq in range(2, 3 * AHEAD_MAX):
         d = entry(seq, written)
         core.log.next_seq = seq + 1
         b.loaded = seq
-        durable_queue.hold(b, d)
+        b.held.add(d)
         b.count += 1
         durable_queue.settle(core, b, d, 0)
         assert len(b.ahead) <= AHEAD_MAX + 1

@@ -188,8 +188,8 @@ def test_what_is_in_flight_is_passed_and_may_still_come_back(seq: int) -> None:
     m = Message(b"t", b"x", 1, False)
     m.seq, m.segment = seq, segment
     flying = Delivery(m, 1, False, None, None)
-    durable_queue.hold(b, flying)
-    assert readahead.take_in(core, b, 0)
+    b.held.add(flying)
+    assert readahead.fill_window(core, b, 0)
     assert [d.message.seq for d in b.ram] == [n for n in (2, 3, 4) if n != seq]
-    durable_queue.give_back(core, b, flying)
+    durable_queue.requeue(core, b, flying)
     assert [d.message.seq for d in b.ram] == [2, 3, 4]

@@ -37,7 +37,7 @@ def test_the_oldest_above_the_bytes_fall_off_and_are_counted() -> None:
     assert row is not None
     assert row["drops"] == {"retention": 6}
     assert row["matched"] == 10
-    assert "unread messages of app fell off its log: 6" in b.router.take_log()
+    assert "unread messages of app dropped by retention: 6" in b.router.take_log()
     assert numbers(b, "app") == [6, 7, 8, 9]
     assert numbers(b, "device") == list(range(10))
     audit(core_of(b), b.store)

@@ -110,7 +110,7 @@ def test_what_joins(change: dict[str, int], joins: bool) -> None:
     before.bytes = segment.bytes = 100
     for name, value in change.items():
         setattr(segment, name, value)
-    assert segments.fits(core_of(broker()), before, segment) == joins
+    assert segments.can_merge(core_of(broker()), before, segment) == joins
 
 
 def test_a_segment_stays_far_below_the_budget() -> None:

@@ -3,7 +3,7 @@
 from gateway.core.base.limits import Limits
 from gateway.core.model.broker_state import SESSION_END, Commit, Core
 from gateway.core.model.message import PendingAck
-from gateway.core.model.read_gate import OWED_MAX
+from gateway.core.model.read_gate import PENDING_MAX
 from gateway.core.model.session import Session
 from gateway.mqtt.packets import PUBACK
 from tests.core_rig import broker, connect, core_of, session_of
@@ -89,7 +89,7 @@ def test_who_has_too_many_answers_waiting_for_the_disk_is_read_no_further() -> N
     client.send(b"".join(client.wire.ack("PUBREL", pid) for pid in range(1, 9_001)))
     served = session_of(b, "s").client
     assert served is not None
-    assert (bool(served.blocked), served.gate._pending <= OWED_MAX + 1) == (True, True)
+    assert (bool(served.blocked), served.gate._pending <= PENDING_MAX + 1) == (True, True)
     b.release()
     assert bool(served.blocked) is False
     answers = [got for got in client.drain() if got.type == "PUBCOMP"]

@@ -7,7 +7,7 @@ from gateway.core.model.client_history import (
     NAMES_ALL,
     NAMES_MAX,
     NAMES_MIN,
-    Seen,
+    ClientHistory,
     names_each,
     remember,
 )
@@ -58,17 +58,17 @@ def test_a_quarrel_is_a_take_over_soon_after_the_connect() -> None:
     connect(b, "s")
     connect(b, "s")
     seen = core_of(b).seen["s"]
-    assert (seen.quarrels, seen.rival != seen.peer) == (1, True)
+    assert (seen.takeovers, seen.rival != seen.peer) == (1, True)
     b.advance(61_000)
     connect(b, "s")
-    assert seen.quarrels == 1, "a dead link that its client has left"
+    assert seen.takeovers == 1, "a dead link that its client has left"
 
 
 def test_silence_is_counted() -> None:
     b = broker()
     connect(b, "s", keep_alive=1)
     b.advance(3_000)
-    assert core_of(b).seen["s"].silences == 1
+    assert core_of(b).seen["s"].timeouts == 1
 
 
 def test_a_refused_filter_is_remembered_with_its_reason() -> None:
@@ -82,7 +82,7 @@ def test_a_refused_filter_is_remembered_with_its_reason() -> None:
 
 
 def test_the_caps() -> None:
-    known: dict[str, Seen] = {}
+    known: dict[str, ClientHistory] = {}
     for number in range(CLIENTS_MAX + 3):
         remember(known, str(number))
     assert len(known) == CLIENTS_MAX
@@ -97,7 +97,7 @@ def test_the_caps() -> None:
     seen = core_of(b).seen["p"]
     assert seen.topics is not None
     assert (len(seen.topics), seen.topics_more) == (NAMES_MAX, True)
-    assert module.QUARREL_MS == 60_000
+    assert module.TAKEOVER_MS == 60_000
 
 
 def test_names_that_are_remembered_are_bounded_whoever_makes_them_up() -> None:
@@ -118,8 +118,8 @@ def test_names_that_are_remembered_are_bounded_whoever_makes_them_up() -> None:
 
 
 def test_many_clients_share_what_is_remembered() -> None:
-    few = {str(number): Seen("") for number in range(10)}
-    many = {str(number): Seen("") for number in range(CLIENTS_MAX)}
+    few = {str(number): ClientHistory("") for number in range(10)}
+    many = {str(number): ClientHistory("") for number in range(CLIENTS_MAX)}
     assert (names_each({}), names_each(few)) == (NAMES_MAX, NAMES_MAX)
     assert names_each(many) == NAMES_MIN
-    assert names_each({str(n): Seen("") for n in range(1000)}) == NAMES_ALL // 1000
+    assert names_each({str(n): ClientHistory("") for n in range(1000)}) == NAMES_ALL // 1000

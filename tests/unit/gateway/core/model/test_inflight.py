@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.model.inflight import SPARE, Held
+from gateway.core.model.inflight import SPARE, QueueInflight
 from gateway.core.model.message import Message
 from gateway.core.model.session import Delivery
 
@@ -19,7 +19,7 @@ def delivery(seq: int) -> Delivery:
 
 @given(STEPS)
 def test_it_does_what_a_list_does(steps: list[tuple[str, int]]) -> None:
-    held = Held()
+    held = QueueInflight()
     model: list[Delivery] = []
     away: list[Delivery] = []
     for verb, n in steps:
@@ -47,7 +47,7 @@ def test_it_does_what_a_list_does(steps: list[tuple[str, int]]) -> None:
 
 
 def test_one_that_is_never_settled_keeps_no_others() -> None:
-    held = Held()
+    held = QueueInflight()
     held.add(delivery(1))
     for seq in range(2, 10 * SPARE):
         d = delivery(seq)
@@ -57,7 +57,7 @@ def test_one_that_is_never_settled_keeps_no_others() -> None:
 
 
 def test_given_back_twice() -> None:
-    held = Held()
+    held = QueueInflight()
     d = delivery(1)
     held.add(d)
     held.give_back(d)
@@ -69,7 +69,7 @@ def test_given_back_twice() -> None:
 
 @pytest.mark.parametrize("leave", ["settle", "give_back"])
 def test_what_was_settled_behind_the_first_goes_with_it(leave: str) -> None:
-    held = Held()
+    held = QueueInflight()
     first, second, third = delivery(1), delivery(2), delivery(3)
     for d in (first, second, third):
         held.add(d)

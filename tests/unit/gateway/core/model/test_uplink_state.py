@@ -3,7 +3,7 @@
 from gateway.core.base.uplink_config import BEAT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Delivery, Session
-from gateway.core.model.uplink_state import Dead, Uplinks
+from gateway.core.model.uplink_state import DeadLetter, Uplinks
 
 
 def test_refusals_are_counted_by_session_and_reason() -> None:
@@ -16,11 +16,11 @@ def test_refusals_are_counted_by_session_and_reason() -> None:
 
 def test_a_heartbeat_is_an_event() -> None:
     links = Uplinks()
-    links.came_back("one", b"7")
+    links.heartbeat_returned("one", b"7")
     (event,) = links.events
     assert (event.kind, event.uplink, event.data) == (BEAT, "one", b"7")
 
 
 def test_a_message_is_dead_before_its_copy_is_made() -> None:
     d = Delivery(Message(b"t", b"", 1, False), 1, False, None, None)
-    assert Dead(Session(1, "s"), d, "refused", 0x87).copy is None
+    assert DeadLetter(Session(1, "s"), d, "refused", 0x87).copy is None

@@ -7,7 +7,7 @@ import pytest
 from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import APPLICATION, Client
-from gateway.core.outbound.flush_policy import flush_cache, gather_in_batch, settle
+from gateway.core.outbound.flush_policy import add_to_batch, configure, flush_cache
 from tests import wire_format as mqtt
 from tests.core_rig import core_of, session_of
 from tests.memory import MemoryBroker
@@ -298,10 +298,10 @@ def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> No
 def test_only_packets_within_a_batch_count_against_it() -> None:
     core, c = Core(Limits(), 0, 0), Client(object(), "peer", 1000, 0)
     c.path = APPLICATION
-    settle(core, c)
+    configure(core, c)
     for in_batch, count in ((True, 1), (True, 2), (False, 2)):
         c.in_batch, c.in_sends = in_batch, False
-        gather_in_batch(core, c)
+        add_to_batch(core, c)
         assert (c.in_sends, c.batch) == (True, count)
 
 

@@ -6,7 +6,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Feed, Session
+from gateway.core.model.session import Client, RetainedCursor, Session
 from gateway.core.outbound import retained_delivery
 
 
@@ -26,37 +26,37 @@ def subscribed(core: Core, qos: int) -> tuple[Session, Client]:
     s.client, c.session = c, s
     sub = Subscription(1, "t/#", qos)
     s.subscriptions["t/#"] = sub
-    s.feeds.append(Feed(sub, core.retained.scan("t/#")))
+    s.feeds.append(RetainedCursor(sub, core.retained.scan("t/#")))
     return s, c
 
 
 def test_qos_1_fills_the_window_and_half_of_the_queue(core: Core) -> None:
     s, _ = subscribed(core, 1)
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert len(s.inflight) == 3 and len(s.queue.qos12) == 5
     assert s.matched == 8 and core.ledger.dropped(1) == 0
     s.queue.qos12.clear()
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert s.matched == 13
 
 
 def test_qos_0_stops_when_the_connection_is_congested(core: Core) -> None:
     core.limits.out_high_bytes = 1000
     s, c = subscribed(core, 0)
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     first = s.settled
     assert 0 < first < 20 and c.congested and not s.queue.qos0
     while s.feeds:
         c.take()
         c.congested = False
-        retained_delivery.feed(core, s, 0)
+        retained_delivery.pump_retained(core, s, 0)
     assert s.settled == 100
 
 
 def test_nobody_is_fed_who_is_away(core: Core) -> None:
     s, _ = subscribed(core, 0)
     s.client = None
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert s.matched == 0 and s.feeds
 
 
@@ -64,21 +64,21 @@ def test_what_was_replaced_or_cleared_meanwhile_went_out_live(core: Core) -> Non
     s, _ = subscribed(core, 0)
     core.retained.set("t/0", Message(b"t/0", b"new", 0, True, b"", 0))
     core.retained.remove("t/1")
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert s.settled == 98 and not s.feeds
 
 
 def test_the_end_of_the_subscription_ends_it(core: Core) -> None:
     s, _ = subscribed(core, 0)
     del s.subscriptions["t/#"]
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert s.matched == 0 and not s.feeds
 
 
 def test_a_repeated_subscription_begins_anew(core: Core) -> None:
     core.limits.out_high_bytes = 1000
     s, c = subscribed(core, 0)
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     first = s.settled
     sub = Subscription(1, "t/#", 0)
     s.subscriptions["t/#"] = sub
@@ -86,12 +86,12 @@ def test_a_repeated_subscription_begins_anew(core: Core) -> None:
     core.limits.out_high_bytes = 1_000_000
     c.take()
     c.congested = False
-    retained_delivery.feed(core, s, 0)
+    retained_delivery.pump_retained(core, s, 0)
     assert s.settled == first + 100
 
 
 def test_an_expired_one_is_left_out(core: Core) -> None:
     core.retained.set("t/0", Message(b"t/0", b"x", 0, True, b"", 50))
     s, _ = subscribed(core, 0)
-    retained_delivery.feed(core, s, 60)
+    retained_delivery.pump_retained(core, s, 60)
     assert s.settled == 99

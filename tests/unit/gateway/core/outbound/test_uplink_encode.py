@@ -1,6 +1,6 @@
 """A PUBLISH as it leaves over an uplink."""
 
-from gateway.core.base.loop_prevention import first_mark, handed_on
+from gateway.core.base.loop_prevention import add_hop, first_mark
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
@@ -120,7 +120,7 @@ def test_what_has_come_a_long_way_goes_no_further() -> None:
             publisher.put("t", b"%d" % n, qos, user_property=value)
     found = peer.publishes()
     props = encode_pair(b"uplink-origin", b"g0") + encode_pair(b"uplink-hops", b"1")
-    assert [(p.payload, p.qos, p.props) for p in found] == [(b"1", qos, handed_on(props, MARK)) for qos in (0, 1)]
+    assert [(p.payload, p.qos, p.props) for p in found] == [(b"1", qos, add_hop(props, MARK)) for qos in (0, 1)]
     assert b.router.core.ledger.drops(session_of(b, "$uplink/up").sid) == {"loop": 4}
 
 

@@ -130,7 +130,7 @@ def test_the_one_for_which_the_connection_ends_is_found(code: int) -> None:
                 peer.puback(p.packet_id)
     assert got == [b"%d" % n for n in (0, 1, 3, 4, 5, 6)]
     assert b.router.core.ledger.drops(s.sid) == {"refused": 1}
-    assert not b.router.core.uplinks.careful
+    assert not b.router.core.uplinks.isolating
 
 
 def test_a_window_opens_again_when_none_was_bad() -> None:

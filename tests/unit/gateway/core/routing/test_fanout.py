@@ -7,7 +7,7 @@ import pytest
 from gateway.core.log.priority_queues import drops
 from gateway.core.model.message import Message
 from gateway.core.model.session import Route
-from gateway.core.routing.fanout import deliver_all, deliver_kept, deliver_rest
+from gateway.core.routing.fanout import deliver_all, deliver_durable, deliver_rest
 from gateway.core.routing.route_cache import route_of
 from tests.conformance.client import Client
 from tests.core_rig import broker, connect, core_of
@@ -42,7 +42,7 @@ def test_all() -> None:
 
 def test_kept_and_rest_are_two_halves() -> None:
     b, clients, route = crowd()
-    deliver_kept(core_of(b), route, Message(TOPIC.encode(), b"x", 1, False), None, False, b.now)
+    deliver_durable(core_of(b), route, Message(TOPIC.encode(), b"x", 1, False), None, False, b.now)
     deliver_rest(core_of(b), route, Message(TOPIC.encode(), b"y", 0, False), None, b.now)
     b.pump()
     assert got(clients) == {
@@ -55,7 +55,7 @@ def test_a_message_that_waits_leaves_with_its_commit() -> None:
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
     m.waits = True
-    deliver_kept(core_of(b), route, m, None, False, b.now)
+    deliver_durable(core_of(b), route, m, None, False, b.now)
     b.pump()
     clients["kept"].expect_nothing()
     clients["group kept"].expect_nothing()
@@ -69,7 +69,7 @@ def test_one_that_waits_and_is_put_off_leaves_with_the_commit_that_takes_it() ->
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
     m.waits = True
-    deliver_kept(core_of(b), route, m, None, False, b.now)
+    deliver_durable(core_of(b), route, m, None, False, b.now)
     b.pump()
     b.fail()
     b.advance(200)
@@ -85,7 +85,7 @@ def test_one_that_waits_is_read_back_by_who_comes_after_its_commit() -> None:
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
     m.waits = True
-    deliver_kept(core_of(b), route, m, None, False, b.now)
+    deliver_durable(core_of(b), route, m, None, False, b.now)
     b.pump()
     b.release()
     connect(b, "kept").take(payload=b"x")
@@ -98,7 +98,7 @@ def test_nobody_gets_his_own_where_he_does_not_want_it(kept: bool) -> None:
     client.subscribe("plant/#", qos=1, no_local=True)
     core: Any = core_of(b)
     route, own = route_of(core, TOPIC), core.sessions["c"]
-    deliver_kept(core, route, Message(TOPIC.encode(), b"x", 1, False), own, False, b.now)
+    deliver_durable(core, route, Message(TOPIC.encode(), b"x", 1, False), own, False, b.now)
     deliver_rest(core, route, Message(TOPIC.encode(), b"x", 1, False), own, b.now)
     b.pump()
     client.expect_nothing()

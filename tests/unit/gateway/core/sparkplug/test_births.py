@@ -145,7 +145,7 @@ def test_a_row_that_makes_no_sense_is_told_and_removed(key: str, value: bytes) -
     b = broker()
     b.store.bridge[key] = value
     b.crash()
-    assert any("makes no sense" in line for line in b.router.take_alarms())
+    assert any("is damaged" in line for line in b.router.take_alarms())
     b.advance(3000)
     assert b.store.bridge == {}
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gateway.core.model.client_history import Seen
+from gateway.core.model.client_history import ClientHistory
 from gateway.core.status.diagnostics import TOPICS_MAX, facts
 from tests.core_rig import broker, connect, core_of, fill
 
@@ -60,7 +60,7 @@ def test_each_publisher_has_its_share_of_the_topics() -> None:
     names = list(core.seen["wide"].topics or {})
     others = TOPICS_MAX // 60
     for number in range(others):
-        seen = Seen(f"p{number}")
+        seen = ClientHistory(f"p{number}")
         seen.topics = dict.fromkeys(names, 1)
         core.seen[seen.client_id] = seen
     found: Any = facts(core, b.now)

@@ -100,7 +100,7 @@ def test_a_session_that_ends_meanwhile_counts_once() -> None:
     assert b.router.core.ledger.drops(0).get("refused") is None
     assert b.router.core.ledger.drops(0)["session_end"] == 1
     assert b.router.core.ledger.drops(sid) == {}
-    assert not b.router.core.uplinks.buried
+    assert not b.router.core.uplinks.copying
 
 
 def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:

@@ -106,7 +106,7 @@ def test_the_first_word_is_connack() -> None:
     peer.publish("t", b"x")
     assert peer.link.closed
     (event,) = events(b)
-    assert (event.kind, event.text) == (LOST, "the first packet of a server is CONNACK")
+    assert (event.kind, event.text) == (LOST, "the first packet from the server is not CONNACK")
     assert peer.packets() == []
 
 
@@ -117,7 +117,7 @@ def test_no_answer() -> None:
     b.advance(b.limits.connect_timeout_ms + 2000)
     assert peer.link.closed
     (event,) = events(b)
-    assert (event.kind, event.text) == (LOST, "no answer to the CONNECT")
+    assert (event.kind, event.text) == (LOST, "timed out waiting for CONNACK")
 
 
 @pytest.mark.parametrize("packet", [Pingreq(), Connect(5, "x", True, 0), Connack(False, 0)])
@@ -219,7 +219,7 @@ def test_pings_and_notices_when_none_is_answered() -> None:
     assert isinstance(peer.packets()[-1], Disconnect)
     assert peer.link.closed
     found = events(b)
-    assert (found[-1].kind, found[-1].text) == (LOST, "silent for longer than the keep alive allows")
+    assert (found[-1].kind, found[-1].text) == (LOST, "keep alive timeout")
 
 
 def test_the_keep_alive_of_the_server_wins() -> None:

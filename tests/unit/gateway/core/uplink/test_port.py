@@ -186,7 +186,7 @@ def test_an_uplink_that_is_configured_no_more() -> None:
     assert "$uplink/idle" not in b.router.core.sessions
     fill(b, "t", 1)
     assert session_of(b, SESSION).owed() == 1
-    assert [line for line in b.router.take_alarms() if "uplink up is configured no more: 1 messages" in line]
+    assert [line for line in b.router.take_alarms() if "uplink up is no longer configured: 1 messages" in line]
     assert b.router.uplinks.row("up", b.now) is None
     with pytest.raises(KeyError):
         b.dial(login())
@@ -393,7 +393,7 @@ def test_what_a_3_1_1_remote_sends_above_our_limit_is_set_aside_and_told(qos: in
     alarms = b.router.take_alarms()
     assert len(alarms) == 2, "the first and the tenth"
     assert "uplink up: a message to c/big of 50" in alarms[0]
-    assert "mqtt.max_packet_size (1000): dropped, the 1. of this uplink" in alarms[0]
+    assert "mqtt.max_packet_size (1000): dropped (1 so far on this uplink)" in alarms[0]
 
 
 def test_by_5_0_the_remote_knows_the_limit_and_is_closed() -> None:
