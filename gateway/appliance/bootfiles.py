@@ -7,6 +7,8 @@ import struct
 from pathlib import Path
 from typing import Final
 
+from gateway.util.files import replace_durably, sync_folder
+
 KERNEL: Final = "vmlinuz"
 TEMPLATES: Final = ("entry.conf", "cmdline.txt", "config.txt")
 _PE_MACHINES: Final = {"x86_64": 0x8664, "aarch64": 0xAA64}
@@ -29,13 +31,7 @@ def require_kernel(path: Path, machine: str) -> None:
 
 def put_file(path: Path, text: str) -> None:
     """A file as a whole or not at all. Raises OSError."""
-    new = path.with_name(path.name + ".new")
-    with new.open("w") as out:
-        out.write(text)
-        out.flush()
-        os.fsync(out.fileno())
-    os.replace(new, path)
-    sync_folder(path.parent)
+    replace_durably(path, text.encode())
 
 
 def put_folder(source: Path, target: Path, slot: str) -> None:
@@ -64,15 +60,6 @@ def rename(path: Path, name: str) -> None:
     """Within its folder. Raises OSError."""
     os.replace(path, path.with_name(name))
     sync_folder(path.parent)
-
-
-def sync_folder(folder: Path) -> None:
-    """Raises OSError."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _copy(source: str, target: str) -> str:

@@ -10,7 +10,6 @@ ABOUT: Final = Path("/usr/lib/forebay/image.json")
 OK: Final = "ok"
 REPAIRED: Final = "repaired"
 READ_ONLY: Final = "read-only"
-ABSENT: Final = "absent"
 
 
 @final

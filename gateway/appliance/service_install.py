@@ -15,7 +15,8 @@ from typing import Final, final
 from gateway.settings.table import Settings, Sources, load
 from gateway.util.files import replace
 
-FOLDER: Final = Path(__file__).resolve().parents[2] / "systemd"
+_PACKAGED: Final = Path(__file__).with_name("units")  # the wheel's copy of systemd/
+FOLDER: Final = _PACKAGED if _PACKAGED.is_dir() else Path(__file__).resolve().parents[2] / "systemd"
 PREFIX: Final = "/opt/forebay"
 CONFIG: Final = "/etc/forebay/forebay.toml"
 DATA_DIR: Final = "/var/lib/forebay"

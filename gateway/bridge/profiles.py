@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.settings.kinds import quoted
-from gateway.util.json_schema import check, understood
+from gateway.util.json_schema import check
 
 DEVICES: Final = Path(__file__).resolve().parents[2] / "firmware_profiles" / "devices"
 FILE_BYTES_MAX: Final = 1 << 20
@@ -192,7 +192,6 @@ _SECTIONS: Final[dict[str, Any]] = {
 def schema() -> dict[str, Any]:
     """The schema that came with the package."""
     loaded: dict[str, Any] = json.loads((DEVICES / "schema.json").read_text(encoding="utf-8"))
-    understood(loaded)
     return loaded
 
 

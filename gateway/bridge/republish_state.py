@@ -1,13 +1,12 @@
 """What the republisher keeps over restarts, in one small JSON file: its bdSeq, and the births that name what waits."""
 
 import json
-import os
-import stat
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
 
+from gateway.util.files import replace_durably
 from sparkplug.origin import Kept
 from sparkplug.sequence import SEQ_COUNT
 
@@ -55,17 +54,7 @@ def save(path: Path, what: Remembered) -> None:
         for one in what.births
     ]
     text = json.dumps({"version": _VERSION, "bd_seq": what.bd_seq, "births": births}, indent=1)
-    new = path.with_name(path.name + ".new")
     try:
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, stat.S_IRUSR | stat.S_IWUSR), "w") as out:
-            out.write(text + "\n")
-            out.flush()
-            os.fsync(out.fileno())
-        os.replace(new, path)
-        folder = os.open(path.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        replace_durably(path, f"{text}\n".encode(), 0o600)
     except OSError as error:
         raise StateFileError(f"{path}: cannot be written: {error.strerror}") from None

@@ -5,8 +5,15 @@ import uuid
 from collections.abc import Iterable, Iterator
 from email.parser import HeaderParser
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import quote
+
+from cyclonedx.model.bom import Bom, BomMetaData
+from cyclonedx.model.component import Component, ComponentType
+from cyclonedx.model.license import LicenseExpression
+from cyclonedx.output.json import JsonV1Dot5
+from debian.deb822 import Deb822
+from packageurl import PackageURL
 
 from gateway.image.plan import Plan
 
@@ -24,8 +31,7 @@ class Part(NamedTuple):
 
 def debian(status: str) -> Iterator[Part]:
     """The installed packages of dpkg's ``status`` file."""
-    for paragraph in status.split("\n\n"):
-        fields = dict(line.split(": ", 1) for line in paragraph.splitlines() if ": " in line and line[:1] != " ")
+    for fields in Deb822.iter_paragraphs(status, use_apt_pkg=False):
         if fields.get("Status", "").endswith(" installed"):
             name, version, arch = fields["Package"], fields["Version"], fields.get("Architecture", "")
             where = f"pkg:deb/debian/{quote(name)}@{quote(version, safe='')}?arch={arch}&distro=debian-12"
@@ -45,20 +51,23 @@ def python(folders: Iterable[Path]) -> Iterator[Part]:
 def document(plan: Plan, version: str, parts: Iterable[Part]) -> str:
     """CycloneDX as JSON, the same for the same packages."""
     rows = sorted(set(parts), key=lambda part: part.purl)
-    components: list[dict[str, Any]] = []
-    for part in rows:
-        row: dict[str, Any] = {"type": "library", "bom-ref": part.purl, "name": part.name, "version": part.version}
-        if part.licence:
-            row["licenses"] = [{"expression": part.licence}]
-        components.append(row | {"purl": part.purl})
-    number = uuid.uuid5(_SPACE, json.dumps([plan.board, version, components]))
-    about = {"type": "firmware", "bom-ref": f"forebay-{plan.board}", "name": f"forebay-{plan.board}"}
-    table = {
-        "bomFormat": "CycloneDX",
-        "specVersion": "1.5",
-        "serialNumber": f"urn:uuid:{number}",
-        "version": 1,
-        "metadata": {"component": about | {"version": version, "description": plan.description}},
-        "components": components,
-    }
-    return json.dumps(table, indent=2, ensure_ascii=False) + "\n"
+    components = [
+        Component(
+            name=part.name,
+            version=part.version,
+            bom_ref=part.purl,
+            purl=PackageURL.from_string(part.purl),
+            licenses=[LicenseExpression(part.licence)] if part.licence else [],
+        )
+        for part in rows
+    ]
+    name = f"forebay-{plan.board}"
+    image = Component(
+        type=ComponentType.FIRMWARE, name=name, bom_ref=name, version=version, description=plan.description
+    )
+    metadata = BomMetaData(component=image)
+    metadata.timestamp = None  # type: ignore[assignment]  # the default, the current time, is not reproducible
+    serial = uuid.uuid5(_SPACE, json.dumps([plan.board, version, rows]))
+    bom = Bom(components=components, metadata=metadata, serial_number=serial)
+    bom.register_dependency(image, components)
+    return JsonV1Dot5(bom).output_as_string(indent=2) + "\n"

@@ -50,7 +50,6 @@ from gateway.util.log import Log, LogHandler
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # what is due but waits for the disk must not spin the loop
-PACE_MS_MIN: Final = 1  # while a queue is drained at a rate
 CHORES_MS: Final = 100  # what is due about once a second is not looked at in each of those ticks
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest mark of congestion, whose end the transport must report
 NEXT_START: Final = (
@@ -265,7 +264,6 @@ class Broker:
         if now >= self._clock_at:
             self._router.bridge.set_utc(time.time_ns() // 1_000_000, ntp_synchronised(), now)
             self._clock_at = now + 1000
-        process.COURTESY.wanted = self._router.paced()  # who sets a rate wants live traffic spared
         due = now + 1000
         try:
             due = self._router.on_tick(now)
@@ -313,8 +311,7 @@ class Broker:
         """The next tick."""
         if self._timer is not None:
             self._timer.cancel()
-        least = PACE_MS_MIN if self._router.paced() and due > now - TICK_MS_MIN else TICK_MS_MIN
-        wait_ms = min(max(due - now, least), 1000)
+        wait_ms = min(max(due - now, TICK_MS_MIN), 1000)
         self._due = now + wait_ms
         self._timer = self._loop.call_later(wait_ms / 1000, self._tick)
 

@@ -15,7 +15,7 @@ from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
-from gateway.util.files import hand_over
+from gateway.util.files import hand_over, stage
 
 HISTORY_MAX: Final = 20
 
@@ -69,7 +69,7 @@ def read(path: Path) -> str:
 
 def check(path: Path, text: str) -> Settings:
     """The settings if the file had this text. Raises SettingsError."""
-    with _trial(path, text) as (_, settings):
+    with _validated(path, text) as (_, settings):
         return settings
 
 
@@ -78,9 +78,9 @@ def write(path: Path, text: str, stamp: str) -> Settings:
 
     Raises SettingsError; the file stays as it is then.
     """
-    with _trial(path, text) as (part, settings):
+    with _validated(path, text) as (part, settings):
         try:
-            _keep(path, stamp)
+            _save_history(path, stamp)
             os.replace(part, path)
         except OSError as error:
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
@@ -88,15 +88,10 @@ def write(path: Path, text: str, stamp: str) -> Settings:
 
 
 @contextmanager
-def _trial(path: Path, text: str) -> Iterator[tuple[Path, Settings]]:
-    part = path.with_name(path.name + ".new")
+def _validated(path: Path, text: str) -> Iterator[tuple[Path, Settings]]:
     try:
-        data = text.encode()
         mode = path.stat().st_mode & 0o777 if path.exists() else 0o600  # it may hold passwords
-        with os.fdopen(os.open(part, os.O_CREAT | os.O_TRUNC | os.O_WRONLY, mode), "wb") as out:
-            out.write(data)
-            out.flush()
-            os.fsync(out.fileno())
+        part = stage(path, text.encode(), mode)
         hand_over(part, path if path.exists() else path.parent)
     except UnicodeEncodeError as error:
         raise SettingsError(f"{path}: {text[error.start : error.end]!r}: expected text in UTF-8") from None
@@ -118,7 +113,7 @@ def history(path: Path) -> list[Path]:
     return sorted(_folder(path).glob("*.toml"))
 
 
-def _keep(path: Path, stamp: str) -> None:
+def _save_history(path: Path, stamp: str) -> None:
     if not path.exists():
         return
     folder = _folder(path)

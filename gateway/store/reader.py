@@ -15,7 +15,7 @@ from gateway.store.db.connection import Connect, one_line
 from gateway.store.db.quarantine import quarantine
 from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
-from gateway.system.process import COURTESY, give_way
+from gateway.system.process import give_way
 
 _log: Final = logging.getLogger("forebay.store")
 
@@ -64,7 +64,6 @@ class SegmentReader:
         give_way()
         while (job := self._jobs.get()) is not None:
             token, ids = job
-            COURTESY.step_aside()
             self._on_read(token, self.fetch(ids))
 
     def fetch(self, ids: list[int]) -> list[ReadRow]:
@@ -73,7 +72,6 @@ class SegmentReader:
             rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
         except sqlite3.Error:  # one bad page must not cost its neighbours
             return [(id, self._fetch_one(id)) for id in ids]
-        COURTESY.step_aside()
         found = {id: records if intact(crc, records) else self._fetch_one(id) for id, crc, records in rows}
         return [(id, found.get(id, b"")) for id in ids]
 

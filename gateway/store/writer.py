@@ -18,7 +18,7 @@ from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.reserve_file import Spare, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
-from gateway.system.process import COURTESY, give_way
+from gateway.system.process import give_way
 from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
@@ -148,12 +148,10 @@ class Writer:
             if not isinstance(job, Batch):
                 job()
                 continue
-            COURTESY.step_aside()
             reason = self._commit(job)
             self._delete_deferred()
             if job.measure:
                 self._gauge()
-            COURTESY.step_aside()
             self._on_done(job.number, reason)
             self._after_commit()
             wait = _IDLE_S
@@ -204,7 +202,6 @@ class Writer:
         if self._connection is None:
             self._reopen()
         assert self._connection is not None
-        COURTESY.step_aside()
         with reading():
             write_batch.commit(self._connection, batch, deletes)
 

@@ -4,14 +4,11 @@ Each says how much the board holds and bears, which defaults of settings that me
 """
 
 import functools
-import json
 import tomllib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
-
-from gateway.util.json_schema import understood
 
 BOARDS: Final = Path(__file__).resolve().parents[2] / "firmware_profiles" / "boards"
 AUTO: Final = "auto"
@@ -71,14 +68,6 @@ class Board:
 def names() -> list[str]:
     """Of all boards that are known."""
     return sorted(path.stem for path in BOARDS.glob("*.toml"))
-
-
-@functools.cache
-def schema() -> dict[str, Any]:
-    """The schema that came with the package."""
-    loaded: dict[str, Any] = json.loads((BOARDS / "schema.json").read_text(encoding="utf-8"))
-    understood(loaded)
-    return loaded
 
 
 @functools.cache

@@ -7,11 +7,9 @@ import fcntl
 import gc
 import os
 import resource
-import struct
 import sys
-import time
 from collections.abc import Callable
-from typing import Final, NoReturn, final
+from typing import Final, NoReturn
 
 # The store's thread asks for the interpreter lock after this time. A busy loop lets go of it at every poll, in turns of
 # some 50 us: with a longer wait each of them wakes the thread too late to get it and too early to ask, for seconds.
@@ -21,10 +19,6 @@ DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the sta
 # Else glibc gives the buffers of each turn back to the kernel and faults them in again: half the rate of a fan-out.
 # What is larger than two reads stays out of the heap, where one small block above it would keep it for good.
 MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
-SLICE_NS: Final = 8_000_000  # of a thread that gives way: since Linux 6.12 who has a shorter one may interrupt it
-SCHED_SETATTR: Final = {"x86_64-linux-gnu": 314, "aarch64-linux-gnu": 274}  # system calls; glibc 2.36 has no name
-KEPT_S: Final = 0.003  # a core that was offered and is away for longer did not go to a few turns of the loop
-ADVANCE_S: Final = 1.0  # whose share of such waits may come at once
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -68,34 +62,6 @@ def give_way() -> None:
     """
     with contextlib.suppress(OSError, AttributeError):  # not allowed in a sandbox, or not known here
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-        if call := SCHED_SETATTR.get(sys.implementation._multiarch):
-            nice = os.getpriority(os.PRIO_PROCESS, 0)
-            LIBC.syscall(call, 0, struct.pack("IIQiIQQQ", 48, os.SCHED_BATCH, 0, nice, 0, SLICE_NS, 0, 0), 0)
-
-
-@final
-class Courtesy:
-    """Threads offer their core between two steps, while that is ``wanted``.
-
-    Linux lets an event loop that has just worked wait until the others on its core have caught up, however short its
-    next turn. But who never sleeps takes the offer, too, and keeps the core: that may cost a tenth of the time at most.
-    """
-
-    def __init__(self, now: Callable[[], float], offer: Callable[[], object]) -> None:
-        self.wanted = False
-        self._now = now  # seconds
-        self._offer = offer
-        self._paid_at = 0.0  # by then what was lost so is a tenth of the time
-
-    def step_aside(self) -> None:
-        if not self.wanted or (began := self._now()) < self._paid_at - ADVANCE_S:
-            return
-        self._offer()
-        if (took := self._now() - began) > KEPT_S:
-            self._paid_at = max(self._paid_at, began) + 10 * took
-
-
-COURTESY: Final = Courtesy(time.monotonic, LIBC.sched_yield)  # that of ``os`` keeps the interpreter lock
 
 
 def chance() -> int:

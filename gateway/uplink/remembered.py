@@ -3,10 +3,11 @@ they have subscribed to at which broker.
 """
 
 import json
-import os
 import secrets
 from pathlib import Path
 from typing import Final, final
+
+from gateway.util.files import replace_durably
 
 FILE: Final = "uplinks.json"  # in the data folder
 _ID_BYTES: Final = 6
@@ -86,14 +87,5 @@ class Remembered:
                 self._asked[key] = [one for one in filters if isinstance(one, str)]
 
     def _write(self) -> None:
-        fresh = self._path.with_suffix(".new")
-        with fresh.open("w", encoding="utf-8") as out:
-            json.dump({"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked}, out)
-            out.flush()
-            os.fsync(out.fileno())
-        fresh.replace(self._path)
-        folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        state = {"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked}
+        replace_durably(self._path, json.dumps(state).encode())

@@ -40,15 +40,35 @@ def replace(path: Path, data: bytes, mode: int = stat.S_IRUSR | stat.S_IWUSR, la
     Its owner is that of the old one, or of the folder. Unless ``lasting``, a loss of power may cost the contents, and
     a disk that hangs is not waited for.
     """
+    new = stage(path, data, mode, lasting)
+    hand_over(new, path if path.exists() else path.parent)
+    os.replace(new, path)
+
+
+def replace_durably(path: Path, data: bytes, mode: int = 0o666) -> None:
+    """Atomically replace a file that has a single writer, and sync the rename too."""
+    os.replace(stage(path, data, mode), path)
+    sync_folder(path.parent)
+
+
+def stage(path: Path, data: bytes, mode: int, sync: bool = True) -> Path:
+    """Write the replacement next to ``path`` and return its name."""
     new = path.with_name(path.name + ".new")
     new.unlink(missing_ok=True)  # it would keep the mode that it has
     with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
         out.write(data)
         out.flush()
-        if lasting:
+        if sync:
             os.fsync(out.fileno())
-    hand_over(new, path if path.exists() else path.parent)
-    os.replace(new, path)
+    return new
+
+
+def sync_folder(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def is_read_only(figures: os.statvfs_result) -> bool:

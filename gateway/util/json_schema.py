@@ -1,107 +1,47 @@
-"""Checks values against a JSON Schema, as far as our schemas go: each fault is a key and what is expected there.
+"""Validate TOML values with ``jsonschema``, and describe each error by its key and the expected value."""
 
-Known keywords: type, enum, properties, required, additionalProperties (false), items, pattern, minLength, minimum and
-maximum; a schema with another one is refused, so that none is passed over in silence.
-"""
-
+import functools
 import json
-import re
 from collections.abc import Iterator
-from typing import Any, Final, final
+from typing import Any, Final
 
-_TYPES: Final[dict[str, tuple[type, ...]]] = {
-    "object": (dict,),
-    "array": (list,),
-    "string": (str,),
-    "integer": (int,),
-    "boolean": (bool,),
-}
-_SAID: Final = {
+_TYPE_NAMES: Final = {
     "object": "a table", "array": "a list", "string": "text", "integer": "a whole number", "boolean": "true or false",
 }  # fmt: skip
-_ANNOTATIONS: Final = frozenset({"$schema", "title", "description"})
-_KEYWORDS: Final = frozenset(
-    {"type", "enum", "properties", "required", "additionalProperties", "items", "pattern", "minLength", "minimum",
-     "maximum"}
-)  # fmt: skip
 
 
-class SchemaError(Exception):
-    """The schema itself says something that is not understood here."""
+def check(value: object, schema: dict[str, Any]) -> list[str]:
+    """Return one line per invalid key."""
+    lines = (line for error in _validator()(schema).iter_errors(value) for line in _describe(error))
+    return list(dict.fromkeys(" ".join(line.split()) for line in lines))  # a quoted key may contain a newline
 
 
-@final
-class Fault:
-    """``key`` is dotted, with the place in a list in brackets; "" is the whole."""
+@functools.cache
+def _validator() -> Any:
+    """Build a validator that rejects 1.0 as an integer, and a trailing newline where a pattern ends in ``$``."""
+    from jsonschema import Draft202012Validator, validators  # 5 MB, which most commands do not need
 
-    def __init__(self, key: str, what: str) -> None:
-        self.key = key
-        self.what = what
+    def pattern(validator: Any, regex: str, value: object, schema: object) -> Any:
+        return Draft202012Validator.VALIDATORS["pattern"](validator, regex.replace("$", r"\Z"), value, schema)
 
-    def __str__(self) -> str:
-        text = f"{self.key}: {self.what}" if self.key else self.what
-        return " ".join(text.split())  # a quoted key may hold a line break
-
-
-def understood(schema: dict[str, Any]) -> None:
-    """Raises SchemaError for the first keyword, here or below, that check() does not know."""
-    for keyword in schema:
-        if keyword not in _KEYWORDS and keyword not in _ANNOTATIONS:
-            raise SchemaError(f"unknown keyword {keyword}")
-    if schema.get("additionalProperties", False) is not False:
-        raise SchemaError("additionalProperties: expected false")
-    below = list(schema.get("properties", {}).values())
-    if "items" in schema:
-        below.append(schema["items"])
-    for inner in below:
-        understood(inner)
+    types = Draft202012Validator.TYPE_CHECKER.redefine("integer", lambda _, value: type(value) is int)
+    return validators.extend(Draft202012Validator, {"pattern": pattern}, type_checker=types)
 
 
-def check(value: object, schema: dict[str, Any], key: str = "") -> Iterator[Fault]:
-    """Every fault of the value, in the order of the schema."""
-    if not _is(value, schema.get("type")):
-        yield Fault(key, f"{_shown(value)}: expected {_expected(schema)}")
-    elif isinstance(value, dict):
-        yield from _table(value, schema, key)
-    elif isinstance(value, list):
-        for number, item in enumerate(value):
-            yield from check(item, schema.get("items", {}), f"{key}[{number}]")
-    elif not _fits(value, schema):
-        yield Fault(key, f"{_shown(value)}: expected {_expected(schema)}")
-
-
-def _table(value: dict[str, Any], schema: dict[str, Any], key: str) -> Iterator[Fault]:
-    known = schema.get("properties", {})
-    start = f"{key}." if key else ""
-    for name in schema.get("required", ()):
-        if name not in value:
-            yield Fault(start + name, f"missing: expected {_expected(known.get(name, {}))}")
-    for name, inner in value.items():
-        if name in known:
-            yield from check(inner, known[name], start + name)
-        elif schema.get("additionalProperties") is False:
-            yield Fault(start + name, f"unknown: expected one of {', '.join(known)}")
-
-
-def _is(value: object, wanted: str | list[str] | None) -> bool:
-    if wanted is None:
-        return True
-    names = [wanted] if isinstance(wanted, str) else wanted
-    if isinstance(value, bool):  # which Python takes for an integer
-        return "boolean" in names
-    return any(isinstance(value, _TYPES[name]) for name in names)
-
-
-def _fits(value: object, schema: dict[str, Any]) -> bool:
-    # 1 and true are equal to Python, not to JSON
-    if "enum" in schema and not any(value == one and type(value) is type(one) for one in schema["enum"]):
-        return False
-    if isinstance(value, str):
-        pattern = schema.get("pattern", "").replace("$", r"\Z")  # Python's $ also fits before a last line break
-        return len(value) >= schema.get("minLength", 0) and re.search(pattern, value) is not None
-    if isinstance(value, int):
-        return bool(schema.get("minimum", value) <= value <= schema.get("maximum", value))
-    return True
+def _describe(error: Any) -> Iterator[str]:
+    key = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in error.path).removeprefix(".")
+    prefix = f"{key}." if key else ""
+    known = error.schema.get("properties", {})
+    if error.validator == "required":
+        for name in error.validator_value:
+            if name not in error.instance:
+                yield f"{prefix}{name}: missing: expected {_expected(known.get(name, {}))}"
+    elif error.validator == "additionalProperties":
+        for name in error.instance:
+            if name not in known:
+                yield f"{prefix}{name}: unknown: expected one of {', '.join(known)}"
+    else:
+        yield f"{key}: {_shown(error.instance)}: expected {_expected(error.schema)}".removeprefix(": ")
 
 
 def _expected(schema: dict[str, Any]) -> str:
@@ -112,7 +52,7 @@ def _expected(schema: dict[str, Any]) -> str:
     if "minimum" in schema and "maximum" in schema:
         return f"a whole number from {schema['minimum']} to {schema['maximum']}"
     wanted = schema.get("type", [])
-    text = " or ".join(_SAID[name] for name in ([wanted] if isinstance(wanted, str) else wanted)) or "a value"
+    text = " or ".join(_TYPE_NAMES[name] for name in ([wanted] if isinstance(wanted, str) else wanted)) or "a value"
     least = schema.get("minLength", 0)
     return text + (f" of at least {least} character{'s' if least > 1 else ''}" if least else "")
 

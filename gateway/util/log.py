@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TextIO, final
 
 LEVELS: Final = ("debug", "info", "warning", "error")
-FORMS: Final = ("console", "json")
 RECENT_LINES: Final = 500  # kept for who asks
 RECENT_CHARS_MAX: Final = 1000  # of one of these
 NOISE_LINES: Final = 10  # of one kind in a window, before only their number is told

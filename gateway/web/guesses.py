@@ -2,10 +2,10 @@
 
 from collections import OrderedDict
 from collections.abc import Callable
-from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Final, final
 
 from gateway.auth.passwords import NAME_CHARS_MAX
+from gateway.net.throttle import network_of
 
 FAILURES_MAX: Final = 5  # of an address, before it is refused unheard
 FAILURES_S: Final = 300.0  # for so long
@@ -36,7 +36,7 @@ class Guesses:
 
     def wrong(self, address: str, user: str = "") -> None:
         """Count a failure. An attempt may be counted before its result is known, and taken back with ``undo``."""
-        key = network(address)
+        key = network_of(address)
         failure = user[:NAME_CHARS_MAX], self._clock() + FAILURES_S
         self._failures[key] = [*self._current(address), failure][-FAILURES_MAX:]
         self._failures.move_to_end(key)
@@ -56,14 +56,5 @@ class Guesses:
         failures[:] = [failure for failure in failures if failure[0] != user]
 
     def _current(self, address: str) -> list[tuple[str, float]]:
-        failures = self._failures.get(network(address), [])
+        failures = self._failures.get(network_of(address), [])
         return failures if failures and self._clock() < failures[-1][1] else []
-
-
-def network(address: str) -> str:
-    """What one attacker has many of counts as one: a v6 host has a whole /64."""
-    try:
-        ip = ip_address(address)
-    except ValueError:
-        return address
-    return str(ip_network((ip, 64), strict=False)) if isinstance(ip, IPv6Address) else address

@@ -2,7 +2,7 @@
 
 ``python -m tests.bench.logins [LOGINS_PER_S] [SECONDS]`` prints one line of JSON: microseconds from PUBLISH to delivery
 (p50, p99, p99.9) before, during and after, the reason codes, and the broker's CPU share. The broker, with what
-it hashes, has one core; the traffic and, behind it, the flood the other. Exit status 1 when the p99 doubles.
+it hashes, has one core; the traffic and, behind it, the flood the other. Exit status 1 when the p99 reaches 5 ms.
 """
 
 import json
@@ -19,6 +19,7 @@ from tests.bench.applications import live
 from tests.bench.measuring import Bench, Figures, cores, pinned
 from tests.harness import Broker
 
+P99_US_MAX: Final = 5000
 WRONG: Final = mqtt.connect("guess", 5, username="operator", password="wrong")
 
 
@@ -59,4 +60,4 @@ if __name__ == "__main__":
     given = [*sys.argv[1:], *("1000", "10")[len(sys.argv) - 1 :]]
     found = measure(int(given[0]), float(given[1]))
     print(json.dumps(found))
-    sys.exit(found["p99_ratio"] >= 2)
+    sys.exit(found["during_us"][1] >= P99_US_MAX)

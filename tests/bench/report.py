@@ -136,6 +136,9 @@ def show(figures: Figures, out: TextIO) -> bool:
     if found:
         print("\nTargets", file=out)
     for target, value in found:
+        if target.bound is None:
+            print(f"  info   {target.text}: {value:,.2f}", file=out)
+            continue
         sign = ">=" if target.least else "<="
         print(f"  {'holds ' if target.held(value) else 'MISSED'} {target.text}: {value:,.2f} ({sign} {target.bound:g})",
               file=out)  # fmt: skip

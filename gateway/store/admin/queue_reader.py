@@ -21,7 +21,6 @@ from gateway.store.db.connection import connect_read_only, one_line
 from gateway.store.db.read_errors import retrying
 from gateway.store.db.records import intact, read_records
 
-SESSION: Final = 0
 GROUP: Final = 1
 _STEP_SEGMENTS: Final = 256
 

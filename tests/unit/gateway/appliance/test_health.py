@@ -42,9 +42,9 @@ def test_rules_and_users_do_not_keep_it_out(tmp_path: Path) -> None:
 
 
 def test_nobody_there(tmp_path: Path) -> None:
-    with pytest.raises(UnhealthyError, match="the broker does not run"):
+    with pytest.raises(UnhealthyError, match="the broker is not running"):
         round_trip(control(tmp_path))
-    assert "does not run" in wait_for_health(control(tmp_path), 0.01)
+    assert "is not running" in wait_for_health(control(tmp_path), 0.01)
 
 
 def test_it_may_still_come(tmp_path: Path) -> None:
@@ -71,7 +71,7 @@ def test_a_disk_that_takes_no_more(tmp_path: Path) -> None:
         assert wait_for_health(control(data), 0) == ""
         (data / "forebay.db.spare").unlink(missing_ok=True)
         fill(data / "ballast")
-        with pytest.raises(UnhealthyError, match=r"does not answer within 2 s|refused with reason code 0x97"):
+        with pytest.raises(UnhealthyError, match=r"answer within 2 s|\(0x97\)"):
             round_trip(control(data), 2)
 
 

@@ -1,7 +1,6 @@
 """Passwords compared in a process of its own, with real processes."""
 
 import os
-import signal
 import subprocess
 import sys
 import threading
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 from argon2 import PasswordHasher
 
-from gateway.auth import hash_worker as hashing
+from gateway.auth import hash_worker
 from gateway.auth.hash_worker import NICENESS, Hashing, matches
 from tests.harness import beside_env
 
@@ -20,8 +19,7 @@ RIGHT = CHEAP.hash(b"right")
 
 
 @pytest.fixture
-def made(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hashing]:
-    monkeypatch.setattr("gateway.auth.hash_worker.PATIENCE_S", 120.0)  # other tests may want every core
+def made() -> Iterator[Hashing]:
     hashing = Hashing()
     yield hashing
     hashing.close()
@@ -34,10 +32,11 @@ def pids(made: Hashing) -> list[int]:
 def test_beside_a_thousand_connections() -> None:
     code = f"""
 import os
-from gateway import hashing, process
+from gateway.auth import hash_worker
+from gateway.system import process
 process.raise_descriptor_limit()
 while os.dup(1) < 1100: pass
-assert hashing.Hashing().verify({RIGHT!r}, b"right")
+assert hash_worker.Hashing().verify({RIGHT!r}, b"right")
 """
     subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
 
@@ -51,7 +50,7 @@ def test_right_and_wrong_in_one_process_that_gives_way(made: Hashing) -> None:
     assert not made.verify("no hash at all", b"right")
     assert pids(made) == [pid]
     assert os.getpriority(os.PRIO_PROCESS, pid) == min(os.getpriority(os.PRIO_PROCESS, 0) + NICENESS, 19)
-    assert os.sched_getscheduler(pid) == os.SCHED_IDLE
+    assert os.sched_getscheduler(pid) == os.sched_getscheduler(0)
     assert b"right" not in Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
@@ -78,19 +77,6 @@ def test_one_that_has_ended_is_replaced(made: Hashing) -> None:
     process.wait()
     assert made.verify(RIGHT, b"right")
     assert pids(made) != [process.pid]
-
-
-def test_one_that_gets_no_time_is_replaced_by_one_that_does(made: Hashing, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert made.verify(RIGHT, b"right")
-    (slow,) = made._free
-    slow.send_signal(signal.SIGSTOP)
-    monkeypatch.setattr(hashing, "PATIENCE_S", 0.1)
-    assert made.verify(RIGHT, b"right")
-    (eager,) = made._free
-    assert eager is not slow and slow.returncode is not None
-    assert os.sched_getscheduler(eager.pid) == os.SCHED_OTHER
-    assert not made.verify(RIGHT, b"wrong")
-    assert pids(made) == [eager.pid]
 
 
 def test_where_no_process_is_to_be_had_it_is_done_here(made: Hashing, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -126,7 +112,7 @@ def test_it_ends_with_its_input() -> None:
 def test_it_ends_when_nobody_asks() -> None:
     reading, writing = os.pipe()
     with open(reading, "rb") as questions:
-        hashing.main(questions, 0.01)
+        hash_worker.main(questions, 0.01)
     os.close(writing)
 
 

@@ -1,6 +1,9 @@
 import json
 from pathlib import Path
 
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+
 from gateway.image.plan import read_plan
 from gateway.image.sbom import Part, debian, document, python
 
@@ -38,6 +41,8 @@ def test_the_document_is_cyclonedx_and_always_the_same() -> None:
     text = document(plan, "1.0.0", parts)
     assert text == document(plan, "1.0.0", reversed(parts))
     found = json.loads(text)
+    assert "timestamp" not in found["metadata"]
+    assert JsonStrictValidator(SchemaVersion.V1_5).validate_str(text) is None
     assert (found["bomFormat"], found["specVersion"]) == ("CycloneDX", "1.5")
     assert found["metadata"]["component"]["version"] == "1.0.0"
     assert [row["name"] for row in found["components"]] == ["a", "b"]

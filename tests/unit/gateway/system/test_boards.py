@@ -1,12 +1,12 @@
 """Board profiles: ours are valid and make sense, and each is found by what its machine says."""
 
+import json
 import tomllib
 from pathlib import Path
 
-import jsonschema
 import pytest
 
-from gateway.system.boards import ARCHITECTURES, BOARDS, CLASSES, board, detect, names, schema
+from gateway.system.boards import ARCHITECTURES, BOARDS, CLASSES, board, detect, names
 from gateway.util.json_schema import check
 
 OURS = {
@@ -22,8 +22,7 @@ def test_every_board_has_a_profile() -> None:
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_ours_are_valid(path: Path) -> None:
     values = tomllib.loads(path.read_text(encoding="utf-8"))
-    assert [str(fault) for fault in check(values, schema())] == []
-    jsonschema.Draft202012Validator(schema()).validate(values)
+    assert check(values, json.loads((BOARDS / "schema.json").read_text())) == []
     assert values["name"] == path.stem
 
 

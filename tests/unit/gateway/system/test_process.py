@@ -20,7 +20,7 @@ def test_the_descriptor_limit_goes_to_the_hard_one() -> None:
 
 def printed(code: str) -> str:
     """By a fresh process."""
-    return subprocess.check_output([sys.executable, "-c", "from gateway import process\n" + code], text=True)
+    return subprocess.check_output([sys.executable, "-c", "from gateway.system import process\n" + code], text=True)
 
 
 def test_the_table_of_descriptors_need_not_grow_while_clients_come() -> None:
@@ -42,34 +42,14 @@ print(faults[-1] - faults[0])
     assert int(printed(code)) < 1200, "the pages of one turn"
 
 
-def test_who_gives_way_keeps_its_niceness_and_has_a_long_slice_where_linux_knows_of_one() -> None:
+def test_batch_scheduling_keeps_the_niceness() -> None:
     code = """
-import ctypes, os, struct, sys
+import os
 nice = os.nice(3)
 process.give_way()
-assert (os.sched_getscheduler(0), os.nice(0)) == (os.SCHED_BATCH, nice)
-attributes = ctypes.create_string_buffer(48)
-if call := process.SCHED_SETATTR.get(sys.implementation._multiarch):
-    assert process.LIBC.syscall(call + 1, 0, attributes, 48, 0) == 0  # sched_getattr
-print(*struct.unpack_from("Q", attributes, 24))
+print(os.sched_getscheduler(0) == os.SCHED_BATCH, os.nice(0) == nice)
 """
-    assert int(printed(code)) in (process.SLICE_NS, 0)
-
-
-@pytest.mark.parametrize(("wanted", "away_s", "share"), [(False, 0.001, 0), (True, 0.001, 0.5), (True, 0.012, 0.1)])
-def test_the_time_that_a_thread_gives_away(wanted: bool, away_s: float, share: float) -> None:
-    worked = waited = 0.0
-
-    def offer() -> None:
-        nonlocal waited
-        waited += away_s
-
-    courtesy = process.Courtesy(lambda: worked + waited, offer)
-    courtesy.wanted = wanted
-    for _ in range(30_000):
-        worked += 0.001
-        courtesy.step_aside()
-    assert waited / (worked + waited) == pytest.approx(share, abs=0.01)
+    assert printed(code) == "True True\n"
 
 
 def test_settle_sets_switch_interval_and_collector() -> None:

@@ -34,11 +34,11 @@ def test_a_damaged_file_is_set_aside_and_told(tmp_path: Path, text: bytes) -> No
 
 def test_what_could_not_be_remembered_is_tried_again(tmp_path: Path) -> None:
     found = Remembered(tmp_path)
-    (tmp_path / "uplinks.new").mkdir()
+    (tmp_path / "uplinks.json.new").mkdir()
     for _ in range(2):
-        with pytest.raises(OSError, match=r"uplinks\.new"):
+        with pytest.raises(OSError, match=r"uplinks\.json\.new"):
             found.pause("plant", True)
-    (tmp_path / "uplinks.new").rmdir()
+    (tmp_path / "uplinks.json.new").rmdir()
     found.pause("plant", True)
     assert Remembered(tmp_path).paused == {"plant"}
 
@@ -55,9 +55,9 @@ def test_what_was_subscribed_to_where(tmp_path: Path) -> None:
     assert again.paused == {"up"}
     again.ask("up", "a:1883", set())
     assert Remembered(tmp_path).asked("up", "a:1883") == set()
-    (tmp_path / "uplinks.new").mkdir()
+    (tmp_path / "uplinks.json.new").mkdir()
     for _ in range(2):
-        with pytest.raises(OSError, match=r"uplinks\.new"):
+        with pytest.raises(OSError, match=r"uplinks\.json\.new"):
             again.ask("up", "a:1883", {"x"})
 
 

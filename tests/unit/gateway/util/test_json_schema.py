@@ -1,6 +1,8 @@
 """The schema checker: each keyword, what is said of a fault, and agreement with the jsonschema library."""
 
 import json
+import subprocess
+import sys
 from typing import Any
 
 import jsonschema
@@ -9,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.bridge import profiles
-from gateway.util.json_schema import SchemaError, check, understood
+from gateway.util.json_schema import check
 
 SCHEMA: dict[str, Any] = {
     "type": "object",
@@ -29,7 +31,7 @@ SCHEMA: dict[str, Any] = {
 
 
 def faults(value: object) -> list[str]:
-    return [str(fault) for fault in check(value, SCHEMA)]
+    return check(value, SCHEMA)
 
 
 def test_a_sound_value_has_no_fault() -> None:
@@ -66,20 +68,14 @@ def test_a_long_value_is_cut() -> None:
     assert len(fault) < 120
 
 
-def test_a_keyword_that_is_not_known_is_refused() -> None:
-    unknown: list[dict[str, Any]] = [
-        {"oneOf": []}, {"properties": {"a": {"items": {"maxItems": 1}}}}, {"additionalProperties": {}},
-    ]  # fmt: skip
-    for schema in unknown:
-        with pytest.raises(SchemaError):
-            understood(schema)
-    understood(SCHEMA)
-
-
-def test_the_profile_schema_is_valid_and_understood() -> None:
+def test_the_profile_schema_is_valid() -> None:
     schema = profiles.schema()
     jsonschema.Draft202012Validator.check_schema(schema)
-    understood(schema)
+
+
+def test_the_broker_does_not_import_jsonschema() -> None:
+    code = "import sys, gateway.server.broker; assert 'jsonschema' not in sys.modules"
+    subprocess.run([sys.executable, "-c", code], check=True)
 
 
 ATOMS = st.none() | st.booleans() | st.integers(-2, 11) | st.sampled_from(["", "a", "ab", "A", "ram", "a\n", "disk"])

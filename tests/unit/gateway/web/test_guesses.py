@@ -53,6 +53,14 @@ def test_a_v6_host_is_its_network(guesses: Guesses) -> None:
     guesses.check("no address")
 
 
+def test_ipv4_mapped_addresses_are_counted_separately(guesses: Guesses) -> None:
+    for _ in range(FAILURES_MAX):
+        guesses.wrong("::ffff:10.0.0.5")
+    guesses.check("::ffff:10.0.0.6")
+    with pytest.raises(BusyError):
+        guesses.check("10.0.0.5")
+
+
 def test_addresses_without_number_take_no_memory(guesses: Guesses) -> None:
     for _ in range(FAILURES_MAX):
         guesses.wrong("first")
