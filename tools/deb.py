@@ -39,7 +39,7 @@ GLIBC: Final = range(36, 16, -1)  # minor versions that a wheel for Debian 12 ma
 
 
 class Target(NamedTuple):
-    """What the package is for. ``env``: of the compiler, ``wheels``: options of pip, both empty for this machine."""
+    """The target architecture. ``env`` is for the compiler and ``wheels`` for pip; both are empty in a native build."""
 
     architecture: str
     env: Mapping[str, str]
@@ -59,8 +59,8 @@ main()
 def main() -> None:
     asked = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     asked.add_argument("--output", type=Path, default=WORK)
-    asked.add_argument("--version", default="", help="instead of the one of the sources")
-    asked.add_argument("--python", default="/usr/bin/python3", help="Debian's, which the package will run on")
+    asked.add_argument("--version", default="", help="package version (default: that of the sources)")
+    asked.add_argument("--python", default="/usr/bin/python3", help="the Debian Python that the package will run on")
     asked.add_argument("--architecture", choices=tuple(MACHINES), default=run("dpkg", "--print-architecture").strip())
     asked.add_argument(
         "--builder", action="store_true", help="print the path of the builder's Python, and build nothing"
@@ -84,7 +84,7 @@ def main() -> None:
 
 
 def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path = ROOT) -> str:
-    """What it prints; its errors go to stderr, and a failure ends all."""
+    """Return the command's output, or exit if it fails."""
     done = subprocess.run(
         [str(word) for word in command], env=env, cwd=cwd, stdout=subprocess.PIPE, text=True, check=False
     )
@@ -94,7 +94,7 @@ def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path = 
 
 
 def _builder(python: str) -> Path:
-    """An environment with what building wants, by its own pins; made once."""
+    """Create or reuse the pinned build environment."""
     folder = WORK / "builder"
     stamp = folder / "pins"
     if not stamp.exists() or stamp.read_bytes() != BUILD_PINS.read_bytes():
@@ -116,22 +116,19 @@ def _builder(python: str) -> Path:
 
 
 def _target(architecture: str, debian: str) -> Target:
-    """This machine, or another: Python compiles for that when it is told its name and how its own Python was built.
-
-    That, and the headers, come from Debian's packages.
-    """
+    """Set up a native or cross build. The target's sysconfig data and headers come from Debian packages."""
     if run("dpkg", "--print-architecture").strip() == architecture:
         return Target(architecture, {}, ())
     machine, version = MACHINES[architecture], _version_of(debian)
     compiler = f"{machine}-linux-gnu-gcc"
     if shutil.which(compiler) is None:
         packages = f"gcc-{machine.replace('_', '-')}-linux-gnu libc6-dev-{architecture}-cross"
-        sys.exit(f"deb: {compiler}: not found here: expected the packages: apt-get install {packages}")
+        sys.exit(f"deb: {compiler}: not found: apt-get install {packages}")
     root = WORK / "cross" / f"{architecture}-{version}"
     settings = root / f"usr/lib/python{version}" / f"_sysconfigdata__{machine}-linux-gnu.py"
     if not settings.exists():
         _unpack_headers(architecture, version, root)
-    apart = root / "settings"  # by itself: beside it is that machine's standard library
+    apart = root / "settings"  # keeps the target's standard library off the path
     apart.mkdir(exist_ok=True)
     shutil.copyfile(settings, apart / settings.name)
     env = {
@@ -147,7 +144,7 @@ def _target(architecture: str, debian: str) -> Target:
 
 
 def _unpack_headers(architecture: str, version: str, root: Path) -> None:
-    """By an apt of its own, so that this machine's stays as it is: it need not know the other architecture."""
+    """Download with a private apt state, so that the host needs no foreign architecture."""
     apt = root.with_name(root.name + ".apt")
     shutil.rmtree(root, ignore_errors=True)
     for folder in ("state/lists/partial", "cache/archives/partial", "packages"):
@@ -177,7 +174,7 @@ def _sources() -> Iterator[Path]:
 
 
 def _wheel(python: Path, target: Target) -> Path:
-    """The compiled package; again only when the sources have changed."""
+    """Build the compiled wheel, unless the sources are unchanged."""
     flags = " ".join(line for line in FLAGS.read_text().splitlines() if not line.startswith("#"))
     digest = hashlib.sha256((run(python, "-VV") + flags).encode())
     for file in _sources():
@@ -191,7 +188,7 @@ def _wheel(python: Path, target: Target) -> Path:
             copy = source / file.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(file, copy)
-        # one path for all builds: what is compiled says where it came from
+        # compiled code embeds its source path, so map that to a fixed one
         env = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "1", "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
         flags += f" -g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
         env |= {**target.env, "CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
@@ -223,7 +220,7 @@ def _environment(tree: Path, debian: str, python: Path, wheel: Path, target: Tar
         *target.wheels,
     )
     run(*pip, "--no-build-isolation", "--require-hashes", "-r", PINS)
-    shutil.rmtree(site / "bin", ignore_errors=True)  # they name the machine that built them
+    shutil.rmtree(site / "bin", ignore_errors=True)  # the scripts contain build paths
     run(*pip, wheel)
     shutil.rmtree(site / "bin")
     shutil.rmtree(site / "tests", ignore_errors=True)  # of gmqtt
@@ -256,7 +253,7 @@ def _units(tree: Path) -> None:
 
 
 def _manual(tree: Path, python: Path) -> None:
-    """The manual page, as the commands have it: by the interpreter that builds, since the package's may be foreign."""
+    """Generate the man page with the builder's Python, since the package's may be for another architecture."""
     env = {**os.environ, "SOURCE_DATE_EPOCH": _epoch(), "PYTHONPATH": str(ROOT)}
     made = run(python, "-B", "-m", "gateway.cli.manual", env=env)
     page = tree / "usr/share/man/man1/forebay.1.gz"
@@ -266,13 +263,13 @@ def _manual(tree: Path, python: Path) -> None:
 
 
 def _completions(tree: Path, python: Path) -> None:
-    """Scripts by which the shells ask the command what can follow."""
+    """Generate the shell completion scripts."""
     for shell, path in COMPLETIONS.items():
         env = {**os.environ, "PYTHONPATH": str(ROOT), "_FOREBAY_COMPLETE": f"source_{shell}"}
         text = run(python, "-B", "-m", "gateway", env=env).strip() + "\n"
-        if shell == "bash":  # the value follows right behind KEY=
+        if shell == "bash":  # no space after KEY=
             text = text.replace("    return 0", "    [[ $COMPREPLY != *= ]] || compopt -o nospace\n    return 0")
-        if shell == "zsh":  # it runs the file when it is first asked for the command
+        if shell == "zsh":  # zsh runs the file on the first completion
             text += '\n_forebay_completion "$@"\n'
         _write(tree / path, text)
 
@@ -289,8 +286,8 @@ def _package(tree: Path, debian: str, version: str, output: Path, target: Target
         f"Installed-Size: {installed}\nSection: net\nPriority: optional\n"
         f"Depends: python3 (>= {at_least}), python3 (<< {below}), python{at_least}, systemd, init-system-helpers,"
         " debconf (>= 0.5) | debconf-2.0\n"
-        "Description: MQTT gateway that keeps what it acknowledges\n"
-        " Takes MQTT messages from machines, stores them and hands them on to collectors.\n",
+        "Description: store-and-forward MQTT gateway\n"
+        " Receives MQTT messages from machines, stores them and forwards them to collectors.\n",
     )
     sums = (f"{hashlib.md5(path.read_bytes()).hexdigest()}  {path.relative_to(tree)}\n" for path in files)
     _write(control / "md5sums", "".join(sums))
@@ -320,7 +317,7 @@ def _version() -> str:
 
 
 def _epoch() -> str:
-    """When the last commit was made, unless the environment says when it is."""
+    """Return SOURCE_DATE_EPOCH, or else the time of the last commit."""
     if "SOURCE_DATE_EPOCH" in os.environ:
         return os.environ["SOURCE_DATE_EPOCH"]
     done = subprocess.run(["git", "log", "-1", "--format=%ct"], cwd=ROOT, capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""Writing on the boot partition, a FAT: whatever the moment the power goes, what boots is whole."""
+"""Write to the FAT boot partition so that a power cut always leaves a bootable system."""
 
 import filecmp
 import os
@@ -12,35 +12,33 @@ from gateway.util.files import replace_durably, sync_folder
 KERNEL: Final = "vmlinuz"
 TEMPLATES: Final = ("entry.conf", "cmdline.txt", "config.txt")
 _PE_MACHINES: Final = {"x86_64": 0x8664, "aarch64": 0xAA64}
-_PE_AT: Final = 0x3C  # where the place of the PE header stands
+_PE_AT: Final = 0x3C  # holds the offset of the PE header
 
 
 def require_kernel(path: Path, machine: str) -> None:
-    """Raise OSError unless it is a kernel of that machine as UEFI starts it (PE, which a Raspberry Pi's is as well).
+    """Raise OSError unless the file is a PE kernel for this architecture, as UEFI and Raspberry Pi kernels are.
 
-    Of what is none the firmware makes nothing: it stops, and there is no reset by which the loader would take the
-    other system.
+    The firmware halts on an invalid kernel without a reset, so the loader would never fall back to the other slot.
     """
     with path.open("rb") as source:
         head = source.read(4096)
     wanted = _PE_MACHINES.get(machine)
     at = struct.unpack_from("<I", head, _PE_AT)[0] if head[:2] == b"MZ" and len(head) >= _PE_AT + 4 else len(head)
     if wanted is None or head[at : at + 6] != b"PE\0\0" + struct.pack("<H", wanted):
-        raise OSError(f"{path.name}: no kernel for {machine}")
+        raise OSError(f"{path.name}: not a kernel for {machine}")
 
 
 def put_file(path: Path, text: str) -> None:
-    """A file as a whole or not at all. Raises OSError."""
     replace_durably(path, text.encode())
 
 
 def put_folder(source: Path, target: Path, slot: str) -> None:
-    """The files of a folder, in the place of those of the target, which nothing may point to now. Raises OSError.
+    """Replace ``target``, which no boot entry may refer to, with ``source``. ``slot`` replaces ``@`` in templates.
 
-    ``slot`` takes the place of each ``@`` in those that name it.
+    Raises OSError.
     """
     new = target.with_name(target.name + ".new")
-    for old in (new, target):  # this first: a FAT has no room for three
+    for old in (new, target):  # delete first: the partition has no room for three copies
         shutil.rmtree(old, ignore_errors=True)
     shutil.copytree(source, new, copy_function=_copy)
     for name in TEMPLATES:
@@ -51,19 +49,17 @@ def put_folder(source: Path, target: Path, slot: str) -> None:
 
 
 def remove(path: Path) -> None:
-    """Raises OSError."""
     path.unlink(missing_ok=True)
     sync_folder(path.parent)
 
 
 def rename(path: Path, name: str) -> None:
-    """Within its folder. Raises OSError."""
     os.replace(path, path.with_name(name))
     sync_folder(path.parent)
 
 
 def _copy(source: str, target: str) -> str:
-    """With what came out compared: a kernel that is not whole ends in the firmware, where nobody counts."""
+    """Copy and verify: a corrupt kernel hangs in the firmware, where boot attempts are not counted."""
     shutil.copyfile(source, target)
     descriptor = os.open(target, os.O_RDONLY)
     try:
@@ -72,5 +68,5 @@ def _copy(source: str, target: str) -> str:
     finally:
         os.close(descriptor)
     if not filecmp.cmp(source, target, shallow=False):
-        raise OSError(f"{target}: not read back as it was written")
+        raise OSError(f"{target}: verification failed after writing")
     return target

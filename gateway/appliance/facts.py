@@ -1,4 +1,4 @@
-"""What the initrd found at this start: the disk, its partitions, and the state of the data partition; which image."""
+"""Read the image's identity and the initrd's findings about the disk and the data partition."""
 
 import json
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ READ_ONLY: Final = "read-only"
 @final
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Devices are paths; ``slot`` is "a" or "b"; ``data_state`` is one of the words above, ``data_reason`` says why."""
+    """Devices are paths, ``slot`` is "a" or "b", and ``data_state`` is a constant above or "absent"."""
 
     disk: str
     slot: str
@@ -29,17 +29,17 @@ class Facts:
 
     @property
     def is_writable(self) -> bool:
-        """Whether what is written to the data partition outlives this start."""
+        """Return whether writes to the data partition survive a reboot."""
         return self.data_state in (OK, REPAIRED)
 
 
 def parse(text: str) -> Facts:
-    """Raises ValueError that names what is missing."""
+    """Raises ValueError with the missing keys."""
     found = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
     names = {name: name.upper() for name in Facts.__dataclass_fields__}
     missing = [key for key in names.values() if key not in found]
     if missing:
-        raise ValueError(f"{', '.join(missing)}: not there")
+        raise ValueError(f"{', '.join(missing)}: missing")
     return Facts(**{name: found[key].strip().strip('"') for name, key in names.items()})
 
 
@@ -52,7 +52,7 @@ def read(path: Path = PATH) -> Facts | None:
 
 
 def why_forgotten(path: Path = PATH) -> str:
-    """Why nothing that is written on this image outlives the start; "" where it does, and on other machines."""
+    """Return why writes will not survive a reboot; "" if they will, or if this is not an appliance."""
     try:
         found = read(path)
     except (OSError, ValueError):
@@ -61,7 +61,7 @@ def why_forgotten(path: Path = PATH) -> str:
 
 
 def about(path: Path = ABOUT) -> dict[str, Any]:
-    """Which image this is; empty on another machine."""
+    """Return the image's metadata; empty if this is not an appliance."""
     try:
         found = json.loads(path.read_text())
     except (OSError, ValueError):

@@ -1,7 +1,7 @@
-"""Is this system fit to stay: the broker answers a QoS 1 round trip whose message was on disk before its PUBACK.
+"""The health check that confirms an update: a QoS 1 round trip through the disk.
 
-It goes over the control socket, so that it needs no user and no certificate; the way in the broker is that of any
-client. Its topic begins with ``$``, which no wildcard matches, so that no collector ever sees it.
+It connects over the control socket, so it needs no credentials, and then takes the same path as any client. Its topic
+begins with ``$``, so collectors with wildcard subscriptions never see it.
 """
 
 import asyncio
@@ -18,16 +18,16 @@ from gateway.mqtt.packets import PUBACK, V5, Ack, Connack, Connect, Disconnect, 
 from gateway.net.check_client import CheckClient, CheckError, describe
 from gateway.net.control import ShortPath, elsewhere
 
-ANSWER_S: Final = 20.0  # for each packet; a slow card takes its time
+ANSWER_S: Final = 20.0  # per packet; allows for slow SD cards
 _SESSION_S: Final = 300
 
 
 class UnhealthyError(Exception):
-    """What does not work; one line for people."""
+    """The health check failed."""
 
 
 def round_trip(control: Path, answer_s: float = ANSWER_S) -> None:
-    """Publish to a persistent session that is away, and see that it gets it when it is back. Raises UnhealthyError."""
+    """Publish to an offline persistent session, then reconnect it and expect the message. Raises UnhealthyError."""
     try:
         asyncio.run(_round_trip(control, answer_s))
     except CheckError as error:
@@ -39,7 +39,7 @@ def round_trip(control: Path, answer_s: float = ANSWER_S) -> None:
 
 
 def wait_for_health(control: Path, seconds: float) -> str:
-    """Why the broker is not healthy after so long, or "" as soon as it is."""
+    """Return "" as soon as the broker is healthy, or the last error after ``seconds``."""
     end = time.monotonic() + seconds
     while True:
         try:

@@ -1,6 +1,6 @@
-"""The gateway as a service of systemd on a machine of its own: which files that takes, which commands, in which order.
+"""Plan and run the installation of the systemd service.
 
-The unit files are those of the folder ``systemd``, written for /opt/forebay; for another place their paths are changed.
+The units in ``systemd/`` assume /opt/forebay; their paths are rewritten for any other prefix.
 """
 
 import dataclasses
@@ -29,23 +29,23 @@ SMART: Final = "forebay-smart.timer"
 UNITS: Final = (
     SERVICE, SOCKET, "forebay-trim.service", TRIM, "forebay-smart.service", SMART, "forebay-backup.service", BACKUP,
 )  # fmt: skip
-ENABLED: Final = (SOCKET, SERVICE, TRIM, SMART)  # where and how often a backup is kept is for its owner to say
+ENABLED: Final = (SOCKET, SERVICE, TRIM, SMART)  # the backup timer is opt-in
 OWN: Final = Path("etc/systemd/system")
 PACKAGED: Final = (Path("usr/lib/systemd/system"), Path("lib/systemd/system"))
 LISTENERS: Final = OWN / "forebay.socket.d" / "listen.conf"
 SYSUSERS: Final = Path("etc/sysusers.d/forebay.conf")
 TMPFILES: Final = Path("etc/tmpfiles.d/forebay.conf")
-HOMES: Final = ("/home", "/root", "/run/user")  # what the sandbox hides
+HOMES: Final = ("/home", "/root", "/run/user")  # hidden by the sandbox
 
 
 class ServiceError(Exception):
-    """It cannot be done; the text is one line."""
+    """The service cannot be installed or removed."""
 
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Write:
-    """A file that is not there as it should be."""
+    """A step that writes a missing or outdated file."""
 
     path: Path
     text: str
@@ -79,7 +79,7 @@ Step = Write | Remove | Run
 
 @final
 class Machine:
-    """A system's root folder: "/" of this machine, or another one that does not run."""
+    """The target system: "/" for this machine, or the root directory of an offline system."""
 
     def __init__(self, root: Path = Path("/")) -> None:
         self.root = root
@@ -89,7 +89,7 @@ class Machine:
         return self.root / str(path).lstrip("/")
 
     def packaged(self) -> bool:
-        """Whether a Debian package brings the units."""
+        """Return whether a Debian package provides the units."""
         return any(self.at(folder / SERVICE).exists() for folder in PACKAGED)
 
     def systemctl(self, *words: str) -> Run:
@@ -106,22 +106,22 @@ class Machine:
         return any(line.startswith(USER + ":") for line in lines)
 
     def asks(self, *words: str) -> str:
-        """What systemctl says, "" where it cannot say anything."""
+        """Return systemctl's output, or "" if it is unavailable."""
         done = subprocess.run(self.systemctl(*words).command, capture_output=True, text=True, check=False)
         return done.stdout.strip()
 
     def check(self) -> None:
-        """Raises ServiceError where nothing can be installed."""
+        """Raise ServiceError if installation is impossible."""
         if self.runs and not Path("/run/systemd/system").is_dir():
-            raise ServiceError("systemd does not run here: forebay service needs it (or --root DIR)")
+            raise ServiceError("systemd is not running: forebay service needs it (or --root DIR)")
         if os.geteuid() != 0:
-            raise ServiceError("only root can do that: try again with sudo")
+            raise ServiceError("this command requires root: try again with sudo")
 
 
 def install(machine: Machine, prefix: Path, base: Path, config: Path) -> Iterator[Step]:
-    """What is missing of the service, in the order to be done; nothing where all of it stands.
+    """Return the remaining installation steps, in order. Raises ServiceError and SettingsError.
 
-    ``prefix`` is the environment that runs it, ``base`` its interpreter's. Raises ServiceError and SettingsError.
+    ``prefix`` is the Python environment, and ``base`` the prefix of its interpreter.
     """
     settings = _settings(machine, config)
     data_dir = settings.data_dir if settings is not None else Path(DATA_DIR)
@@ -147,13 +147,14 @@ def _set_going(machine: Machine, changed: list[Write], packaged: bool) -> Iterat
     if changed and machine.runs:
         yield machine.systemctl("daemon-reload")
     off = [name for name in ENABLED if machine.asks("is-enabled", name) != "enabled"]
-    if off and not packaged:  # else it is the package's, and its owner's
+    if off and not packaged:  # packaged units are left to the package and the administrator
         yield machine.systemctl("enable", *off)
     if not machine.runs:
         return
     active = [name for name in ENABLED if machine.asks("is-active", name) == "active"]
     wanted = active if packaged else list(ENABLED)
-    if _among(changed, LISTENERS) and SOCKET in active:  # systemd opens no other address while the old ones are served
+    # systemd binds new addresses only after the old ones are closed
+    if _among(changed, LISTENERS) and SOCKET in active:
         yield machine.systemctl("stop", SERVICE, SOCKET)
         active = [name for name in active if name not in (SERVICE, SOCKET)]
     if changed and SERVICE in active:
@@ -164,9 +165,9 @@ def _set_going(machine: Machine, changed: list[Write], packaged: bool) -> Iterat
 
 
 def uninstall(machine: Machine) -> Iterator[Step]:
-    """What there is to take away: units, never data, settings or the user. Raises ServiceError."""
+    """Return the steps that remove the units. Data, settings and the user remain. Raises ServiceError."""
     if machine.packaged():
-        raise ServiceError("it came as a Debian package: apt remove forebay")
+        raise ServiceError("Forebay was installed as a Debian package: use apt remove forebay")
     there = [machine.at(path) for path in (*(OWN / name for name in UNITS), LISTENERS, SYSUSERS, TMPFILES)]
     there = [path for path in there if path.exists()]
     if not there:
@@ -181,7 +182,7 @@ def uninstall(machine: Machine) -> Iterator[Step]:
 
 
 def do(step: Step) -> None:
-    """Carry it out. Raises ServiceError."""
+    """Run one step. Raises ServiceError."""
     try:
         if isinstance(step, Write):
             _write(step)
@@ -199,7 +200,7 @@ def do(step: Step) -> None:
 
 
 def unit(name: str, prefix: Path, base: Path, config: Path, data_dir: Path) -> str:
-    """The unit file for this place."""
+    """Return the unit file with this installation's paths."""
     text = _placed(name, data_dir).replace(CONFIG, str(config)).replace(PREFIX, str(prefix))
     if str(config.parent) != str(Path(CONFIG).parent):
         text = text.replace(f"ReadWritePaths={Path(CONFIG).parent}", f"ReadWritePaths={config.parent}")
@@ -213,7 +214,7 @@ def unit(name: str, prefix: Path, base: Path, config: Path, data_dir: Path) -> s
 
 
 def listening(settings: Settings | None) -> str:
-    """The part of the socket unit that says what the settings do; those that listen on port 0 stay the broker's own."""
+    """Return the socket drop-in for the configured listeners. The broker binds those on port 0 itself."""
     lines = ["[Socket]", "ListenStream="]
     settings = settings if settings is not None else Settings()
     ways = (settings.listen, settings.listeners_tls, settings.listeners_mtls, settings.listeners_ws)
@@ -223,7 +224,7 @@ def listening(settings: Settings | None) -> str:
         try:
             found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         except OSError:
-            continue  # the broker says so when it starts
+            continue  # the broker reports it at start-up
         for _, _, _, _, address in found:
             text = f"[{address[0]}]" if ":" in str(address[0]) else str(address[0])
             lines.append(f"ListenStream={text}:{port}")
@@ -231,7 +232,7 @@ def listening(settings: Settings | None) -> str:
 
 
 def held(shown: str) -> list[str]:
-    """The addresses in what ``systemctl show -p Listen`` says."""
+    """Parse the addresses from ``systemctl show -p Listen``."""
     return re.findall(r"(\S+) \(Stream\)", shown.replace("Listen=", ""))
 
 
@@ -281,7 +282,7 @@ def _write(step: Write) -> None:
 
 
 def _owner(step: Write) -> tuple[int, int]:
-    """The user's ids as the system has them that the file belongs to."""
+    """Look up the user's IDs on the target system."""
     for folder in step.path.parents:
         users = folder / "etc" / "passwd"
         if users.exists():

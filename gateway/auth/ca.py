@@ -1,6 +1,6 @@
-"""A certificate authority of the plant's own: one folder that holds its key, what it has issued and what it revoked.
+"""A local certificate authority (CA): one directory with its key, its certificates and its revocation list.
 
-What makes certificates (``cryptography``) is large and not everywhere: it is imported when one is made.
+``cryptography`` is large and optional, so it is imported on first use.
 """
 
 import datetime
@@ -18,25 +18,25 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec
 
-DAYS: Final = 825  # of a certificate, when nothing else is asked for
+DAYS: Final = 825  # default validity
 AUTHORITY_DAYS: Final = 7305
 PUBLIC: Final = 0o644
 SECRET: Final = 0o600
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")  # names files and is a common name
-_CLOCK_MIN_MS: Final = 1_767_225_600_000  # 2026: a clock that shows less was never set
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")  # used as file name and common name
+_CLOCK_MIN_MS: Final = 1_767_225_600_000  # 2026: an earlier time means that the clock was never set
 _SKEW: Final = datetime.timedelta(days=1)  # clocks of devices may be behind
 
 
 class CertificateError(Exception):
-    """One line: what cannot be issued, renewed or revoked, and why."""
+    """A certificate cannot be issued, renewed or revoked."""
 
 
 class SubjectError(CertificateError):
-    """A name or host that no certificate can have."""
+    """The name or host is not valid in a certificate."""
 
 
 class Issued(NamedTuple):
-    """One certificate, as the index has it. Times are seconds of UTC."""
+    """An entry of the certificate index. Times are UTC seconds."""
 
     serial: str
     name: str
@@ -44,7 +44,7 @@ class Issued(NamedTuple):
     hosts: tuple[str, ...]
     issued: int
     expires: int
-    revoked: int  # 0 = it is not
+    revoked: int  # 0 = not revoked
 
 
 @final
@@ -58,15 +58,15 @@ class Authority:
         self._key = folder / "ca.key"
         self._index = folder / "index.json"
         if now_ms < _CLOCK_MIN_MS:
-            raise CertificateError("the clock of this machine was never set: certificates would not be valid")
+            raise CertificateError("the system clock is not set: certificates would not be valid")
         self._now = datetime.datetime.fromtimestamp(now_ms // 1000, datetime.UTC)
 
     def create(self, name: str, days: int = AUTHORITY_DAYS) -> None:
-        """A new key and certificate of the authority itself. Raises CertificateError where there is one."""
+        """Create the CA's key and certificate. Raises CertificateError if they exist."""
         x509, ec = _cryptography()
         with self._changing():
             if self._key.exists() or self.certificate.exists():
-                raise CertificateError(f"{self.folder}: holds an authority already")
+                raise CertificateError(f"{self.folder}: already contains a certificate authority")
             key = ec.generate_private_key(ec.SECP256R1())
             subject = _subject(name)
             end = self._now + datetime.timedelta(days=days)
@@ -81,14 +81,14 @@ class Authority:
     def issue(
         self, name: str, *, server: bool = False, hosts: Sequence[str] = (), days: int = DAYS
     ) -> tuple[Path, Path]:
-        """A new key and certificate; the files of both. Raises CertificateError where the name has a valid one."""
+        """Issue a key and certificate and return their paths. Raises CertificateError if the name has a valid one."""
         with self._changing():
             if any(one.name == name and self._is_valid(one) for one in self.issued()):
                 raise CertificateError(f"{name}: has a valid certificate; renew or revoke it")
             return self._issue(name, server, tuple(hosts), days)
 
     def renew(self, name: str, days: int = DAYS) -> tuple[Path, Path]:
-        """A new key and certificate like the last one of this name, which stays valid until its end."""
+        """Reissue the name's latest certificate with a new key. The old one stays valid until it expires."""
         with self._changing():
             last = [one for one in self.issued() if one.name == name]
             if not last:
@@ -96,7 +96,7 @@ class Authority:
             return self._issue(name, last[-1].server, last[-1].hosts, days)
 
     def revoke(self, name: str) -> int:
-        """All valid certificates of this name; how many. Raises CertificateError when there is none."""
+        """Revoke the name's valid certificates and return their number. Raises CertificateError if it has none."""
         with self._changing():
             rows = self.issued()
             stamp = int(self._now.timestamp())
@@ -109,12 +109,12 @@ class Authority:
         return count
 
     def issued(self) -> list[Issued]:
-        """All that were ever issued, in that order."""
+        """List all certificates in order of issue."""
         try:
             rows = json.loads(self._index.read_bytes())
             return [Issued(**{**row, "hosts": tuple(row["hosts"])}) for row in rows]
         except FileNotFoundError:
-            raise CertificateError(f"{self.folder}: holds no authority (forebay cert init)") from None
+            raise CertificateError(f"{self.folder}: no certificate authority found (forebay cert init)") from None
         except OSError as error:
             raise CertificateError(f"{self._index}: cannot be read: {error.strerror}") from None
         except (ValueError, TypeError, KeyError) as error:
@@ -158,7 +158,7 @@ class Authority:
             key: Any = load_pem_private_key(self._key.read_bytes(), None)
             return key, x509.load_pem_x509_certificate(self.certificate.read_bytes())
         except FileNotFoundError:
-            raise CertificateError(f"{self.folder}: holds no authority (forebay cert init)") from None
+            raise CertificateError(f"{self.folder}: no certificate authority found (forebay cert init)") from None
         except OSError as error:
             raise CertificateError(f"{self._key}: cannot be read: {error.strerror}") from None
         except (ValueError, TypeError) as error:
@@ -173,7 +173,7 @@ class Authority:
         return made.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
 
     def _revoke(self, rows: Sequence[Issued]) -> None:
-        """Write the list of what is revoked. It is good for as long as the authority: nobody fetches a newer one."""
+        """Write the CRL. It is valid for as long as the CA, because clients do not fetch updates."""
         x509, _ = _cryptography()
         from cryptography.hazmat.primitives import hashes
         from cryptography.hazmat.primitives.serialization import Encoding
@@ -181,7 +181,7 @@ class Authority:
         key, certificate = self._load(x509)
         made = x509.CertificateRevocationListBuilder().issuer_name(certificate.subject)
         made = made.last_update(self._now - _SKEW).next_update(certificate.not_valid_after_utc)
-        # beside the list of another authority of the same name it would be taken for that one's
+        # distinguishes this CRL from that of another CA with the same name
         signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(certificate.public_key())
         made = made.add_extension(signer, critical=False)
         for one in rows:
@@ -207,7 +207,7 @@ class Authority:
 
 
 def _cryptography() -> tuple[Any, Any]:
-    """The modules x509 and ec. Raises CertificateError where the package is missing."""
+    """Import x509 and ec. Raises CertificateError if the package is missing."""
     try:
         from cryptography import x509
         from cryptography.hazmat.primitives.asymmetric import ec

@@ -12,12 +12,12 @@ import threading
 from typing import BinaryIO, Final, final
 
 NICENESS: Final = 10
-IDLE_S: Final = 60  # after which it ends
+IDLE_S: Final = 60  # an idle worker exits after this
 
 
 @final
 class Hashing:
-    """``verify`` may be called from several threads, each of which then has a process."""
+    """A thread-safe pool with one worker process per concurrent caller."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -25,7 +25,7 @@ class Hashing:
         self._is_closed = False
 
     def verify(self, hashed: str, password: bytes) -> bool:
-        """Whether it is the password that this argon2 hash was made from. Blocks for the time of one hash."""
+        """Check a password against an argon2 hash. Blocks."""
         line = f"{hashed} {password.hex()}\n".encode()
         for _ in range(2):  # an idle worker may be exiting right now
             try:
@@ -37,10 +37,9 @@ class Hashing:
                 self._release(process)
                 return answer == b"1\n"
             _kill(process)
-        return matches(hashed, password)  # no process is to be had: then here
+        return matches(hashed, password)  # no worker is available
 
     def close(self) -> None:
-        """End the processes."""
         with self._lock:
             self._is_closed = True
             free, self._free = self._free, []
@@ -53,9 +52,9 @@ class Hashing:
                 return self._free.pop()
         path = ["-P"] if sys.flags.safe_path else []
         line = [sys.executable, *path, "-m", "gateway.auth.hash_worker"]
-        # a group of its own, for Ctrl-C; no session: Linux gives each its share of a core, whatever runs in it
+        # A process group shields it from Ctrl-C. A new session would get its own CPU share regardless of niceness.
         process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, process_group=0)
-        # from here, so that the start of its interpreter gives way too
+        # Set by the parent, so that it also covers the interpreter's start-up.
         with contextlib.suppress(OSError):  # a sandbox may forbid it
             os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
         return process
@@ -69,7 +68,7 @@ class Hashing:
 
 
 def _request(process: "subprocess.Popen[bytes]", line: bytes) -> bytes:
-    """Its answer; nothing in it when the process is no more, None when it is too slow."""
+    """Return the worker's response, or b"" if it has exited."""
     assert process.stdin is not None and process.stdout is not None
     try:
         while line:
@@ -84,12 +83,11 @@ def _kill(process: "subprocess.Popen[bytes]") -> None:
     with contextlib.suppress(OSError):
         process.stdin.close()
     process.stdout.close()
-    process.kill()  # it holds nothing
+    process.kill()  # it has no state
     process.wait()
 
 
 def matches(hashed: str, password: bytes) -> bool:
-    """The comparison itself."""
     from argon2 import PasswordHasher
     from argon2.exceptions import InvalidHashError, VerificationError
 
@@ -100,10 +98,7 @@ def matches(hashed: str, password: bytes) -> bool:
 
 
 def main(requests: BinaryIO, idle_s: float = IDLE_S) -> None:
-    """Answer each line ``HASH PASSWORD`` (in hexadecimal digits) with 1 or 0 on the output.
-
-    To the end of the input, or until none has come for ``idle_s``.
-    """
+    """Answer each ``HASH HEX_PASSWORD`` line with 1 or 0, until end of input or ``idle_s`` without a request."""
     while select.select([requests], [], [], idle_s)[0]:
         line = requests.readline()
         if not line.endswith(b"\n"):

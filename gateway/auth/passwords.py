@@ -1,6 +1,6 @@
-"""Who may connect: a password file with one ``name:$argon2id$...`` line for each user.
+"""The password file: one ``name:$argon2id$...`` line per user.
 
-``verify`` hashes, which takes tens of milliseconds and 19 MiB: call it off the event loop.
+``verify`` takes tens of milliseconds and 19 MiB: call it off the event loop.
 """
 
 import hashlib
@@ -21,15 +21,15 @@ NAME_CHARS_MAX = 1024
 
 
 class AuthError(Exception):
-    """One line: what about the password file or a user cannot be done."""
+    """An operation on the password file failed."""
 
 
 class UserError(AuthError):
-    """A name or password that no user can have."""
+    """The user name or password is not valid."""
 
 
 def check_user(name: str, password: bytes) -> None:
-    """What a user is called and proves itself with. Raises UserError."""
+    """Validate a user name and password. Raises UserError."""
     if not is_name(name):
         raise UserError(
             f"{name!r}: expected a user name of 1 to {NAME_CHARS_MAX} printable characters without a colon "
@@ -40,7 +40,6 @@ def check_user(name: str, password: bytes) -> None:
 
 
 def is_name(name: str) -> bool:
-    """Whether a user may be called so."""
     return 0 < len(name) <= NAME_CHARS_MAX and name.isprintable() and ":" not in name and name[0] != "#"
 
 
@@ -53,15 +52,12 @@ class Passwords:
     """The users of one password file. ``verify`` may run on any thread while ``reload`` runs on another."""
 
     def __init__(self, path: Path, matches: Callable[[str, bytes], bool] = matches) -> None:
-        """Raises AuthError when the file is there but cannot be read; no file = no users.
-
-        ``matches(hash, password)`` is what compares.
-        """
+        """A missing file means no users; an unreadable one raises AuthError. ``matches`` takes (hash, password)."""
         self.path = path
         self._matches = matches
-        self.damage: list[str] = []  # one line for each line of the file that is no user
+        self.damage: list[str] = []  # one message per invalid line
         self._hasher = _hasher()
-        # An unknown user costs as much as a known one, so that time does not tell who exists.
+        # Hash for unknown users too, so that timing does not reveal which users exist.
         self._nobody = self._hasher.hash(os.urandom(16))
         self._hashes: dict[str, str] = {}
         self.reload()
@@ -83,20 +79,20 @@ class Passwords:
             if not line or line.startswith("#"):
                 continue
             if not colon or not is_name(name) or not _is_argon2id(hashed):
-                damage.append(f"{self.path}: line {number}: not NAME:$argon2id$...; it lets nobody in")
+                damage.append(f"{self.path}: line {number}: not NAME:$argon2id$...; line ignored")
             elif name in hashes:
-                damage.append(f'{self.path}: line {number}: a second line for "{name}"; the first one counts')
+                damage.append(f'{self.path}: line {number}: duplicate entry for "{name}"; the first one is used')
             else:
                 hashes[name] = hashed
         return hashes, damage
 
     def verify(self, username: str, password: bytes) -> bool:
-        """Whether this user has this password. Blocks for the time of one hash."""
+        """Check the password. Blocks for one hash."""
         hashed = self._hashes.get(username)
         return self._matches(hashed or self._nobody, password) and hashed is not None
 
     def mark(self, username: str) -> str:
-        """Tells one password of a user from the next, and says nothing of either; "" for nobody."""
+        """Return an opaque fingerprint that changes with the user's password; "" for an unknown user."""
         hashed = self._hashes.get(username)
         return "" if hashed is None else hashlib.blake2b(hashed.encode(), digest_size=12).hexdigest()
 
@@ -144,7 +140,7 @@ def _lines(path: Path) -> list[str]:
 
 @contextmanager
 def _changing(path: Path) -> Iterator[None]:
-    """One change of the file at a time. Raises AuthError where it cannot be written."""
+    """Lock the file for a change. Raises AuthError if it cannot be written."""
     try:
         with locked(path):
             yield

@@ -1,6 +1,6 @@
-"""What the operator says of single users and clients: roles, rules of their own, and who is banned.
+"""Roles, per-user and per-client ACL rules, and bans.
 
-One TOML file beside the password file, changed by ``forebay user`` and ``forebay acl`` while the broker runs.
+They share one TOML file next to the password file, which ``forebay user`` and ``forebay acl`` edit at run time.
 """
 
 import ipaddress
@@ -16,7 +16,7 @@ from gateway.settings.kinds import quoted
 from gateway.settings.rule_kinds import AclRules
 from gateway.util.files import locked, replace
 
-HEALTH_ID: Final = "forebay-health"  # how the client ids begin with which an update is judged
+HEALTH_ID: Final = "forebay-health"  # client ID prefix of the health check
 HEALTH_TOPIC: Final = "$forebay/health"
 ADDRESS: Final = "address"
 CLIENT_ID: Final = "client_id"
@@ -25,11 +25,11 @@ _KINDS: Final = (ADDRESS, CLIENT_ID, USERNAME)
 _RULES: Final = AclRules()
 # A removed user is stored as a deny rule for this role, which nobody has: older versions keep and ignore such a row.
 _REMOVED: Final = "removed-user"
-_HEAD: Final = "# Written by forebay user and forebay acl; a running broker reads changes made by hand at SIGHUP.\n"
+_HEAD: Final = "# Written by forebay user and forebay acl. After a manual edit, send the broker SIGHUP.\n"
 
 
 class AccessError(Exception):
-    """One line: what about the file, a role, a rule or a ban cannot be done."""
+    """An operation on the access file failed."""
 
 
 class Ban(NamedTuple):
@@ -41,10 +41,10 @@ class Ban(NamedTuple):
 
 @final
 class Access:
-    """The content of the file. ``damage`` has a line for each row that says nothing; the others hold."""
+    """The parsed access file. ``damage`` has one message per invalid row; the other rows apply."""
 
     def __init__(self, path: Path) -> None:
-        """Raises AccessError when the file is there but cannot be read; no file = nothing."""
+        """A missing file counts as empty; an unreadable one raises AccessError."""
         self.path = path
         self.damage: list[str] = []
         self.roles: dict[str, str] = {}
@@ -61,10 +61,10 @@ class Access:
             given = table.get(name, [])
             rows[name] = given if isinstance(given, list) else []
             if not isinstance(given, list):
-                damage.append(f"{self.path}: {name}: expected a list of tables; none of it holds")
+                damage.append(f"{self.path}: {name}: expected a list of tables; section ignored")
         given_roles = table.get("roles", {})
         if not isinstance(given_roles, dict):
-            damage.append(f"{self.path}: roles: expected a table of users and their roles; none of it holds")
+            damage.append(f"{self.path}: roles: expected a table of users and their roles; section ignored")
             given_roles = {}
         damage += [f"{self.path}: {name}: unknown key" for name in table.keys() - {"roles", "rules", "bans"}]
         rules = list(self._good("rules", rows["rules"], _RULES.one, _RULES.allowed, damage))
@@ -75,14 +75,14 @@ class Access:
         self.damage = damage
 
     def acl(self, general: Sequence[Rule]) -> Acl | None:
-        """All rules with those of the settings; None when there is none at all."""
+        """Combine these rules with those of the settings; None if there are none."""
         if not general and not self.rules and not self.roles:
             return None
         health = Rule(True, READ | WRITE, HEALTH_TOPIC, client_id=f"{HEALTH_ID}*")
         return Acl(list(general), [*self.rules, health], dict(self.roles))
 
     def banned(self, host: str, client_id: str, username: str) -> Ban | None:
-        """The ban that holds for a client; "" = not known yet, or none."""
+        """Return the ban that matches a client. Pass "" for unknown or absent values."""
         for ban in self.bans:
             if ban.kind == ADDRESS:
                 if host and _within(host, ban.value):
@@ -96,12 +96,12 @@ class Access:
 
     @contextmanager
     def change(self) -> Iterator[None]:
-        """What is done to ``roles``, ``rules``, ``bans`` and ``removed`` is written. Raises AccessError."""
+        """Save the block's changes to ``roles``, ``rules``, ``bans`` and ``removed``. Raises AccessError."""
         try:
             with locked(self.path):
                 self.reload()
                 if self.damage:
-                    raise AccessError(f"{self.damage[0]}: first put that right, since the file is written anew")
+                    raise AccessError(f"{self.damage[0]}: fix this first, because the command rewrites the file")
                 yield
                 replace(self.path, self._text().encode())
         except OSError as error:
@@ -127,7 +127,7 @@ class Access:
                 if name == "rules" and isinstance(row, dict) and ("deny" in row or "allow" not in row):
                     # Skipping a denial would grant access.
                     raise AccessError(f"{self.path}: rules: row {number}: expected {allowed}") from None
-                damage.append(f"{self.path}: {name}: row {number}: expected {allowed}; it does not hold")
+                damage.append(f"{self.path}: {name}: row {number}: expected {allowed}; row ignored")
 
     def _text(self) -> str:
         lines = [_HEAD]
@@ -157,7 +157,7 @@ def read_ban(row: object) -> Ban:
 def _within(host: str, network: str) -> bool:
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
-    except ValueError:  # of a Unix socket
+    except ValueError:  # a Unix socket peer
         return False
     if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
         address = address.ipv4_mapped

@@ -1,6 +1,6 @@
-"""Tokens with which commands of other machines come in over HTTPS: one ``name:role:hash`` line for each.
+"""API tokens for remote commands over HTTPS: one ``name:role:hash`` line each.
 
-A token is 256 random bits, so a plain hash keeps it as safe as a slow one would: there is nothing to guess.
+A token has 256 random bits, so it needs no slow hash.
 """
 
 import hashlib
@@ -17,20 +17,20 @@ FILE: Final = "tokens"  # in the data folder
 READ_ONLY: Final = "read-only"
 OPERATOR: Final = "operator"
 ROLES: Final = (READ_ONLY, OPERATOR)
-_PREFIX: Final = "forebay-"  # tells people, and programs that look for secrets, what it is
+_PREFIX: Final = "forebay-"  # makes tokens recognizable to people and secret scanners
 _NAME_CHARS_MAX: Final = 100
 
 
 class TokenError(Exception):
-    """One line: what about the file or a token cannot be done."""
+    """An operation on the token file failed."""
 
 
 class HolderError(TokenError):
-    """A name or role that no token can have."""
+    """The token's name or role is not valid."""
 
 
 class Holder(NamedTuple):
-    """Whose token it is, and what it may do (ROLES)."""
+    """A token's name and role (one of ROLES)."""
 
     name: str
     role: str
@@ -38,10 +38,10 @@ class Holder(NamedTuple):
 
 @final
 class Tokens:
-    """The tokens of one file; ``damage`` has a line for each line of it that is no token."""
+    """The parsed token file. ``damage`` has one message per invalid line."""
 
     def __init__(self, path: Path) -> None:
-        """Raises TokenError when the file is there but cannot be read; no file = no tokens."""
+        """A missing file means no tokens; an unreadable one raises TokenError."""
         self.path = path
         self.damage: list[str] = []
         self._hashes: dict[Holder, str] = {}
@@ -58,15 +58,15 @@ class Tokens:
             name, _, rest = line.partition(":")
             role, _, hashed = rest.partition(":")
             if not _is_name(name) or role not in ROLES or not _is_hash(hashed):
-                damage.append(f"{self.path}: line {number}: not NAME:ROLE:HASH; it lets nobody in")
+                damage.append(f"{self.path}: line {number}: not NAME:ROLE:HASH; line ignored")
             elif any(holder.name == name for holder in found):
-                damage.append(f'{self.path}: line {number}: a second line for "{name}"; the first one counts')
+                damage.append(f'{self.path}: line {number}: duplicate entry for "{name}"; the first one is used')
             else:
                 found[Holder(name, role)] = hashed
         self._hashes, self.damage = found, damage
 
     def refresh(self) -> None:
-        """Read the file again when it is another; one that cannot be read lets nobody in."""
+        """Reload the file if it changed. If it is unreadable, reject all tokens."""
         try:
             stat = self.path.stat()
             at = stat.st_mtime_ns, stat.st_ino
@@ -81,7 +81,7 @@ class Tokens:
             self._hashes = {}
 
     def holder(self, token: str) -> Holder | None:
-        """Whose it is. Takes as long for one token as for another."""
+        """Look up a token in constant time."""
         given, found = _hash(token), None
         for holder, hashed in self._hashes.items():
             if hmac.compare_digest(hashed, given):
@@ -89,11 +89,11 @@ class Tokens:
         return found
 
     def holders(self) -> list[Holder]:
-        """All of them, in the order of the file."""
+        """List the holders in file order."""
         return list(self._hashes)
 
     def make(self, name: str, role: str) -> str:
-        """A new token, which is told here and never again. Raises TokenError."""
+        """Create and return a token. Only its hash is stored. Raises TokenError."""
         if not _is_name(name):
             raise HolderError(
                 f"{name!r}: expected a name of 1 to {_NAME_CHARS_MAX} printable characters without : or #"
@@ -103,12 +103,12 @@ class Tokens:
         token = _PREFIX + secrets.token_urlsafe(32)
         with self._changing() as lines:
             if any(holder.name == name for holder in self._hashes):
-                raise TokenError(f'{self.path}: there is a token "{name}" already; revoke it first')
+                raise TokenError(f'{self.path}: token "{name}" already exists; revoke it first')
             lines.append(f"{name}:{role}:{_hash(token)}")
         return token
 
     def revoke(self, name: str) -> None:
-        """It comes in no more. Raises TokenError when there is none of that name."""
+        """Raises TokenError if there is no such token."""
         with self._changing() as lines:
             if not any(holder.name == name for holder in self._hashes):
                 raise TokenError(f'{self.path}: no token "{name}"')

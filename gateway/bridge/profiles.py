@@ -1,7 +1,7 @@
-"""Device profiles: what is known of how a family of Sparkplug devices publishes.
+"""Device profiles: the known publishing behaviour of Sparkplug device families.
 
-Ours come with the package, an operator's own lie in ``profiles`` of the data folder and take the place of ours of
-the same name. A file is checked against ``firmware_profiles/devices/schema.json``; one with a fault is set aside.
+Files in the data directory's ``profiles`` override built-in profiles of the same name. Files that do not match
+``firmware_profiles/devices/schema.json`` are skipped.
 """
 
 import dataclasses
@@ -20,8 +20,8 @@ from gateway.util.json_schema import check
 
 DEVICES: Final = Path(__file__).resolve().parents[2] / "firmware_profiles" / "devices"
 FILE_BYTES_MAX: Final = 1 << 20
-WEIGHTS: Final = {"topic": 8, "model": 4, "make": 2, "client_id": 1}  # how much a rule that fits says
-DECISIVE: Final = ("model", "make")  # a device that says another one of these is another device
+WEIGHTS: Final = {"topic": 8, "model": 4, "make": 2, "client_id": 1}  # score of a matching rule
+DECISIVE: Final = ("model", "make")  # a mismatch here rules the profile out
 
 
 class ProfileError(Exception):
@@ -46,7 +46,7 @@ class Identity:
 @final
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """Patterns with * and ?, without regard to case."""
+    """Case-insensitive patterns with * and ? wildcards."""
 
     client_id: tuple[str, ...] = ()
     make: tuple[str, ...] = ()
@@ -168,11 +168,11 @@ class Profile:
 
     @property
     def own(self) -> bool:
-        """Whether it is the operator's."""
+        """Return whether the operator supplied this profile."""
         return self.path is not None and self.path.parent != DEVICES
 
     def expired(self, firmware: str) -> bool:
-        """Whether its evidence was found with another firmware than the device has now; what is not known has not."""
+        """Return whether the evidence is known to come from a different firmware version."""
         evidence = self.evidence
         return bool(
             evidence.expires_on_firmware_change
@@ -190,18 +190,17 @@ _SECTIONS: Final[dict[str, Any]] = {
 
 @functools.cache
 def schema() -> dict[str, Any]:
-    """The schema that came with the package."""
     loaded: dict[str, Any] = json.loads((DEVICES / "schema.json").read_text(encoding="utf-8"))
     return loaded
 
 
 def read(path: Path) -> Profile:
-    """The profile of a file, whose name is the profile's. Raises ProfileError."""
+    """Read and validate a profile. Raises ProfileError."""
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
-            raise ProfileError([f"{path}: larger than expected of a profile ({FILE_BYTES_MAX} bytes at most)"])
+            raise ProfileError([f"{path}: too large for a profile ({FILE_BYTES_MAX} bytes at most)"])
         values = tomllib.loads(data.decode("utf-8-sig"))
     except OSError as e:
         raise ProfileError([f"{path}: cannot be read: {e.strerror or e}"]) from None
@@ -214,14 +213,14 @@ def read(path: Path) -> Profile:
         evidence["date"] = evidence["date"].isoformat()
     faults = [f"{path}: {fault}" for fault in check(values, schema())]
     if not faults and values["name"] != path.stem:
-        faults = [f"{path}: name: {quoted(values['name'])}: expected {quoted(path.stem)}, as the file is called"]
+        faults = [f"{path}: name: {quoted(values['name'])}: expected {quoted(path.stem)}, to match the file name"]
     if faults:
         raise ProfileError(faults)
     return parse(values, path)
 
 
 def parse(values: dict[str, Any], path: Path | None = None) -> Profile:
-    """The profile of values that the schema allows."""
+    """Build a profile from validated values."""
     sections: dict[str, Any] = {
         name: _section(kind, values[name]) if name != "upgrade" else _upgrade(values[name])
         for name, kind in _SECTIONS.items()
@@ -240,7 +239,7 @@ def _upgrade(values: dict[str, Any]) -> Upgrade:
 
 
 def load(own: Path | None = None) -> tuple[dict[str, Profile], list[str]]:
-    """Every profile by name, and a line for each fault of the files that were set aside."""
+    """Return the profiles by name, and the errors of the skipped files."""
     found: dict[str, Profile] = {}
     faults: list[str] = []
     for folder in (DEVICES, own):
@@ -259,7 +258,7 @@ def load(own: Path | None = None) -> tuple[dict[str, Profile], list[str]]:
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Match:
-    """A profile that fits, and by which rules."""
+    """A matching profile and the rules that matched."""
 
     profile: Profile
     by: tuple[str, ...]
@@ -272,10 +271,9 @@ class Match:
 def match(
     profiles: Iterable[Profile], *, client_id: str = "", make: str = "", model: str = "", topic: str = ""
 ) -> list[Match]:
-    """The profiles that fit what is known of a device (``topic`` is "group/edge node"), the best first.
+    """Return the matching profiles, best first. ``topic`` is "group/edge node".
 
-    One rule that fits is enough, but a device whose make or model is told and fits none of a profile's patterns is
-    another. Among equals the operator's own goes first.
+    One matching rule is enough, unless the device reports a different make or model. The operator's profiles win ties.
     """
     facts = {"topic": topic, "model": model, "make": make, "client_id": client_id}
     found: list[Match] = []
@@ -301,7 +299,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 
 def as_toml(values: dict[str, Any]) -> str:
-    """A profile's values as the text of its file; tables inside a section stand on one line."""
+    """Format a profile as TOML, with nested tables inline."""
     lines = [f"{name} = {_value(value)}" for name, value in values.items() if not isinstance(value, dict)]
     for name, section in values.items():
         if isinstance(section, dict):

@@ -1,4 +1,4 @@
-"""What the republisher keeps over restarts, in one small JSON file: its bdSeq, and the births that name what waits."""
+"""The republisher's state file: its bdSeq, and the births needed to decode queued messages."""
 
 import json
 from base64 import b64decode, b64encode
@@ -14,7 +14,7 @@ _VERSION: Final = 1
 
 
 class StateFileError(Exception):
-    """The file cannot be used; the text names it and says why, in one line."""
+    """The state file cannot be read or written."""
 
 
 @final
@@ -27,7 +27,7 @@ class Remembered:
 
 
 def load(path: Path) -> Remembered:
-    """What the file says; that of before the first session when there is none. Raises StateFileError."""
+    """Read the state, or return the initial state if there is no file. Raises StateFileError."""
     try:
         text = path.read_text()
     except FileNotFoundError:
@@ -48,7 +48,7 @@ def load(path: Path) -> Remembered:
 
 
 def save(path: Path, what: Remembered) -> None:
-    """Put the new state in the place of the old one, on disk when this returns. Raises StateFileError."""
+    """Replace the state atomically and durably. Raises StateFileError."""
     births = [
         {"topic": one.topic, "birth": b64encode(one.data).decode(), "current": one.current, "alive": one.alive}
         for one in what.births

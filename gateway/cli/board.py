@@ -1,4 +1,4 @@
-"""``forebay board``: what this machine is, and what that means."""
+"""The ``forebay board`` command."""
 
 import dataclasses
 import json
@@ -18,27 +18,30 @@ from gateway.system.disk_info import disk_of, model
 from gateway.system.flash_wear import SMART_DISKS, ask_smart
 
 _RTC = {
-    "none": "none: the clock stands still without power",
-    "carrier": "on some carriers",
-    "cell": "on the board, its cell extra",
-    "battery": "with a battery",
+    "none": "no RTC: the clock stops without power",
+    "carrier": "RTC on some carrier boards",
+    "cell": "RTC, battery not included",
+    "battery": "battery-backed RTC",
 }
 
 
 def board_command(
     name: Annotated[
-        str, typer.Argument(metavar="[NAME]", help="Another board.", show_default=False, autocompletion=names)
+        str,
+        typer.Argument(
+            metavar="[NAME]", help="Board to show (default: this machine).", show_default=False, autocompletion=names
+        ),
     ] = "",
-    as_list: Annotated[bool, typer.Option("--list", help="The boards that are known.")] = False,
+    as_list: Annotated[bool, typer.Option("--list", help="List the known boards.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     sets: SetOption = None,
     smart: Annotated[
-        bool, typer.Option("--smart", help="Have smartctl ask the data's SSD how worn it is; root.")
+        bool, typer.Option("--smart", help="Read the data SSD's wear level with smartctl. Requires root.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Show what this machine is taken for, its storage, and the settings that follow from it."""
+    """Show the detected board, its storage and its default settings."""
     if as_list:
         rows = [{"name": one, "title": board(one).title} for one in names()]
         typer.echo(json.dumps(rows, indent=2) if as_json else "\n".join(f"{r['name']:16} {r['title']}" for r in rows))
@@ -64,18 +67,18 @@ def board_command(
 def _ask_smart(settings: Settings, as_json: bool) -> None:
     disk = disk_of(settings.data_dir)
     if disk is None or disk.storage() not in SMART_DISKS:
-        say(as_json, "the data are on no SSD: nobody was asked", disk=None, used_percent=None)
+        say(as_json, "the data directory is not on an SSD: SMART check skipped", disk=None, used_percent=None)
         return
     try:
         used = ask_smart(disk.name)
     except OSError as error:
         raise RefusedError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
-    told = "it does not say how worn it is" if used < 0 else f"{used} % of its life is used"
+    told = "wear level not reported" if used < 0 else f"{used} % of rated endurance used"
     say(as_json, f"{disk.name}: {told}", disk=disk.name, used_percent=None if used < 0 else used)
 
 
 def _here(settings: Settings) -> dict[str, Any]:
-    """The board in force, what was found, and of each default whether it counts."""
+    """Describe the active and the detected board, and each default with its effective value."""
     disk = disk_of(settings.data_dir)
     seen = found(settings.data_dir)
     profile = None if settings.on_board == NONE else board(settings.on_board)
@@ -101,23 +104,23 @@ def _other(name: str) -> dict[str, Any]:
 
 
 def _lines(told: dict[str, Any]) -> list[tuple[str, str]]:
-    rows = [("board", "none that is known: settings have their usual defaults")]
+    rows = [("board", "not recognized: standard defaults apply")]
     if told["profile"] is not None:
         rows = [("board", f"{told['profile']['title']} ({told['board']})")]
         if "found" in told and told["found"] != told["board"]:
-            rows.append(("set by", f"the setting board; found: {told['found']}"))
+            rows.append(("set by", f"the board setting; detected: {told['found']}"))
     elif told["found"] != NONE:
-        rows = [("board", f"none, by the setting board; found: {told['found']}")]
+        rows = [("board", f"none (from the board setting); detected: {told['found']}")]
     if "model" in told:
-        rows.append(("says it is", told["model"] or "nothing"))
+        rows.append(("model", told["model"] or "unknown"))
         disk = told["disk"]
-        storage = "none of its own" if disk is None else f"{disk['name']}, {CLASSES.get(disk['storage'], 'unknown')}"
-        rows.append(("disk of the data", storage))
+        storage = "no block device" if disk is None else f"{disk['name']}, {CLASSES.get(disk['storage'], 'unknown')}"
+        rows.append(("data disk", storage))
     if told["profile"] is not None:
         rows += _profile_lines(board(told["board"]))
     for key, value in told["settings"].items():
         overridden = "in_force" in value and value["in_force"] != value["default"]
-        rows.append((key, f"{value['default']}" + (f", but {value['in_force']} is set" if overridden else "")))
+        rows.append((key, f"{value['default']}" + (f", overridden with {value['in_force']}" if overridden else "")))
     return rows
 
 
@@ -125,12 +128,12 @@ def _profile_lines(one: Board) -> list[tuple[str, str]]:
     image = one.image
     watchdog = one.watchdog + (f", {one.watchdog_max_s} s at most" if one.watchdog_max_s else "")
     rows = [
-        ("planned with", f"{size(one.ram_bytes)} RAM, {size(one.disk_bytes)} of {CLASSES[one.storage]} for the data"),
-        ("bears", f"{size(one.endurance_bytes)} written, x{one.amplification:g} in small pieces"),
+        ("sized for", f"{size(one.ram_bytes)} RAM, {size(one.disk_bytes)} of {CLASSES[one.storage]} for the data"),
+        ("endurance", f"{size(one.endurance_bytes)}, write amplification {one.amplification:g}x"),
         ("watchdog", watchdog or "none"),
         ("clock", _RTC[one.rtc]),
         ("console", one.console),
         ("zram", f"{one.zram_percent} % of the RAM" if one.zram_percent else "none"),
-        ("image", "none: the package runs there" if image is None else f"{image.name}, by {image.boot_backend}"),
+        ("image", "none: install the package instead" if image is None else f"{image.name}, by {image.boot_backend}"),
     ]
     return [*rows, ("note", one.notes)] if one.notes else rows

@@ -1,4 +1,4 @@
-"""One APPLICATION and its cursor: what the engine has for it goes to the core, what is settled goes back."""
+"""Deliver one APPLICATION's messages from the engine to the core, and pass its acknowledgements back."""
 
 import asyncio
 import contextlib
@@ -11,10 +11,10 @@ from gateway.net.connection import Turn
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
 
-UNSETTLED_MAX: Final = 1000  # messages of one application in memory here
+UNSETTLED_MAX: Final = 1000  # in memory, per application
 READ_S: Final = 1.0
-COMMIT_S: Final = 0.05  # what is settled is told so late at most
-REJOIN_S: Final = 2.0  # one that comes to another gateway has subscribed again by then
+COMMIT_S: Final = 0.05  # longest delay before acknowledgements are committed
+REJOIN_S: Final = 2.0  # time to resubscribe after moving to another gateway
 RETRY_S: Final = 0.2
 
 
@@ -24,7 +24,7 @@ class Application:
 
     def __init__(self, client_id: str, engine: Engine, turn: Turn, log: Log, up: asyncio.Event) -> None:
         self.client_id = client_id
-        self.dirty = True  # the engine does not know yet what has changed
+        self.dirty = True  # has changes that the engine has not seen
         self.lag: int | None = None
         self._engine = engine
         self._turn = turn
@@ -39,12 +39,12 @@ class Application:
         self._retired: list[Cursor] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._room = asyncio.Event()
-        self._told = asyncio.Event()  # of other filters
+        self._told = asyncio.Event()  # set when the filters change
         self._acked = asyncio.Event()
 
     @property
     def over(self) -> bool:
-        """Nothing is left of it."""
+        """Return whether the application can be discarded."""
         return not (self.dirty or self._filters or self._connected or self._retired)
 
     def on_event(self, event: EngineEvent) -> None:
@@ -82,7 +82,7 @@ class Application:
             self._cursor = None
 
     async def settle(self) -> None:
-        """Tell the engine what has changed. Raises EngineDown; then it is told again."""
+        """Send pending changes to the engine. After EngineDown they remain pending."""
         for cursor in self._retired:
             with contextlib.suppress(EngineDown):
                 await cursor.committed()
@@ -122,15 +122,15 @@ class Application:
             await cursor.narrow(filters)
 
     def _there(self) -> bool:
-        """A call, since it may have left meanwhile."""
+        """Check again after an await: the client may have disconnected."""
         return self._connected
 
     def _missing(self, before: Sequence[str]) -> bool:
-        """Whether it has not subscribed again to all that it had elsewhere."""
+        """Return whether it has yet to restore subscriptions that it had on another gateway."""
         return any(one not in self._filters for one in before)
 
     async def close(self) -> None:
-        """The gateway stops; what the engine does not hear now comes again."""
+        """Shut down. Messages with uncommitted acknowledgements will be redelivered."""
         self._retire()
         for cursor in self._retired:
             with contextlib.suppress(EngineDown, TimeoutError):
@@ -168,7 +168,7 @@ class Application:
                 await self._up.wait()
 
     async def _rejoin(self, cursor: Cursor) -> None:
-        """It read elsewhere before: what it had subscribed to there is not passed over before it had time to here."""
+        """Give a client from another gateway time to resubscribe before skipping messages for its old filters."""
         if not cursor.before:
             return
         loop = asyncio.get_running_loop()
@@ -213,13 +213,13 @@ class Application:
             try:
                 await cursor.committed()
             except EngineError:
-                self._acked.set()  # once more, whether something is settled meanwhile or not
+                self._acked.set()  # retry even without new acknowledgements
                 await asyncio.sleep(RETRY_S)
 
-    # what is shown
+    # status
 
     async def measure(self) -> None:
-        """How far behind it is. Raises EngineDown."""
+        """Measure the consumer lag. Raises EngineDown."""
         cursor = self._cursor
         self.lag = None if cursor is None else await cursor.lag()
 

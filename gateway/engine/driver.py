@@ -1,6 +1,6 @@
-"""The engine at work: what the core has for it is appended in order, and it is told what the engine has kept.
+"""Append the core's messages to the engine in order, and acknowledge them once stored.
 
-While the engine is not there the core has no connection to it, and keeps everything in the store here.
+While the engine is down, the core queues them in the local store.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from gateway.settings.table import Settings
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
 
-WINDOW: Final = 16_384  # messages that the engine may have to acknowledge
+WINDOW: Final = 16_384  # maximum messages inflight to the engine
 BATCH: Final = 2048
-REPEATS_MAX: Final = 1024  # messages of the store here that a crash may give the engine again
-HELD_S: Final = 1.0  # between two looks at whether the disk here, which is waited for, has failed
+REPEATS_MAX: Final = 1024  # maximum locally stored messages that a crash can duplicate
+HELD_S: Final = 1.0  # interval of checks for a local disk failure while waiting for a commit
 RETRY_S_MAX: Final = 5.0
 REFUSED_S: Final = 30.0
-AGAIN_S: Final = 5.0  # an application whose place in the log was refused
-LOOK_S: Final = 10.0  # between two looks at what the engine holds
+AGAIN_S: Final = 5.0  # retry delay after an application's cursor was refused
+LOOK_S: Final = 10.0  # interval of engine statistics
 STOP_S: Final = 3.0
 
 CONNECTING: Final = "connecting"
@@ -49,9 +49,9 @@ class Driver:
         self._queue: deque[tuple[int, int, Record]] = deque()  # number, packet id, record
         self._bytes = 0
         self._number = 0
-        self._numbers: dict[int, int] = {}  # packet id -> number of what the engine has not said to have
+        self._numbers: dict[int, int] = {}  # packet ID -> number, for unacknowledged records
         self._batch: list[tuple[int, int, Record]] = []
-        self._kept = 0  # of that
+        self._kept = 0  # how many of them are stored
         self._applications: dict[str, Application] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._state = CONNECTING
@@ -64,7 +64,7 @@ class Driver:
         self._tasks = [asyncio.create_task(self._run()), asyncio.create_task(self._look())]
 
     async def stop(self) -> None:
-        """What is not appended goes to the store here; what was settled is still told."""
+        """Leave unappended messages to the local store, and commit pending acknowledgements."""
         self.run()
         for task in self._tasks:
             task.cancel()
@@ -79,7 +79,7 @@ class Driver:
     # from the core
 
     def run(self) -> None:
-        """Behind each turn."""
+        """Call after each event-loop iteration."""
         port = self._port
         for event in port.take_events():
             self._on_event(event)
@@ -98,7 +98,7 @@ class Driver:
             self._wake.set()
 
     def _enqueue(self, p: Publish, utc: int) -> None:
-        number = self._numbers.get(p.packet_id, 0) if p.dup else 0  # else the id is another message's by now
+        number = self._numbers.get(p.packet_id, 0) if p.dup else 0  # otherwise the packet ID was reused
         if not number:
             self._number += 1
             number = self._number
@@ -139,7 +139,7 @@ class Driver:
                 await asyncio.sleep(RETRY_S_MAX)
 
     async def _work(self) -> None:
-        """As long as it goes well. Raises EngineDown."""
+        """Append until the engine fails. Raises EngineDown."""
         self._attach()
         while True:
             await self._settle()
@@ -171,7 +171,7 @@ class Driver:
         self.run()
 
     def _next(self, most: int) -> list[tuple[int, int, Record]]:
-        """The next in a row: an engine may go by their numbers."""
+        """Take the next consecutively numbered records; engines may rely on the numbering."""
         queue = self._queue
         batch = [queue.popleft()]
         while queue and len(batch) < most and queue[0][0] == batch[-1][0] + 1:
@@ -191,7 +191,7 @@ class Driver:
         self._turn.touch()
 
     async def _settle(self) -> None:
-        """The engine knows who wants what is to be appended next: nothing may be awaited between this and that."""
+        """Send subscription changes to the engine. Do not await between this and the next append."""
         while dirty := [one for one in self._applications.values() if one.dirty]:
             for application in dirty:
                 try:
@@ -233,7 +233,7 @@ class Driver:
     def _pause_s(self) -> float:
         return min(0.1 * 2.0 ** min(self._tries - 1, 16), RETRY_S_MAX) * random.uniform(0.5, 1)
 
-    # what is shown
+    # status
 
     async def _look(self) -> None:
         while True:

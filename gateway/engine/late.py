@@ -1,4 +1,4 @@
-"""The engine of a broker, of which most is imported only where one is configured: RAM is short on small boards."""
+"""Import the engine code only if an engine is configured, to save RAM."""
 
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -15,7 +15,7 @@ HERE: Final = "sqlite"
 
 @final
 class LateEngine:
-    """Stands for ``Driver``, there or not. ``held``: it is not dialled before ``release()``, all waits in the store."""
+    """A proxy for an optional ``Driver``. With ``held``, messages queue locally until ``release()``."""
 
     def __init__(self, turn: Turn, log: Log, settings: Settings, held: bool = False) -> None:
         on = settings.application_log_engine != HERE
@@ -28,9 +28,9 @@ class LateEngine:
             self.release()
 
     def release(self) -> None:
-        """It may be dialled; what happened to applications until now is told then.
+        """Connect, and replay the application events so far.
 
-        Where it cannot be made all goes on waiting in the store: a package that is missing is no reason not to serve.
+        If the engine cannot be created, for example because a package is missing, messages keep queueing locally.
         """
         if self._name != HERE and self._driver is None:
             try:
@@ -40,17 +40,16 @@ class LateEngine:
                 self._log.error(self._refused)
 
     def run(self) -> None:
-        """Behind each turn."""
+        """Call after each event-loop iteration."""
         if self._driver is not None:
             self._driver.run()
 
     async def stop(self) -> None:
-        """Nothing more is appended or read."""
         if self._driver is not None:
             await self._driver.stop()
 
     def view(self, now: int) -> dict[str, Any]:
-        """What ``forebay status`` shows."""
+        """Return the engine section of ``forebay status``."""
         if self._driver is not None:
             return self._driver.view(now)
         if self._name == HERE:
@@ -59,7 +58,7 @@ class LateEngine:
 
 
 def idle(name: str, row: dict[str, Any], refused: str) -> dict[str, Any]:
-    """What is shown of one that is not dialled."""
+    """Return the status of an engine that has not been started."""
     return {
         "name": name,
         "state": "refused" if refused else "down",

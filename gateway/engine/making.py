@@ -1,4 +1,4 @@
-"""The engine that the settings name; what it is made of is imported only then."""
+"""Import and create the configured engine."""
 
 import contextlib
 import re
@@ -76,7 +76,7 @@ def _login(settings: Settings, tls: bool) -> Files:
 
 
 def identity(folder: Path) -> str:
-    """Of this gateway among those that share an engine: made once, kept in its data folder. Raises OSError."""
+    """Return this gateway's persistent ID among those that share an engine. Raises OSError."""
     path = folder / IDENTITY
     with contextlib.suppress(FileNotFoundError):
         known = path.read_text(errors="replace").strip()

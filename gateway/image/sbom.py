@@ -1,4 +1,4 @@
-"""The software bill of materials of an image, CycloneDX 1.5: Debian's packages, and the Python packages beside them."""
+"""Write an image's software bill of materials in CycloneDX 1.5: its Debian and Python packages."""
 
 import json
 import uuid
@@ -21,8 +21,6 @@ _SPACE: Final = uuid.UUID("5f7f26b0-7f2e-4bd5-9a4b-4a2f3f1a7c11")
 
 
 class Part(NamedTuple):
-    """One package."""
-
     name: str
     version: str
     purl: str
@@ -39,7 +37,7 @@ def debian(status: str) -> Iterator[Part]:
 
 
 def python(folders: Iterable[Path]) -> Iterator[Part]:
-    """What the ``METADATA`` files below these folders say."""
+    """List the Python packages installed in these directories."""
     for folder in folders:
         for path in sorted(folder.glob("*.dist-info/METADATA")):
             fields = HeaderParser().parsestr(path.read_text(errors="replace"))
@@ -49,7 +47,7 @@ def python(folders: Iterable[Path]) -> Iterator[Part]:
 
 
 def document(plan: Plan, version: str, parts: Iterable[Part]) -> str:
-    """CycloneDX as JSON, the same for the same packages."""
+    """Return reproducible CycloneDX JSON."""
     rows = sorted(set(parts), key=lambda part: part.purl)
     components = [
         Component(

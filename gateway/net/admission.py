@@ -1,4 +1,4 @@
-"""Who may connect: bans, certificates and the anonymous rule at once, passwords on threads of their own."""
+"""Authenticate clients: bans, certificates and anonymous access inline, passwords on worker threads."""
 
 import asyncio
 import hashlib
@@ -18,20 +18,18 @@ from gateway.net.flapping import Flapping
 from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import user_of
 
-THREADS: Final = max(1, min(2, len(os.sched_getaffinity(0)) - 1))  # that wait for a hash: one core is the event loop's
+THREADS: Final = max(1, min(2, len(os.sched_getaffinity(0)) - 1))  # leave one core to the event loop
 WAITING_MAX: Final = 4096
-KNOWN_MAX: Final = 10_000  # logins that need no hash again: after a power cut all clients come at once
+KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
 
 
 @final
 class Admission:
-    """Answers the router's authentication questions.
+    """Handles the router's authentication requests.
 
-    ``verify(username, password)`` blocks; None when there are no users: then
-    the rule for clients without a name holds for all. ``banned(host, client
-    id, user)`` says who may not come in ("" = not known). ``certificate_user``
-    is as the setting tls.certificate_user. ``failures`` counts wrong passwords.
-    ``flapping``, where there is one, keeps out who comes and goes.
+    ``verify(username, password)`` blocks. It is None if there are no users, and then all clients count as anonymous.
+    ``banned(host, client id, user)`` takes "" for unknown values. ``certificate_user`` is the setting
+    tls.certificate_user. ``failures`` throttles failed logins, and the optional ``flapping`` bans flapping clients.
     """
 
     def __init__(self, turn: Turn) -> None:
@@ -45,14 +43,14 @@ class Admission:
         self._pool = ThreadPoolExecutor(THREADS, "auth")
         self._waiting: deque[Client] = deque()
         self._working = 0
-        self._is_due = False  # the next of those who wait has a turn of the loop
+        self._is_due = False  # the next waiting login is scheduled
         self._closed = False
-        self._secret = os.urandom(32)  # what is remembered of passwords is of no use elsewhere
+        self._secret = os.urandom(32)  # makes the login cache useless outside this process
         self._known: dict[bytes, None] = {}
         self._generation = 0  # counts changes of the users
 
     def run(self) -> None:
-        """Take the router's questions; call after every turn that touched the router."""
+        """Handle pending requests. Call after each event-loop iteration that used the router."""
         for client in self._turn.router.take_auth():
             link = client.link
             assert isinstance(link, Connection)
@@ -63,12 +61,11 @@ class Admission:
         self._go_on()
 
     def forget(self) -> None:
-        """Users have changed: every password is hashed again."""
+        """Clear the login cache after users have changed."""
         self._known.clear()
         self._generation += 1
 
     def close(self) -> None:
-        """Answer nobody any more."""
         self._closed = True
         self._waiting.clear()
         self._pool.shutdown(wait=False, cancel_futures=True)
@@ -81,7 +78,7 @@ class Admission:
         if certificate:
             name = user_of(certificate, self.certificate_user)
             if not name:
-                self._refuse(client, NOT_AUTHORIZED, "its certificate names no user")
+                self._refuse(client, NOT_AUTHORIZED, "its certificate contains no user name")
                 return
             connect.username = name
         if self.banned(host_of(client.peer), connect.client_id, connect.username or ""):
@@ -96,23 +93,23 @@ class Admission:
         elif self._settled(client, connect):
             pass
         elif len(self._waiting) >= WAITING_MAX:
-            link.abort()  # no answer is true here; it may come again
+            link.abort()  # no reason code fits; the client may reconnect
         else:
             self._waiting.append(client)
 
     def _settled(self, client: Client, connect: Connect) -> bool:
-        """Answer what needs no hash: who was in before, and who is from where too many wrong passwords came."""
+        """Answer the logins that need no hash: cached or throttled ones."""
         if self._digest(connect) in self._known:
             client.proof = PASSWORD
             self._answer(client, True)
             return True
         if self.failures.is_spent(host_of(client.peer), connect.username or "", self._turn.now()):
-            self._refuse(client, CONNECTION_RATE_EXCEEDED, "too many wrong passwords from there")
+            self._refuse(client, CONNECTION_RATE_EXCEEDED, "too many failed logins from this address")
             return True
         return False
 
     def _go_on(self) -> None:
-        """With one in each turn: of those that wait a thousand may need no hash any more, at once."""
+        """Handle one waiting login per loop iteration, since a thousand may become answerable at once."""
         if self._waiting and self._working < THREADS and not self._is_due:
             self._is_due = True
             self._loop.call_soon(self._work)
@@ -132,7 +129,7 @@ class Admission:
             self._answer(client, False)
             return
         if self._settled(client, connect):
-            return  # by what was found out while it waited
+            return  # cached or throttled while it waited
         self._working += 1
         self._pool.submit(
             self._verify, verify, self._generation, client, connect.username or "", connect.password or b""
@@ -141,7 +138,7 @@ class Admission:
     def _verify(
         self, verify: Callable[[str, bytes], bool], generation: int, client: Client, username: str, password: bytes
     ) -> None:
-        """On a thread."""
+        """Runs on a worker thread."""
         ok = False
         try:
             ok = verify(username, password)
@@ -186,7 +183,10 @@ class Admission:
         self._turn.touch()
 
     def _keep_out(self, flapping: Flapping, client: Client) -> bool:
-        """Whether this connection was one too many; only those that were let in count, or anybody could ban others."""
+        """Return whether this connection triggers a flapping ban.
+
+        Only authenticated connections count; otherwise anyone could get another client banned.
+        """
         connect, now, core = client.connect, self._turn.now(), self._turn.router.core
         assert connect is not None
         name = connect.client_id
@@ -196,7 +196,7 @@ class Admission:
         count, window_ms, ban_ms = flapping.rule
         core.alarms.append(
             f"{name} has connected more than {count} times within {window_ms / 1000:g} s, the last time from "
-            f"{' and '.join(ban.addresses)}: kept out for {ban_ms / 1000:g} s (forebay user unban --client-id {name})"
+            f"{' and '.join(ban.addresses)}: banned for {ban_ms / 1000:g} s (forebay user unban --client-id {name})"
         )
         session = core.sessions.get(name)
         if session is not None and session.client is not None:

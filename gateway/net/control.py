@@ -1,6 +1,6 @@
-"""The control socket: one JSON object on a line asks, one answers.
+"""The control socket: requests and responses are JSON objects, one per line.
 
-Rows that an answer has as an iterator are made and sent some at a time, so that a list of thousands holds up nobody.
+Iterators in a response are streamed in slices, so that long lists do not block the event loop.
 """
 
 import asyncio
@@ -18,19 +18,19 @@ from zlib import crc32
 LINE_BYTES_MAX: Final = 65_536
 _DISK: Final = (errno.EROFS, errno.EIO, errno.ENOENT)
 PATH_BYTES_MAX: Final = 107  # of sockaddr_un, without the closing zero
-SLICE_S: Final = 0.001  # of the event loop, for rows at a time
-PAUSE_S: Final = 0.004  # in which everybody else is served
+SLICE_S: Final = 0.001  # event-loop time per slice
+PAUSE_S: Final = 0.004  # between slices
 
 Handler = Callable[[dict[str, Any], "ControlProtocol"], Any]
 """Gets a command and who asked."""
 
 
 class CommandError(Exception):
-    """A command that cannot be carried out; the text goes to who asked."""
+    """A command failed; the message is sent to the caller."""
 
 
 def elsewhere(path: Path) -> Path:
-    """Where the socket is when its folder cannot be written, or read."""
+    """Return the fallback socket path for an inaccessible data directory."""
     told, own = os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0], Path("/run/forebay")
     if told or own.is_dir():
         folder = Path(told) if told else own
@@ -42,7 +42,7 @@ def elsewhere(path: Path) -> Path:
 def listen(path: Path) -> socket.socket:
     """A listening Unix socket at ``path`` that only its owner can open; a stale one is replaced. Raises OSError."""
     if path.is_socket():
-        path.unlink()  # the data directory's lock says that nobody serves it
+        path.unlink()  # stale, since we hold the data directory's lock
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     old_mask = os.umask(0o177)
     try:
@@ -60,7 +60,7 @@ def listen(path: Path) -> socket.socket:
 
 @final
 class ShortPath:
-    """The path, or where it is too long for a Unix socket the same file seen through its open folder."""
+    """Shortens a path that is too long for a Unix socket by going through its directory's descriptor."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -79,11 +79,10 @@ class ShortPath:
 
 @final
 class ControlProtocol(asyncio.Protocol):
-    """One who asks. ``handler`` gets each command and returns what JSON can hold, or raises CommandError.
+    """One control connection. ``handler`` returns a JSON value for each command, or raises CommandError.
 
-    In place of a list it may return an iterator, alone or as a value of a dict: it is used over many turns of the loop.
-
-    ``at_end``, where a command has set it, is called when the connection has ended.
+    It may return an iterator instead of a list, also as a dict value; that is consumed over many loop iterations. A
+    command may set ``at_end``, which is called on disconnect.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -91,13 +90,13 @@ class ControlProtocol(asyncio.Protocol):
         self._handler = handler
         self._transport: asyncio.Transport | None = None
         self._buffer = b""
-        self._full = False  # answers wait that it does not read
-        self._answering: Iterator[str] | None = None  # what is left of a long answer
-        self._pausing = False  # in it
+        self._full = False  # the write buffer is full
+        self._answering: Iterator[str] | None = None  # the rest of a streamed response
+        self._pausing = False  # between two slices
         self._next: asyncio.Protocol | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's has the methods, not the base
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = self._answering = None
@@ -109,7 +108,7 @@ class ControlProtocol(asyncio.Protocol):
         self._go_on()
 
     def become(self, protocol: asyncio.Protocol) -> bool:
-        """What comes after this command's answer is for another protocol."""
+        """Switch to another protocol after this command's response."""
         self._next = protocol
         return True
 
@@ -123,7 +122,7 @@ class ControlProtocol(asyncio.Protocol):
         self._continue()
 
     def _go_on(self) -> None:
-        """Answer what was asked, as long as the answers are read."""
+        """Process requests until the write buffer is full."""
         start = 0
         while (
             not self._full
@@ -151,7 +150,7 @@ class ControlProtocol(asyncio.Protocol):
             self._send()
 
     def _send(self) -> None:
-        """A slice of the answer; what is left comes after a pause, or when what went before has been read."""
+        """Send one slice. The rest follows after a pause, or once the write buffer drains."""
         if self._transport is None or self._answering is None:
             return
         end, made = time.monotonic() + SLICE_S, []
@@ -171,13 +170,13 @@ class ControlProtocol(asyncio.Protocol):
         self._continue()
 
     def _continue(self) -> None:
-        """With the answer, or the next question."""
+        """Resume the response, or start the next request."""
         if self._full or self._pausing or self._transport is None:
             return
         try:
             self._send()
         except Exception:
-            self._transport.abort()  # half an answer is none
+            self._transport.abort()  # the response cannot be completed
             raise
         if self._answering is None and not self._full:
             self._transport.resume_reading()
@@ -192,7 +191,7 @@ class ControlProtocol(asyncio.Protocol):
 
 
 def _pieces(result: Any) -> Iterator[str]:
-    """A line with the answer, a row at a time where there are many."""
+    """Serialize a response row by row."""
     yield '{"ok": true, "result": '
     if isinstance(result, Iterator):
         yield from _rows(result)
@@ -219,13 +218,13 @@ def _command(line: bytes) -> dict[str, Any]:
     except (ValueError, RecursionError) as e:
         raise CommandError(f"not JSON: {e}") from e
     if not isinstance(command, dict):
-        raise CommandError("a command is a JSON object")
+        raise CommandError("a command must be a JSON object")
     return command
 
 
 @final
 class ControlServer:
-    """Serves ``path`` until closed; the file goes with it."""
+    """Serves ``path``, and removes the socket file on close."""
 
     def __init__(self, path: Path, server: asyncio.Server) -> None:
         self._path = path
@@ -233,7 +232,7 @@ class ControlServer:
 
     @classmethod
     async def start(cls, path: Path, handler: Handler) -> "ControlServer":
-        """At ``path``, or elsewhere() when its folder cannot be written, or is not there. Raises OSError."""
+        """Listen at ``path``, or at elsewhere() if its directory is missing or read-only. Raises OSError."""
         try:
             sock = listen(path)
         except OSError as e:

@@ -1,16 +1,16 @@
-"""Clients that come and go without end: each time costs what a connection costs, and one of them may be two."""
+"""Temporarily ban flapping clients: reconnects are expensive, and may indicate a duplicate client ID."""
 
 from collections import OrderedDict, deque
 from typing import Final, NamedTuple, final
 
 from gateway.net.throttle import host_of
 
-KEYS_MAX: Final = 10_000  # clients that are watched
+KEYS_MAX: Final = 10_000  # tracked clients
 BANS_MAX: Final = 10_000
 
 
 class Ban(NamedTuple):
-    """Until when (gateway ms), and from where its last connections came: two addresses where there were two."""
+    """A ban's end in gateway ms, and the client's last one or two addresses."""
 
     until: int
     addresses: tuple[str, ...]
@@ -20,12 +20,12 @@ class Ban(NamedTuple):
 class _Seen:
     def __init__(self) -> None:
         self.times: deque[int] = deque()
-        self.peers: tuple[str, ...] = ()  # the last of each of the last two addresses, the newest last
+        self.peers: tuple[str, ...] = ()  # latest peer of each of the last two addresses, newest last
 
 
 @final
 class Flapping:
-    """Who connects more than ``count`` times within ``window_ms`` is kept out for ``ban_ms``. All of it is in RAM."""
+    """Bans a client for ``ban_ms`` after more than ``count`` connections within ``window_ms``. Not persisted."""
 
     def __init__(self, count: int, window_ms: int, ban_ms: int) -> None:
         self.rule = (count, window_ms, ban_ms)
@@ -33,7 +33,6 @@ class Flapping:
         self._bans: OrderedDict[str, Ban] = OrderedDict()
 
     def is_banned(self, client_id: str, now: int) -> bool:
-        """At gateway time ``now``."""
         ban = self._bans.get(client_id)
         if ban is None:
             return False
@@ -43,12 +42,12 @@ class Flapping:
         return False
 
     def came(self, client_id: str, peer: str, now: int) -> Ban | None:
-        """One more connection of it; the ban that begins with it."""
+        """Count a connection, and return the ban that it triggers, if any."""
         count, window_ms, ban_ms = self.rule
         seen = self._seen.pop(client_id, None) or _Seen()
         self._seen[client_id] = seen
         if len(self._seen) > KEYS_MAX:
-            self._seen.popitem(last=False)  # the one that was quiet for the longest
+            self._seen.popitem(last=False)  # least recently seen
         others = [known for known in seen.peers if host_of(known) != host_of(peer)]
         seen.peers = (*others[-1:], peer)
         times = seen.times
@@ -72,7 +71,7 @@ class Flapping:
         ]
 
     def lift(self, client_id: str, now: int) -> bool:
-        """It may come again; False when it was not kept out."""
+        """Remove a ban; False if there was none."""
         was = self.is_banned(client_id, now)
         self._bans.pop(client_id, None)
         return was

@@ -1,4 +1,4 @@
-"""Listening sockets: accept, refuse what is too much, hand each connection to the event loop."""
+"""Listening sockets: accept connections within the limits and pass them to the event loop."""
 
 import asyncio
 import contextlib
@@ -20,11 +20,11 @@ from gateway.system.sd_daemon import Handed
 from gateway.util.log import Log
 
 BACKLOG: Final = 4096  # the kernel cuts it to net.core.somaxconn
-ACCEPTS_PER_TURN: Final = 16  # so that a crowd at the door does not hold up those who are in
+ACCEPTS_PER_TURN: Final = 16  # so that a connection burst does not delay connected clients
 ACCEPT_PAUSE_S: Final = 1.0
 SHORT_OF_MEANS: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
-# ways in
+# listener kinds
 TCP: Final = "tcp"
 TLS: Final = "tls"
 MTLS: Final = "mtls"
@@ -42,7 +42,7 @@ _SAID: Final = {
 
 
 class ListenError(Exception):
-    """The address cannot be served; the text is one line that names it."""
+    """An address cannot be bound or listened on."""
 
 
 def is_loopback(host: str) -> bool:
@@ -60,10 +60,7 @@ def address_text(host: str, port: int) -> str:
 
 
 def bind(host: str, port: int, handed: Handed | None = None) -> list[socket.socket]:
-    """Sockets bound to every address of ``host`` ("" is every interface), not yet listening. Raises ListenError.
-
-    Those that were handed over are taken instead of new ones.
-    """
+    """Bind every address of ``host`` ("" = all interfaces), reusing inherited sockets. Raises ListenError."""
     name = address_text(host or "*", port)
     bound: list[socket.socket] = []
     try:
@@ -94,7 +91,7 @@ def _bind_one(family: int, kind: int, proto: int, address: tuple[object, ...]) -
 
 
 def bind_unix(path: Path, mode: str) -> socket.socket:
-    """A bound Unix socket that those may open whom ``mode`` (octal) lets; a stale one goes. Raises ListenError."""
+    """Bind a Unix socket with the octal ``mode``, replacing a stale one. Raises ListenError."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     sock.setblocking(False)
     try:
@@ -109,9 +106,9 @@ def bind_unix(path: Path, mode: str) -> socket.socket:
 
 
 def _take_away(path: Path) -> None:
-    """A socket that nobody serves any more; raises OSError when somebody does, or it is no socket."""
+    """Remove a stale socket. Raises OSError if it is in use or is not a socket."""
     if not path.is_socket():
-        return  # binding tells what is wrong
+        return  # bind reports the error
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe, ShortPath(path) as short:
         try:
             probe.connect(short)
@@ -123,17 +120,17 @@ def _take_away(path: Path) -> None:
 
 @final
 class Listener:
-    """One listening socket of one of the ways in (``kind``).
+    """One listening socket.
 
-    What is set from outside may change at any time and holds for the connections that come next: ``tls``, where there
-    is TLS and None = no usable certificate; ``anonymous``, whether a client needs no user name; ``origins`` of pages
-    on a WebSocket; ``bucket``, how fast it takes connections; ``refuses(host)``, why one does not come in.
+    These attributes may change at any time and apply to new connections: ``tls`` (None = no usable certificate),
+    ``anonymous`` (no user name needed), ``origins`` (allowed WebSocket origins), ``bucket`` (accept rate limit) and
+    ``refuses(host)`` (returns a rejection reason).
     """
 
     def __init__(
         self, sock: socket.socket, turn: Turn, log: Log, kind: str = TCP, path: Path | None = None, kept: bool = False
     ) -> None:
-        """``path`` of a Unix socket; ``kept``: it is handed to the next process, too, so its file stays."""
+        """``path`` is a Unix socket's file. With ``kept``, the next process inherits it, so it is not removed."""
         self.kind = kind
         self.path = path
         self._kept = kept
@@ -149,7 +146,7 @@ class Listener:
         self._turn = turn
         self._log = log
         self._loop = asyncio.get_running_loop()
-        self._starting: set[asyncio.Task[None]] = set()  # accepted, the transport (with TLS the handshake) not done
+        self._starting: set[asyncio.Task[None]] = set()  # accepted, but the transport or TLS handshake is pending
         self._pause: asyncio.TimerHandle | None = None
         self._short = False
 
@@ -170,7 +167,7 @@ class Listener:
         self._loop.add_reader(self._sock.fileno(), self._on_acceptable)
 
     def close(self) -> None:
-        """Stop accepting. Connections stay, those accepted just now come within a loop turn, TLS handshakes go."""
+        """Stop accepting and cancel TLS handshakes. Other accepted connections open within one loop iteration."""
         if self._sock.fileno() < 0:
             return
         if self._pause is not None:
@@ -188,12 +185,12 @@ class Listener:
         for _ in range(ACCEPTS_PER_TURN):
             wait_ms = self.bucket.wait(self._turn.now()) if self.bucket is not None else 0
             if wait_ms:
-                self._rest(wait_ms / 1000)  # they wait in the system's queue
+                self._rest(wait_ms / 1000)  # connections wait in the listen backlog
                 return
             try:
                 sock, address = self._sock.accept()
             except (BlockingIOError, InterruptedError):
-                self._short = False  # all who came are in
+                self._short = False  # the backlog is empty
                 return
             except OSError as e:
                 if e.errno in SHORT_OF_MEANS:
@@ -224,14 +221,14 @@ class Listener:
         tls = self.tls
         timeout = HANDSHAKE_TIMEOUT_S if tls is not None else None
         try:
-            # a compiled class has no Protocol for a base, only its methods
+            # a compiled class cannot inherit from asyncio.Protocol
             connection = cast(asyncio.Protocol, Connection(self._turn, peer, self.anonymous))
             if self.kind in (WS, WSS):
                 connection = self._over_websocket(connection, peer)
             await self._loop.connect_accepted_socket(lambda: connection, sock, ssl=tls, ssl_handshake_timeout=timeout)
         except (OSError, TimeoutError) as e:  # ssl.SSLError is an OSError
             sock.close()
-            self._log.noise("no connection", f"{peer} did not get through: {_why(e)}")
+            self._log.noise("no connection", f"{peer} handshake failed: {_why(e)}")
         except asyncio.CancelledError:
             sock.close()
 
@@ -239,7 +236,7 @@ class Listener:
         from gateway.net.websocket import ServerWebSocket
 
         def refused(why: str) -> None:
-            self._log.noise("no connection", f"{peer} did not get through: {why}")
+            self._log.noise("no connection", f"{peer} handshake failed: {why}")
 
         return ServerWebSocket(connection, self.origins, refused)
 
@@ -248,7 +245,7 @@ class Listener:
         self._rest(ACCEPT_PAUSE_S)
         if not self._short:
             self._short = True
-            self._log.warning(f"{self} accepts nobody for now: {error.strerror}")
+            self._log.warning(f"{self} temporarily cannot accept connections: {error.strerror}")
 
     def _rest(self, seconds: float) -> None:
         self._loop.remove_reader(self._sock.fileno())
@@ -264,12 +261,13 @@ def _welcome(host: str) -> str:
 
 
 def _who(sock: socket.socket) -> str:
-    """The process on the other side of a Unix socket."""
+    """Identify the peer process of a Unix socket."""
     pid, uid, _ = struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))
     return f"unix:pid={pid},uid={uid}"
 
 
 def _why(error: Exception) -> str:
     if isinstance(error, ssl.SSLError) and error.reason:
-        return error.reason.replace("_", " ").lower()
+        hint = " (the client may be using plain MQTT on a TLS port)" if error.reason == "WRONG_VERSION_NUMBER" else ""
+        return error.reason.replace("_", " ").lower() + hint
     return str(error) or type(error).__name__

@@ -1,4 +1,4 @@
-"""All listening sockets of a broker: opened from the settings, and changed with them and with the certificate files."""
+"""Open the broker's listeners, and update them when settings or certificate files change."""
 
 import socket
 import ssl
@@ -15,7 +15,7 @@ from gateway.settings.table import Settings
 from gateway.system.sd_daemon import Handed
 from gateway.util.log import Log
 
-POLL_MS: Final = 1000  # between two looks at the certificate files
+POLL_MS: Final = 1000  # for certificate file changes
 
 Contexts = dict[str, ssl.SSLContext]
 """By kind of listener."""
@@ -23,7 +23,7 @@ Contexts = dict[str, ssl.SSLContext]
 
 @final
 class Listeners:
-    """In the order: ``bind``, ``open``, ``apply``, ``start``, ``close``."""
+    """Call in this order: ``bind``, ``open``, ``apply``, ``start``, ``close``."""
 
     def __init__(self, log: Log) -> None:
         self.all: list[Listener] = []
@@ -31,17 +31,17 @@ class Listeners:
         self._bound: list[tuple[str, socket.socket, Path | None, bool]] = []
         self._files: Files | None = None
         self._tried: Stamp = ()  # the files as they were last read
-        self._seen: Stamp = ()  # as they were at the last look
+        self._seen: Stamp = ()  # as they were at the last poll
         self._look_at = 0
         self._arrivals = Throttle(0, 1)
         self._banned: Callable[[str], bool]
         self._turn: Turn
 
     def bind(self, settings: Settings, handed: Handed) -> None:
-        """Take the addresses; nobody is accepted yet. Raises ListenError.
+        """Bind the addresses without accepting yet. Raises ListenError.
 
-        Sockets that were handed over count by their address, or else by a name that is a way in, whatever the settings
-        say: so a port below 1024 can be served without a privilege.
+        Inherited sockets are matched by address, or else by a name that is a listener kind, regardless of the settings.
+        This allows ports below 1024 without privileges.
         """
         ways = [(TCP, settings.listen), (TLS, settings.listeners_tls), (MTLS, settings.listeners_mtls)]
         ways += [(WS, settings.listeners_ws), (WSS, settings.listeners_wss)]
@@ -56,23 +56,23 @@ class Listeners:
             self._bound += [(kind, sock, None, False) for sock in handed.named(kind)]
         for address in handed.left():
             text = address_text(*address[:2]) if isinstance(address, tuple) else address
-            self._log.warning(f"{text} was opened by systemd and nobody serves it: no setting has that address")
+            self._log.warning(f"{text} was opened by systemd but is unused: no listener is configured for that address")
 
     def open(self, turn: Turn, banned: Callable[[str], bool]) -> None:
-        """``banned(host)`` says from where nobody comes in."""
+        """Create the listeners. ``banned(host)`` rejects addresses."""
         self._turn, self._banned = turn, banned
         self.all = [Listener(sock, turn, self._log, kind, path, kept) for kind, sock, path, kept in self._bound]
         for listener in self.all:
             listener.refuses = self._refuses
 
     def read(self, settings: Settings) -> Contexts:
-        """What the certificate files hold now, where a listener needs it. Raises TlsError."""
+        """Load the certificate files that the listeners need. Raises TlsError."""
         files = self._files_of(settings)
         self._tried = self._seen = () if files is None else files.stamp()
         return {} if files is None else self._contexts(files)
 
     def apply(self, settings: Settings, users: bool, contexts: Contexts) -> None:
-        """Take the settings over for the connections that come next; ``users``: there is a password file."""
+        """Apply the settings to new connections. ``users`` is whether a password file exists."""
         self._files = self._files_of(settings)
         if (self._arrivals.count, self._arrivals.seconds) != (settings.address_connection_rate, 1):
             self._arrivals = Throttle(settings.address_connection_rate, 1)
@@ -85,7 +85,9 @@ class Listeners:
             )
             by_certificate = listener.secure and settings.tls_client_ca and settings.tls_certificate_user != "off"
             if not users and not listener.anonymous and not by_certificate:
-                self._log.warning(f"{listener} admits nobody: no users in {settings.passwords} (forebay user add NAME)")
+                self._log.warning(
+                    f"{listener} rejects all clients: no users in {settings.passwords} (forebay user add NAME)"
+                )
         self._put(contexts)
 
     def start(self) -> None:
@@ -98,10 +100,7 @@ class Listeners:
             listener.close()
 
     def look(self, now: int) -> None:
-        """Certificate files that have changed, and are not being written any more, count from now on.
-
-        What is wrong with them is told once, and those of before stay in force.
-        """
+        """Reload changed certificate files once they are stable. On error, log once and keep the previous ones."""
         files = self._files
         if files is None or now < self._look_at:
             return
@@ -116,10 +115,10 @@ class Listeners:
         try:
             contexts = self._contexts(files)
         except TlsError as e:
-            self._log.error(f"{e}; TLS goes on with the files of before")
+            self._log.error(f"{e}; TLS continues with the previous files")
             return
         self._put(contexts)
-        self._log.info("certificate files have changed: new connections get the new ones")
+        self._log.info("certificate files have changed: reloaded for new connections")
 
     def _contexts(self, files: Files) -> Contexts:
         asked = files.context()
@@ -137,7 +136,7 @@ class Listeners:
             return "banned"
         now, address = self._turn.now(), network_of(host)
         if self._arrivals.is_spent(address, now):
-            return "too many connections from there"
+            return "too many connections from this address"
         self._arrivals.spend(address, now)
         return ""
 

@@ -1,7 +1,7 @@
-"""Probes of a device's behaviour, asked for over the control socket: each lives as long as who asked is connected.
+"""Device probes, each tied to the control connection that opened it.
 
-A probe sees what one client does, keeps back its acknowledgements, cuts it, refuses it, or lets its connection go
-dead: nothing is read or written any more, and nothing is closed.
+A probe records one client's traffic. It can withhold acknowledgements, disconnect or refuse the client, or simulate a
+dead link, on which nothing is read, written or closed.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ ACTIONS: Final = ("withhold", "release", "cut", "refuse", "admit", "deaden", "re
 
 @final
 class DeadLink(asyncio.Transport):
-    """Takes the place of a transport: what is written is gone, and closing does nothing the peer could see."""
+    """A stand-in transport that discards writes and hides a close from the peer."""
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         pass
@@ -49,7 +49,7 @@ class DeadLink(asyncio.Transport):
 
 @final
 class Probe:
-    """One client under watch; all that is done to it can be taken back."""
+    """One probed client. Every action can be undone."""
 
     def __init__(self, turn: Turn, watch: Watch) -> None:
         self.watch = watch
@@ -85,7 +85,7 @@ class Probe:
                 self._dead.append((connection, transport))
 
     def _revive(self) -> None:
-        """A dead link does not come back to life: it is closed, so that both sides know."""
+        """End a simulated dead link by closing it, so that both sides notice."""
         for connection, transport in self._dead:
             connection.replace_transport(transport)
             transport.abort()
@@ -99,7 +99,7 @@ class Probe:
 
 @final
 class Probes:
-    """The probes of a broker, by who asked."""
+    """The open probes, by control connection."""
 
     def __init__(self, turn: Turn) -> None:
         self._turn = turn
@@ -127,20 +127,19 @@ class Probes:
         }
 
     def undo_all(self) -> None:
-        """The broker stops."""
         for peer in list(self._probes):
             self._end(peer)
 
     def _open(self, command: dict[str, Any], peer: ControlProtocol) -> dict[str, Any]:
         node, client_id = command.get("node"), command.get("client_id") or ""
         if not isinstance(node, str) or node.count("/") != 1 or not isinstance(client_id, str):
-            raise CommandError("probe needs a node: expected GROUP/NODE, and perhaps a client_id")
+            raise CommandError("probe needs a node: expected GROUP/NODE and an optional client_id")
         group, _, edge = node.partition("/")
         will = f"spBv1.0/{group}/NDEATH/{edge}".encode()
         core = self._turn.router.core
         watch = Watch(client_id, will)
         if peer in self._probes or any(_same(watch, other) for other in core.watches):
-            raise CommandError(f"{node} is being probed already")
+            raise CommandError(f"{node} is already being probed")
         probing.watch(core, watch, self._turn.now())
         client = watch.client
         if client is None or client.session is None:
@@ -157,7 +156,7 @@ class Probes:
 
 
 def _same(watch: Watch, other: Watch) -> bool:
-    """Whether both are of one client, by name or by what is connected now."""
+    """Return whether both refer to one client, by name or by current connection."""
     if watch.will_topic == other.will_topic:
         return True
     c = other.client

@@ -1,4 +1,4 @@
-"""How often something may happen for one address; what is asked for is asked before anything costly is done."""
+"""Per-address rate limits, checked before any expensive work."""
 
 import ipaddress
 from typing import Final, final
@@ -14,7 +14,7 @@ def host_of(peer: str) -> str:
 
 
 def network_of(host: str) -> str:
-    """What counts as one address: of IPv6 the 64 bits that a site has, since the rest is anybody's choice there."""
+    """Return the rate-limit key of a host. An IPv6 host can choose any address in its /64, so that is one key."""
     if ":" not in host:
         return host
     try:
@@ -28,26 +28,25 @@ def network_of(host: str) -> str:
 
 @final
 class Throttle:
-    """``count`` in ``seconds`` for each key, all at once if need be; count 0 = no limit."""
+    """A token bucket per key: ``count`` per ``seconds``, with bursts up to ``count``; 0 = unlimited."""
 
     def __init__(self, count: int, seconds: int) -> None:
         self.count, self.seconds = count, seconds
         self._buckets: dict[str, Bucket] = {}
 
     def is_spent(self, key: str, now: int) -> bool:
-        """Whether there is no room for one more at gateway time ``now``."""
         bucket = self._buckets.get(key)
         return bucket is not None and bucket.wait(now) > 0
 
     def spend(self, key: str, now: int) -> None:
-        """One more, be there room or not."""
+        """Take a token if one is left."""
         if not self.count:
             return
         bucket = self._buckets.pop(key, None)
         if bucket is None:
             bucket = Bucket(self.count, self.seconds, now)
             if len(self._buckets) >= KEYS_MAX:
-                del self._buckets[next(iter(self._buckets))]  # the one that was quiet for the longest
+                del self._buckets[next(iter(self._buckets))]  # least recently used
         if not bucket.wait(now):
             bucket.spend()
         self._buckets[key] = bucket
@@ -55,9 +54,9 @@ class Throttle:
 
 @final
 class Failures:
-    """Wrong passwords: ``per_minute`` of one user name from one address, MANY times as many from an address in all.
+    """Limits failed logins: ``per_minute`` per user and address, and MANY times that per address.
 
-    So a device that has the wrong password for ever keeps out itself, not all that stand behind the same router.
+    One misconfigured device therefore does not lock out the others behind the same router.
     """
 
     MANY: Final = 5
@@ -68,12 +67,11 @@ class Failures:
         self._of_address = Throttle(per_minute * self.MANY, 60)
 
     def is_spent(self, host: str, username: str, now: int) -> bool:
-        """Whether the next try is refused unseen."""
+        """Return whether to reject the next attempt without checking its password."""
         address = network_of(host)
         return self._of_address.is_spent(address, now) or self._of_user.is_spent(f"{address} {username}", now)
 
     def spend(self, host: str, username: str, now: int) -> None:
-        """One more was wrong."""
         address = network_of(host)
         self._of_address.spend(address, now)
         self._of_user.spend(f"{address} {username}", now)

@@ -1,4 +1,4 @@
-"""TLS: contexts from certificate files, and who a client's certificate says that it is."""
+"""Build TLS contexts, and read user names from client certificates."""
 
 import ssl
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ class Files(NamedTuple):
     min_version: str = "1.2"
 
     def stamp(self) -> Stamp:
-        """Another one when a file was changed or replaced."""
+        """Return a value that changes when a file is modified or replaced."""
         found: list[tuple[int, int, int] | None] = []
         for path in (self.cert, self.key, self.client_ca, self.crl):
             try:
@@ -39,7 +39,7 @@ class Files(NamedTuple):
         return tuple(found)
 
     def context(self, required: bool = False) -> ssl.SSLContext:
-        """A context of these; with ``required`` for clients with a certificate only. Raises TlsError."""
+        """Build a server context; ``required`` demands client certificates. Raises TlsError."""
         context = server_context(self.cert, self.key, self.min_version)
         if self.client_ca is not None:
             _load(context, self.client_ca, "certificates")
@@ -47,16 +47,15 @@ class Files(NamedTuple):
             if self.crl is not None:
                 _load(context, self.crl, "revocation lists")
                 if not context.cert_store_stats()["crl"]:
-                    raise TlsError(f"TLS revocation lists {self.crl}: there is none in it")
+                    raise TlsError(f"TLS revocation lists {self.crl}: the file contains no CRL")
                 context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
         return context
 
 
 def server_context(cert_file: Path, key_file: Path, min_version: str = "1.2") -> ssl.SSLContext:
-    """A context for TLS of ``min_version`` ("1.2" or "1.3") and newer with the chain and key of these PEM files.
+    """Build a server context from PEM files. ``min_version`` is "1.2" or "1.3". Raises TlsError.
 
-    Connections that a context has made stay as they are when the next ones
-    use another: a new certificate is a new context. Raises TlsError.
+    A new certificate needs a new context; existing connections keep the old one.
     """
     for path in (cert_file, key_file):
         try:
@@ -99,7 +98,7 @@ def _load(context: ssl.SSLContext, path: Path, what: str) -> None:
 
 
 def _no_password() -> str:
-    raise ValueError("the key is encrypted; give one without a password")
+    raise ValueError("the key is encrypted; use one without a passphrase")
 
 
 def _reason(error: Exception) -> str:
@@ -111,7 +110,7 @@ def _reason(error: Exception) -> str:
 def client_context(
     ca: Path | None, cert: Path | None, key: Path | None, *, insecure: bool = False, alpn: Sequence[str] = ()
 ) -> ssl.SSLContext:
-    """A context for the side that dials; ``ca`` None trusts what the system trusts. Raises TlsError."""
+    """Build a client context; without ``ca`` it uses the system trust store. Raises TlsError."""
     try:
         context = ssl.create_default_context(cafile=ca)
     except (OSError, ssl.SSLError) as e:

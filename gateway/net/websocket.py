@@ -1,7 +1,6 @@
-"""MQTT over WebSocket, for both sides: what stands between a socket's transport and the protocol object of MQTT.
+"""MQTT over WebSocket, server and client side. Imported only if a listener or uplink uses it.
 
-Imported only where a listener or an uplink asks for it. Frames are handed on as they come in, whole or not, since
-packets need not end where frames do [MQTT-6.0.0-2]: what a peer can make wait here is one read.
+Packets need not align with frames [MQTT-6.0.0-2], so partial frames are forwarded and at most one read is buffered.
 """
 
 import asyncio
@@ -27,7 +26,7 @@ from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 SUBPROTOCOL: Final = "mqtt"  # [MQTT-6.0.0-3]
-OLD_SUBPROTOCOL: Final = "mqttv3.1"  # what clients of before 3.1.1 call it
+OLD_SUBPROTOCOL: Final = "mqttv3.1"  # used by clients older than 3.1.1
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 
 
@@ -56,11 +55,11 @@ class Stream(asyncio.Transport):
         return True
 
     def write_eof(self) -> None:
-        """Say that this was the last; the peer answers and is read until then."""
+        """Send the close frame, and keep reading until the peer responds."""
         self.say_close(CloseReason.NORMAL_CLOSURE)
 
     def close(self) -> None:
-        """Say so, and close once it is written."""
+        """Send the close frame, flush and close."""
         self.say_close(CloseReason.NORMAL_CLOSURE)
         self._socket.close()
 
@@ -68,14 +67,14 @@ class Stream(asyncio.Transport):
         self._socket.abort()
 
     def say_close(self, code: int) -> None:
-        """The closing frame, once."""
+        """Send the close frame at most once."""
         if self._said_close or self._socket.is_closing():
             return
         self._said_close = True
         try:
             self._socket.write(self._session.send(CloseConnection(code=code)))
         except LocalProtocolError:
-            pass  # both sides have said it
+            pass  # both sides have closed
 
     def is_closing(self) -> bool:
         return self._said_close or self._socket.is_closing()
@@ -93,13 +92,13 @@ class Stream(asyncio.Transport):
         return self._socket.get_write_buffer_size()
 
     def send_event(self, event: Event) -> None:
-        """A frame that is not data."""
+        """Send a control frame."""
         if not self._said_close and not self._socket.is_closing():
             self._socket.write(self._session.send(event))
 
 
 class WebSocket(asyncio.Protocol, ABC):
-    """Drives ``inner`` (the methods of asyncio.Protocol) once the handshake is done; before that it knows nothing."""
+    """Drives the asyncio protocol ``inner`` once the handshake is complete."""
 
     def __init__(self, inner: asyncio.Protocol, role: ConnectionType) -> None:
         self._inner = inner
@@ -107,10 +106,10 @@ class WebSocket(asyncio.Protocol, ABC):
         self._socket: asyncio.Transport | None = None
         self._stream: Stream | None = None  # once it is open
         self._timer: asyncio.TimerHandle | None = None
-        self._over = False  # what comes now is thrown away
+        self._over = False  # discard further input
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket = cast(asyncio.Transport, transport)  # uvloop's has the methods, not the base
+        self._socket = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
         self._timer = asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT_S, self._too_late)
 
     def data_received(self, data: bytes) -> None:
@@ -148,11 +147,11 @@ class WebSocket(asyncio.Protocol, ABC):
 
     @abstractmethod
     def _on_handshake(self, event: Event) -> None:
-        """What came before it is open."""
+        """Handle an event received before the connection is open."""
 
     @abstractmethod
     def _failed(self, why: str) -> None:
-        """The handshake has come to nothing."""
+        """Report a failed handshake."""
 
     def _on_event(self, event: Event) -> None:
         stream = self._stream
@@ -163,7 +162,7 @@ class WebSocket(asyncio.Protocol, ABC):
                 self._inner.data_received(bytes(event.data))
         elif isinstance(event, Ping):
             stream.send_event(event.response())
-        elif isinstance(event, CloseConnection):  # said by the peer, or by the library of what breaks the rules
+        elif isinstance(event, CloseConnection):  # from the peer, or from wsproto after a protocol error
             self._end(stream, event.code)
         elif isinstance(event, TextMessage):
             self._end(stream, CloseReason.UNSUPPORTED_DATA)
@@ -181,7 +180,7 @@ class WebSocket(asyncio.Protocol, ABC):
         self._inner.connection_made(self._stream)
 
     def _fail(self, why: str, answer: Event | None) -> None:
-        """The handshake leads to nothing."""
+        """Abort the handshake."""
         self._over = True
         socket = self._socket
         if socket is None:
@@ -193,14 +192,14 @@ class WebSocket(asyncio.Protocol, ABC):
             try:
                 socket.write(self._session.send(answer))
             except LocalProtocolError:
-                pass  # what came is too broken for an answer
+                pass  # the request is too malformed for a response
         self._failed(why)
         socket.close()
 
     def _too_late(self) -> None:
         if self._socket is not None:
             self._over = True
-            self._failed("no handshake in time")
+            self._failed("timed out")
             self._socket.abort()
 
     def _stop_timer(self) -> None:
@@ -211,11 +210,10 @@ class WebSocket(asyncio.Protocol, ABC):
 
 @final
 class ServerWebSocket(WebSocket):
-    """The side that listens.
+    """The server side. ``refused`` is called once with the reason of a failed handshake.
 
-    A page in a browser tells where it comes from (``Origin``): unless that is the address that it connects to, it must
-    be among ``origins`` ("*" = any), since the browser may stand where clients need no password.
-    ``refused`` is told once why a connection came to nothing.
+    A browser's ``Origin`` must be the address that it connects to or be in ``origins`` ("*" = any), because the browser
+    may be on a network where clients need no password.
     """
 
     def __init__(self, inner: asyncio.Protocol, origins: Sequence[str], refused: Callable[[str], None]) -> None:
@@ -232,7 +230,7 @@ class ServerWebSocket(WebSocket):
         if not offered:
             self._fail("WebSocket without the subprotocol mqtt", RejectConnection(status_code=400))
         elif not origin_allowed(origin, event.host, self._origins):
-            self._fail(f"WebSocket from a page of {origin[:200]!r}", RejectConnection(status_code=403))
+            self._fail(f"WebSocket origin {origin[:200]!r} is not allowed", RejectConnection(status_code=403))
         else:
             assert self._socket is not None
             self._socket.write(self._session.send(AcceptConnection(subprotocol=offered[0])))
@@ -246,7 +244,7 @@ class ServerWebSocket(WebSocket):
 
 @final
 class ClientWebSocket(WebSocket):
-    """The side that dials; ``opened`` ends with the stream, or with WebSocketError."""
+    """The client side. ``opened`` resolves to the stream or to WebSocketError."""
 
     def __init__(self, inner: asyncio.Protocol, host: str, path: str, headers: Sequence[tuple[str, str]] = ()) -> None:
         super().__init__(inner, ConnectionType.CLIENT)
@@ -266,7 +264,7 @@ class ClientWebSocket(WebSocket):
     def _on_handshake(self, event: Event) -> None:
         if isinstance(event, AcceptConnection):
             if event.subprotocol != SUBPROTOCOL:
-                self._fail("the server does not choose the subprotocol mqtt", None)
+                self._fail("the server did not accept the subprotocol mqtt", None)
                 return
             self._open()
             if not self.opened.done():
@@ -281,9 +279,9 @@ class ClientWebSocket(WebSocket):
 
 
 def origin_allowed(origin: str, host: str, origins: Sequence[str]) -> bool:
-    """Whether a page of ``origin`` ("" = no browser) may connect to ``host``, which is as the request has it.
+    """Check ``origin`` ("" = not a browser) against the request's ``host``.
 
-    A name that is not listed proves nothing: whoever serves the page can make its name lead to this machine.
+    An unlisted host name is not trusted, because of DNS rebinding.
     """
     if not origin or "*" in origins or origin in origins:
         return True
@@ -305,9 +303,9 @@ async def dial(
     tls: ssl.SSLContext | None = None,
     headers: Sequence[tuple[str, str]] = (),
 ) -> Stream:
-    """Connect; ``inner`` gets ``connection_made`` with the stream that this gives back. Raises OSError.
+    """Connect, and return the stream that ``inner.connection_made`` receives.
 
-    WebSocketError is one (a ConnectionError); time is bounded once the socket is connected, not before.
+    Raises OSError, including WebSocketError. The timeout starts once the socket is connected.
     """
     name = f"[{host}]" if ":" in host else host
     default = 443 if tls is not None else 80

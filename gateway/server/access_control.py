@@ -1,4 +1,4 @@
-"""Who comes in to a broker: its listeners, users, rules and bans, as the settings and the users' files have them."""
+"""Listeners, authentication, ACLs and bans, configured from the settings and the user files."""
 
 from typing import Any, final
 
@@ -21,7 +21,7 @@ from gateway.util.log import Log
 
 @final
 class Entrance:
-    """In the order: ``read``, ``open``, ``start``; ``prepare`` and ``apply`` when the settings change."""
+    """Call ``read``, then ``open``. On reload, call ``prepare``, then ``apply``."""
 
     def __init__(self, log: Log) -> None:
         self.listeners = Listeners(log)
@@ -33,7 +33,7 @@ class Entrance:
         self._turn: Turn
 
     def read(self, settings: Settings) -> None:
-        """The users' files. Raises AuthError and AccessError."""
+        """Read the user files. Raises AuthError and AccessError."""
         self._passwords = Passwords(settings.passwords, self._hashing.verify)
         self._access = Access(settings.access_file)
 
@@ -60,7 +60,7 @@ class Entrance:
         return users
 
     def open(self, turn: Turn, settings: Settings) -> None:
-        """On the sockets that are bound already; what is wrong with certificate files keeps only TLS closed."""
+        """Open the bound listeners. A certificate error affects only the TLS ones."""
         self._turn = turn
         self._admission = Admission(turn)
         self._admission.banned = self._is_banned
@@ -68,24 +68,24 @@ class Entrance:
         try:
             contexts = self.listeners.read(settings)
         except TlsError as e:
-            self._log.error(f"{e}; TLS listeners admit nobody until that is put right")
+            self._log.error(f"{e}; TLS listeners reject all clients until this is fixed")
             contexts = {}
         self.apply(settings, contexts)
 
     def prepare(self, settings: Settings) -> Contexts:
-        """Read all files anew. Raises TlsError, AuthError and AccessError, then everything stays as it was."""
+        """Reread all files. Raises TlsError, AuthError or AccessError without changing anything."""
         contexts = self.listeners.read(settings)
         self.reread()
         return contexts
 
     def reread(self) -> None:
-        """Users, roles, rules and bans were changed. Raises AuthError and AccessError."""
+        """Reload users, roles, rules and bans. Raises AuthError and AccessError."""
         passwords = self._passwords.read()
         self._access.reload()
         self._passwords.adopt(passwords)  # both or neither: a new user without its role could do everything
 
     def apply(self, settings: Settings, contexts: Contexts) -> None:
-        """What ``prepare`` gave, and all else, counts for the connections that come next."""
+        """Apply the settings and the result of ``prepare`` to new connections."""
         self._admission.certificate_user = settings.tls_certificate_user
         if self._admission.failures.per_minute != settings.auth_failures_per_minute:
             self._admission.failures = Failures(settings.auth_failures_per_minute)
@@ -103,7 +103,7 @@ class Entrance:
         self.listeners.apply(settings, settings.passwords.exists(), contexts)
 
     def let_in(self, settings: Settings) -> None:
-        """The users as they are now; who is banned has to go."""
+        """Apply the current users, and disconnect banned clients."""
         self._admission.forget()
         self._admission.verify = self._passwords.verify if settings.passwords.exists() else None
         for line in self._passwords.damage + self._access.damage:
@@ -129,7 +129,7 @@ class Entrance:
         self._turn.touch()
 
     def bans(self, now: int) -> dict[str, Any]:
-        """Who is banned: by the operator, until that is taken back, and for a while for coming and going too often."""
+        """List the manual bans and the temporary flapping bans."""
         flapping = self._admission.flapping
         return {
             "bans": [{ban.kind: ban.value} for ban in self._access.bans],
@@ -137,20 +137,19 @@ class Entrance:
         }
 
     def lift(self, client_id: str, now: int) -> bool:
-        """Who comes and goes may come again; False when there is no such ban."""
+        """Remove a flapping ban; False if there was none."""
         flapping = self._admission.flapping
         return flapping is not None and flapping.lift(client_id, now)
 
     def run(self) -> None:
-        """After every turn that touched the router."""
+        """Call after each event-loop iteration that used the router."""
         self._admission.run()
 
     def look(self, now: int) -> None:
-        """From time to time: files that change."""
+        """Poll for changed files."""
         self.listeners.look(now)
 
     def close(self) -> None:
-        """Nobody comes in any more."""
         self.listeners.close()
         self._admission.close()
         self._hashing.close()

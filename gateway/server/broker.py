@@ -1,4 +1,4 @@
-"""The wiring: builds the parts, carries the router's output to disk and sockets, ticks, reloads, shuts down."""
+"""The broker process: connects the router to the store and the sockets, and runs timers, reloads and shutdown."""
 
 import asyncio
 import contextlib
@@ -49,9 +49,9 @@ from gateway.util.log import Log, LogHandler
 
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 STORE_CLOSE_S: Final = 1.0
-TICK_MS_MIN: Final = 10  # what is due but waits for the disk must not spin the loop
-CHORES_MS: Final = 100  # what is due about once a second is not looked at in each of those ticks
-WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest mark of congestion, whose end the transport must report
+TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
+CHORES_MS: Final = 100  # minimum interval of housekeeping
+WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
 NEXT_START: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
@@ -65,8 +65,8 @@ NEXT_START: Final = (
 )
 
 
-FROZEN_LOOK_MS: Final = 10_000  # between two looks whether the disk can be written again
-AGAIN: Final = 75  # exit status: start anew
+FROZEN_LOOK_MS: Final = 10_000  # interval of checks whether the disk is writable again
+AGAIN: Final = 75  # exit status that requests a restart
 
 
 class StartError(Exception):
@@ -79,7 +79,7 @@ def run(settings: Settings) -> int:
     Returns the exit status: 0, or 1 with one line on stderr when the broker
     cannot start (address, data directory, database, certificate, users).
     """
-    os.umask(0o077)  # messages are nobody else's to read
+    os.umask(0o077)  # keep stored messages private
     log = Log(sys.stderr, settings.log_level, settings.log_format)
     logging.getLogger().addHandler(LogHandler(log))
     try:
@@ -97,7 +97,7 @@ def run(settings: Settings) -> int:
 
 def main(told: str) -> int:
     """``python -m gateway.server.broker``: serve with the sources that ``forebay run`` was given, as JSON."""
-    faulthandler.enable()  # the watchdog's SIGABRT tells where every thread stood
+    faulthandler.enable()  # dump all stacks on the watchdog's SIGABRT
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
     try:
@@ -106,7 +106,7 @@ def main(told: str) -> int:
         print(f"forebay: {e}", file=sys.stderr)
         return 2
     status = run(settings)
-    if status == AGAIN and "LISTEN_FDS" not in os.environ:  # else who handed the sockets over starts it
+    if status == AGAIN and "LISTEN_FDS" not in os.environ:  # with socket activation, systemd restarts it
         os.execv(sys.executable, sys.orig_argv)
     return status
 
@@ -121,8 +121,8 @@ class Broker:
         self._settings = settings
         self._log = log
         self._systemd = systemd
-        self._frozen = ""  # why nothing can be written
-        self._frozen_at = 0  # gateway ms of the next look at that
+        self._frozen = ""  # the reason, if the disk is not writable
+        self._frozen_at = 0  # gateway ms of the next check
         self._thawed = False
         self._entrance = Entrance(log)
         self._stopping = asyncio.Event()
@@ -133,7 +133,7 @@ class Broker:
         self._pump = StorePump(self.now, log, self._wear.rows)
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
-        self._clock_at = 0  # gateway ms of the next look at the wall clock
+        self._clock_at = 0  # gateway ms of the next wall clock reading
         self._chores_at = 0
         self._page = StatusPage(log)
 
@@ -161,13 +161,13 @@ class Broker:
         if self._thawed:
             return AGAIN
         if self._pump.fatal:
-            self._log.error(f"{self._pump.fatal}: the next start goes on with what can be read")
+            self._log.error(f"{self._pump.fatal}: the next start will recover the readable data")
             return 1
         self._recovery.ended()
         return 0
 
     async def _start(self) -> ControlServer:
-        """Everything up to accepting; what can fail for want of a right or a port comes before the long load."""
+        """Prepare to accept. Permission and port errors surface before the slow load."""
         settings = self._settings
         self._entrance.listeners.bind(settings, self._systemd.handed)
         try:
@@ -208,7 +208,7 @@ class Broker:
         return control
 
     def _load(self) -> None:
-        """Open the store and give the router what it held."""
+        """Open the store and build the router from its snapshot."""
         settings = self._settings
         path, on_done, on_read = settings.data_dir / DATABASE, self._pump.on_done, self._pump.on_read
         self._store: Store | FrozenStore
@@ -234,7 +234,7 @@ class Broker:
             self._log.warning(note)
 
     def _apply(self, settings: Settings) -> None:
-        """What may change while serving, besides the router's limits."""
+        """Apply the reloadable settings, other than the router's limits."""
         self._settings = settings
         self._bridge.configure(settings, self.now())
         self._store.set_quota(settings.store_max_bytes)
@@ -267,7 +267,7 @@ class Broker:
         due = now + 1000
         try:
             due = self._router.on_tick(now)
-        finally:  # a defect in one tick must not be the end of all ticks
+        finally:  # an exception must not stop the timer
             self._arm(due, now)
         if now >= self._chores_at:
             self._chores_at = now + CHORES_MS
@@ -281,22 +281,22 @@ class Broker:
         self._turn.touch()
 
     def _recover(self, now: int) -> None:
-        """What ends by itself: safe mode, and a disk that could not be written."""
+        """Leave safe mode or read-only mode when its cause has passed."""
         if self._recovery.lasted() and self._recovery.safe:
-            with contextlib.suppress(CommandError):  # it is in the log
+            with contextlib.suppress(CommandError):  # already logged
                 self._leave_safe_mode()
         if self._frozen and now >= self._frozen_at:
             self._frozen_at = now + FROZEN_LOOK_MS
             with contextlib.suppress(OSError):
                 if not why_forgotten() and not why_frozen(self._settings.data_dir):
-                    self._log.info("the disk can be written again: starting anew")
+                    self._log.info("the disk is writable again: restarting")
                     self._thawed = True
                     self._stopping.set()
 
     def _leave_safe_mode(self) -> None:
-        """The settings as they are, and uplinks. Raises CommandError when these are wrong: then it goes on."""
+        """Load the current settings and start the uplinks. Raises CommandError if the settings are invalid."""
         if not self._recovery.safe:
-            raise CommandError("this is not safe mode")
+            raise CommandError("the broker is not in safe mode")
         try:
             self._reload()
         except CommandError as e:
@@ -308,7 +308,7 @@ class Broker:
         self._turn.touch()
 
     def _arm(self, due: int, now: int) -> None:
-        """The next tick."""
+        """Schedule the next tick."""
         if self._timer is not None:
             self._timer.cancel()
         wait_ms = min(max(due - now, TICK_MS_MIN), 1000)
@@ -316,29 +316,25 @@ class Broker:
         self._timer = self._loop.call_later(wait_ms / 1000, self._tick)
 
     def _on_hangup(self) -> None:
-        """SIGHUP."""
-        with contextlib.suppress(CommandError):  # it is in the log
+        with contextlib.suppress(CommandError):  # already logged
             self._reload()
 
     def _reload(self) -> list[str]:
-        """Take over what the sources of the settings say now; the settings that count from the next start only.
-
-        Raises CommandError with one line when something is wrong; everything stays as it was then.
-        """
+        """Reload the settings, and return those that need a restart. Raises CommandError without changing anything."""
         old = self._settings
         self._systemd.reloading()
         try:
             new = old.reload()
             contexts = self._entrance.prepare(new)
         except (SettingsError, TlsError, AuthError, AccessError) as e:
-            self._log.error(f"reload: {e}; everything stays as it was")
+            self._log.error(f"reload: {e}; the running configuration is unchanged")
             self._systemd.ready(f"not reloaded: {e}")
-            raise CommandError(f"{e}; everything stays as it was") from e
+            raise CommandError(f"{e}; the running configuration is unchanged") from e
         later = []
         for entry in TABLE.values():
             name = entry.field
             if name in NEXT_START and getattr(new, name) != getattr(old, name):
-                self._log.warning(f"reload: a new {entry.name} counts from the next start")
+                self._log.warning(f"reload: restart required to apply {entry.name}")
                 setattr(new, name, getattr(old, name))
                 later.append(entry.name)
         self._router.reload(self._entrance.limits(new), self.now())
@@ -353,22 +349,21 @@ class Broker:
         return later
 
     def _reload_users(self) -> None:
-        """Users, roles, rules and bans were changed by a command."""
         try:
             self._entrance.reread()
         except (AuthError, AccessError) as e:
-            raise CommandError(f"{e}; everything stays as it was") from e
+            raise CommandError(f"{e}; the running configuration is unchanged") from e
         self._router.reload(self._entrance.limits(self._settings), self.now())
         self._entrance.let_in(self._settings)
 
     def _on_stop(self) -> None:
         if self._stopping.is_set():
-            self._log.warning("second signal: quitting at once")
+            self._log.warning("second signal: exiting immediately")
             process.leave(1)
         self._stopping.set()
 
     async def _drain(self) -> None:
-        """Say goodbye, let peers and disk finish, but wait for nobody longer than DRAIN_S."""
+        """Disconnect clients and finish commits, waiting at most DRAIN_S."""
         self._log.info("stopping")
         self._systemd.stopping(self._pump.fatal or "stopping")
         end = self._loop.time() + DRAIN_S
@@ -390,7 +385,7 @@ class Broker:
             self._timer.cancel()
 
     async def _until(self, true: Callable[[], bool], end: float) -> bool:
-        """Run turns until this is true, or the loop's time is ``end``."""
+        """Run the loop until the condition holds or the loop time reaches ``end``."""
         while True:
             self._turn.sweep(self.now())
             self._turn.run()
@@ -402,7 +397,7 @@ class Broker:
             await asyncio.sleep(0.02)
 
     def _close_store(self) -> None:
-        """A disk that hangs takes the store's thread with it: then leave without it."""
+        """Close the store, or exit without it if the disk hangs."""
         self._log.flush()
         closing = threading.Thread(target=self._store.close, daemon=True)
         closing.start()
@@ -424,7 +419,7 @@ class Broker:
 
 
 def _kind(line: str) -> str:
-    """The first plain word: what lines that differ in a peer, a client or a number have in common."""
+    """Return the line's first plain word, which groups similar lines for rate limiting."""
     return next((word for word in line.split() if word.isalpha()), "core")
 
 

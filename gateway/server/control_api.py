@@ -1,4 +1,4 @@
-"""What is asked for over the control socket, and what it does to the broker."""
+"""The commands of the control socket."""
 
 import asyncio
 from collections.abc import Callable
@@ -18,10 +18,9 @@ from gateway.util.log import Log
 
 @final
 class Commands:
-    """``answer`` is the handler of the control socket; it runs on the event loop. ``settings`` are those in force.
+    """``answer`` handles control requests on the event loop. ``settings`` are the active settings.
 
-    ``reload``, ``reload_users`` and ``leave_safe_mode`` do what their names say and raise CommandError, then everything
-    stays as it was.
+    The ``reload``, ``reload_users`` and ``leave_safe_mode`` callbacks change nothing if they raise CommandError.
     """
 
     def __init__(
@@ -43,11 +42,11 @@ class Commands:
         self._probes = Probes(turn)
 
     def close(self) -> None:
-        """What was done to clients for as long as somebody looks is undone."""
+        """Undo all probes."""
         self._probes.undo_all()
 
     def answer(self, command: dict[str, Any], peer: ControlProtocol) -> Any:
-        """What JSON can hold. Raises CommandError."""
+        """Run a command and return a JSON value. Raises CommandError."""
         name, now = command.get("cmd"), self._turn.now()
         if name in ("probe", "probe_do", "probe_events"):
             return self._probes.command(command, peer)
@@ -98,7 +97,7 @@ class Commands:
         elif self._router.remove_session(client_id, now):
             self._turn.touch()
             return True
-        raise CommandError(f"no session of {client_id}")
+        raise CommandError(f"no session for {client_id}")
 
     def _reassign(self, client_id: str, user: object, now: int) -> bool:
         if not isinstance(user, str) or not user.isprintable() or len(user.encode()) > 65_535:
@@ -112,9 +111,9 @@ class Commands:
     def _discard(self, client_id: str, now: int) -> int:
         dropped = self._router.discard(client_id, now)
         if dropped == NO_QUEUE:
-            raise CommandError(f"no session of {client_id} that has a queue on disk")
+            raise CommandError(f"no session for {client_id} with a queue on disk")
         if dropped == PRESENT:
-            raise CommandError(f"{client_id} is connected: what it gets now cannot be taken back; stop it first")
+            raise CommandError(f"{client_id} is connected: stop it first, because inflight messages cannot be recalled")
         self._log.warning(f"the queue of {client_id} was dropped: {dropped} messages")
         self._turn.touch()
         return dropped
@@ -127,7 +126,7 @@ class Commands:
 
     def _on_sparkplug(self, name: str, command: dict[str, Any], now: int) -> Any:
         if not self.settings.bridge_enabled:
-            raise CommandError("the Sparkplug bridge is switched off: bridge.enabled = false")
+            raise CommandError("the Sparkplug bridge is disabled: bridge.enabled = false")
         if name == "sparkplug_nodes":
             return self._bridge.nodes()
         node = command.get("node")

@@ -1,7 +1,7 @@
-"""How often the gateway has crashed lately: a small file in the data folder, written at a start and once that was good.
+"""Count recent crashes in a file in the data directory.
 
-A start stands in the file until the run has lasted long enough, or has ended as it should; what stands there when the
-next one begins was a crash. Those of before the machine started do not count: a loss of power is no crash.
+Each start is recorded until the run is stable or ends cleanly, so a leftover entry is a crash. Entries from before the
+last boot are ignored, because a power cut is not a crash.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ FILE: Final = "starts.json"
 
 @final
 class Crashes:
-    """Times are ms of CLOCK_BOOTTIME. A file that cannot be read holds none, one that cannot be written counts none."""
+    """Times are CLOCK_BOOTTIME ms. Nothing is counted if the file cannot be read or written."""
 
     def __init__(self, folder: Path, boot_id: str, now: int, within_ms: int) -> None:
         self._path = folder / FILE
@@ -26,19 +26,19 @@ class Crashes:
 
     @property
     def count(self) -> int:
-        """Starts that came to nothing, of the time that counts."""
+        """Return the number of crashes within the window."""
         return len(self._starts)
 
     def begun(self) -> None:
-        """This one has begun, and nothing is known of it yet."""
+        """Record this start."""
         self._write([*self._starts, self._now])
 
     def withdrawn(self) -> None:
-        """It ended by itself with a reason that it could say, before it served: no crash."""
+        """Remove this start: it failed with a reported error, which is not a crash."""
         self._write(self._starts)
 
     def settled(self) -> None:
-        """It has lasted, or was ended: what was before is over."""
+        """Clear the history after a stable run or a clean shutdown."""
         self._starts = []
         if self._path.exists():
             self._write([])
@@ -55,4 +55,4 @@ class Crashes:
     def _write(self, starts: list[int]) -> None:
         found = json.dumps({"boot_id": self._boot_id, "starts": starts}).encode()
         with contextlib.suppress(OSError):
-            replace(self._path, found, lasting=False)  # after a loss of power it counts for nothing
+            replace(self._path, found, lasting=False)  # irrelevant after a power cut

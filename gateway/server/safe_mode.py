@@ -30,37 +30,37 @@ class Recovery:
         self._settled = False
         self.crashed = self._crashes.count
         self.safe = bool(settings.safe_mode_crashes) and self.crashed >= settings.safe_mode_crashes
-        self.old = False  # the settings are those of before
+        self.old = False  # running with the last good settings
         self.settings = self._last_good(settings) if self.safe else settings
 
     def begun(self) -> None:
-        """The gateway starts, and may crash from here on."""
+        """Record the start."""
         self._since = boottime_ms()
         self._crashes.begun()
         if self.safe:
-            which = "the last good settings" if self.old else "the settings as they are"
+            which = "the last good settings" if self.old else "the current settings"
             self._log.error(
                 f"safe mode: {self.crashed} crashes within {self._within_ms // 1000} s; serving with {which}, uplinks "
-                "are held; it ends by itself, or by forebay safe-mode leave"
+                "are paused; it ends automatically, or with forebay safe-mode leave"
             )
 
     def withdrawn(self) -> None:
-        """It could not start, and says why."""
+        """Record a start that failed with a reported error."""
         self._crashes.withdrawn()
 
     def ended(self) -> None:
-        """It was told to end."""
+        """Record a clean shutdown."""
         self._crashes.settled()
 
     def reloaded(self, settings: Settings) -> None:
-        """Other settings count: whether they are good is to be seen."""
+        """Restart the trial period for new settings."""
         self._text = _text(settings.sources.config)
         self._since = boottime_ms()
         self._settled = False
         self.old = False
 
     def lasted(self) -> bool:
-        """True once it has gone well for long enough; what follows from that, but for the end of safe mode, is done."""
+        """Return True once the run is stable, and record that. The caller ends safe mode."""
         if self._settled or boottime_ms() - self._since < self._within_ms:
             return False
         self._settled = True
@@ -70,18 +70,17 @@ class Recovery:
         return True
 
     def left(self) -> None:
-        """Safe mode is over."""
         self.safe = False
         self._crashes.settled()
         self._since = boottime_ms()
         self._settled = False
-        self._log.info("safe mode is over")
+        self._log.info("safe mode ended")
 
     def stays(self, why: str) -> None:
-        """It could not be left; the next try is as long off as the first was."""
+        """Stay in safe mode, and retry after another full period."""
         self._since = boottime_ms()
         self._settled = False
-        self._log.error(f"safe mode goes on: {why}")
+        self._log.error(f"staying in safe mode: {why}")
 
     def report(self) -> dict[str, Any] | None:
         """For the status; None outside safe mode."""
@@ -91,7 +90,7 @@ class Recovery:
         return {"crashes": self.crashed, "last_good": self.old, "ends_in_s": max(left_ms, 0) // 1000}
 
     def _last_good(self, settings: Settings) -> Settings:
-        """With the file as it was when a run lasted, where it has changed since; all other sources are as they are."""
+        """Load the last good file if the current one differs. Other sources apply as usual."""
         text = _text(self._good)
         if settings.sources.config is None or not text or text == self._text:
             return settings
@@ -101,7 +100,7 @@ class Recovery:
             self._log.warning(f"safe mode: the last good settings cannot be used: {e}")
             return settings
         self.old = True
-        good.sources = settings.sources  # a reload takes the file as it is
+        good.sources = settings.sources  # a reload reads the current file
         good.data_dir = settings.data_dir
         return good
 

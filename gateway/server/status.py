@@ -1,4 +1,4 @@
-"""What the broker says of itself over the control socket: its status, and what metrics and the status page need."""
+"""Build the status reports for the CLI, the metrics and the web UI."""
 
 import os
 from collections.abc import Callable
@@ -46,15 +46,14 @@ class Reporter:
         self._before = {"counters": loaded["counters"], "drops": loaded["drops"], "sparkplug": bridge.totals()}
 
     def status(self, now: int) -> dict[str, Any]:
-        """What ``forebay status`` shows."""
+        """Return the data of ``forebay status``."""
         return self._status(now, self._store.stats())
 
     def report(self, now: int, sessions: int, log_after: int) -> dict[str, Any]:
-        """The status and more, for who asks each second.
+        """Return the extended status, which is polled every second.
 
-        ``before``: what the counters were when this process started, so that what is left counts from there even when
-        a crash cost some of what was counted. ``sessions``: at most so many, the longest queues first. ``log``: lines
-        with a number above ``log_after``.
+        ``before`` has the counters at process start, so that differences stay correct after a crash lost counts.
+        ``sessions`` limits the list, longest queues first. ``log`` has the lines numbered above ``log_after``.
         """
         stats = self._store.stats()
         return {
@@ -99,5 +98,5 @@ class Reporter:
 
 
 def compiled() -> bool:
-    """Whether the core runs as machine code; a failed build leaves it interpreted without a word."""
+    """Return whether the core is compiled; a failed build silently leaves it interpreted."""
     return not (gateway.core.router.__file__ or "").endswith(".py")

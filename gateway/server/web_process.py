@@ -1,4 +1,4 @@
-"""Processes beside the broker, which may end at any time and harm nobody by it: they are started again."""
+"""Run the web UI as a child process, and restart it when it exits."""
 
 import asyncio
 import contextlib
@@ -10,11 +10,11 @@ from typing import Final, final
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 
-AGAIN_S: Final = 1.0  # before it is started again; twice as long each time
+AGAIN_S: Final = 1.0  # initial restart delay; doubles each time
 AGAIN_S_MAX: Final = 60.0
-LASTED_S: Final = 60.0  # who ran so long has started well
+LASTED_S: Final = 60.0  # a run this long counts as a successful start
 STOP_S: Final = 2.0
-ANSWERS_S: Final = 0.5  # a change of settings may have come from the page, which still has to say so
+ANSWERS_S: Final = 0.5  # lets the web UI answer the request that changed its settings
 OF_THE_PAGE: Final = (
     "http_listen", "http_listen_tls", "http_login", "http_metrics_open", "http_session_metrics", "tls_cert", "tls_key",
     "tls_min_version", "password_file", "log_level", "log_format",
@@ -45,7 +45,7 @@ class Companion:
         return process.pid if process is not None and process.returncode is None else None
 
     async def stop(self) -> None:
-        """End it, kindly for STOP_S."""
+        """Terminate the process, and kill it after STOP_S."""
         if self._task is None:
             return
         self._task.cancel()
@@ -71,12 +71,12 @@ class Companion:
             try:
                 self._process = await asyncio.create_subprocess_exec(*self._command, stdin=PIPE)
                 status = await self._process.wait()
-                why = f"ended with {status}"
+                why = f"exited with status {status}"
             except OSError as e:
                 why = f"cannot be started: {e.strerror or e}"
             if loop.time() - began >= LASTED_S:
                 again_s = AGAIN_S
-            self._log.noise(self.name, f"{self.name} {why}; again in {again_s:.0f} s", "warning")
+            self._log.noise(self.name, f"{self.name} {why}; restarting in {again_s:.0f} s", "warning")
             await asyncio.sleep(again_s)
             again_s = min(2 * again_s, AGAIN_S_MAX)
 
@@ -92,7 +92,7 @@ class StatusPage:
         self._changing: asyncio.Task[None] | None = None
 
     def configure(self, settings: Settings) -> None:
-        """Start, end or renew it as these settings say."""
+        """Start, stop or restart the process to match the settings."""
         old, self._settings = self._settings, settings
         if old is None:
             self._start(settings)
@@ -100,7 +100,6 @@ class StatusPage:
             self._changing = asyncio.get_running_loop().create_task(self._renew())
 
     async def stop(self) -> None:
-        """End it for good."""
         if self._changing is not None:
             self._changing.cancel()
         if self._companion is not None:

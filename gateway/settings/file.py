@@ -1,4 +1,4 @@
-"""The settings file as its owner wrote it: a key is changed, the rest stays, and what stood before can be had back."""
+"""Edit the settings file, preserving its formatting and keeping earlier versions."""
 
 import difflib
 import os
@@ -21,9 +21,9 @@ HISTORY_MAX: Final = 20
 
 
 def edited(text: str, changes: Mapping[str, object]) -> str:
-    """The file's text with dotted keys set to TOML values; None takes a key out. Comments and order stay.
+    """Set dotted keys in TOML text, preserving comments and order. None removes a key.
 
-    Raises ValueError when the text is no TOML, or so written that a key cannot be changed in it.
+    Raises ValueError if the text is invalid or cannot be edited in place.
     """
     wanted = tomllib.loads(text)
     try:
@@ -44,13 +44,13 @@ def planned(path: Path, changes: Mapping[str, object]) -> str:
     try:
         return edited(read(path), changes)
     except ValueError as error:
-        raise SettingsError(f"{path}: {error}: expected an edit by hand") from None
+        raise SettingsError(f"{path}: {error}: edit the file by hand") from None
     except RecursionError:
         raise SettingsError(f"{path}: nested too deeply") from None
 
 
 def changed_lines(before: str, after: str, path: Path) -> list[str]:
-    """A unified difference for people: what passwords are is not said."""
+    """Return a unified diff with passwords redacted."""
     lines = difflib.unified_diff(
         before.splitlines(), after.splitlines(), str(path), str(path), "before", "now", n=0, lineterm=""
     )
@@ -68,16 +68,13 @@ def read(path: Path) -> str:
 
 
 def check(path: Path, text: str) -> Settings:
-    """The settings if the file had this text. Raises SettingsError."""
+    """Validate the text as if it were the file's content. Raises SettingsError."""
     with _validated(path, text) as (_, settings):
         return settings
 
 
 def write(path: Path, text: str, stamp: str) -> Settings:
-    """Give the file this text when all settings are sound with it; what stood in it before is kept under ``stamp``.
-
-    Raises SettingsError; the file stays as it is then.
-    """
+    """Validate and write the text, saving the old version under ``stamp``. On SettingsError nothing changes."""
     with _validated(path, text) as (part, settings):
         try:
             _save_history(path, stamp)
@@ -109,7 +106,7 @@ def _validated(path: Path, text: str) -> Iterator[tuple[Path, Settings]]:
 
 
 def history(path: Path) -> list[Path]:
-    """What stood in the file before, the newest last."""
+    """List the earlier versions, newest last."""
     return sorted(_folder(path).glob("*.toml"))
 
 
@@ -120,7 +117,7 @@ def _save_history(path: Path, stamp: str) -> None:
     folder.mkdir(mode=0o700, exist_ok=True)
     hand_over(folder, path)
     number = 1
-    while (kept := folder / f"{stamp}-{number:02}.toml").exists():  # two changes of one second
+    while (kept := folder / f"{stamp}-{number:02}.toml").exists():  # several changes within one second
         number += 1
     kept.write_bytes(path.read_bytes())
     kept.chmod(path.stat().st_mode & 0o777)
@@ -151,13 +148,13 @@ def _put(table: Any, names: list[str], value: object) -> None:
 
 
 def _nested(names: list[str], value: object) -> Table:
-    """A table for the last but one name, those above it without a heading of their own."""
+    """Build nested tables, of which only the innermost has a header."""
     table = tomlkit.table(is_super_table=len(names) > 1)
     table.add(names[0], value if len(names) == 1 else _nested(names[1:], value))
     return table
 
 
 def _pruned(table: dict[str, Any]) -> dict[str, Any]:
-    """Without tables that hold nothing."""
+    """Drop empty tables."""
     found = {key: _pruned(value) if isinstance(value, dict) else value for key, value in table.items()}
     return {key: value for key, value in found.items() if value != {}}

@@ -1,4 +1,4 @@
-"""Between the core and the store: one commit under way at a time, answers brought back to the event loop."""
+"""Pass batches and reads from the core to the store, one commit at a time, and return results on the event loop."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -12,8 +12,8 @@ from gateway.store.sqlite import Store
 from gateway.system.clock import offset_at_start, read_clocks, stamp
 from gateway.util.log import Log
 
-STAMP_MS: Final = 60_000  # how much time at most is lost for expiry when the machine dies
-STAMP_ALONE: Final = 0  # the number of a batch that is none of the router's; its numbers start at 1
+STAMP_MS: Final = 60_000  # the most expiry time that a power cut can lose
+STAMP_ALONE: Final = 0  # number of a batch with only a clock stamp; the router's start at 1
 RETRY_MS: Final = 5_000
 USAGE_MS: Final = 1_000
 
@@ -27,14 +27,14 @@ def _none(_now: int) -> dict[str, int | str]:
 
 @final
 class StorePump:
-    """Moves batches, reads and their answers; all methods run on the event loop but the two callbacks of the store.
+    """Runs on the event loop, except for ``on_done`` and ``on_read``.
 
-    ``rows`` gives what else is stored with the clock. ``answered`` is called after the router was told something, so
-    that its output gets carried out.
+    ``rows`` supplies extra rows to store with the clock. ``answered`` is called after each result, to flush the
+    router's output.
     """
 
     def __init__(self, now: Callable[[], int], log: Log, rows: Callable[[int], dict[str, int | str]] = _none) -> None:
-        self.offset_ms = 0  # gateway time is CLOCK_BOOTTIME and this
+        self.offset_ms = 0  # gateway time = CLOCK_BOOTTIME + offset_ms
         self.exact = True  # the counters miss nothing
         self.interval_ms = 0  # from the start of a commit to that of the next
         self.fatal = ""  # the database is damaged or gone: no commit will work before the next start
@@ -50,7 +50,7 @@ class StorePump:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def restore(self, meta: Mapping[str, int | str]) -> None:
-        """Go on with the clock and the counters where the last run left them."""
+        """Restore the clock and counters of the previous run."""
         self.offset_ms = offset_at_start(meta, read_clocks())
         self.exact = meta.get(KEY_RUNNING, 0) == 0 and meta.get(KEY_EXACT, 1) == 1
 
@@ -63,11 +63,11 @@ class StorePump:
 
     @property
     def idle(self) -> bool:
-        """Whether no commit is under way."""
+        """Return whether no commit is in progress."""
         return self._flying is None
 
     def run(self, now: int) -> None:
-        """Hand over what the router has for the store; call after every turn that touched the router."""
+        """Submit the router's pending work. Call after each event-loop iteration that used the router."""
         for token, ids in self._router.take_reads():
             self._store.read(token, ids)
         if self._flying is not None:
@@ -93,7 +93,7 @@ class StorePump:
         self._store.submit(batch)
 
     def finish(self) -> None:
-        """The next commit is the last one: it says that this was no crash."""
+        """Make the next commit record a clean shutdown."""
         self._running = 0
         self._stamp_at = 0
         self._next_at = 0
@@ -104,17 +104,17 @@ class StorePump:
         self._answered()
 
     def tick(self, now: int) -> None:
-        """Tell the router what the disk holds, about once a second."""
+        """Report disk usage to the router about once a second."""
         if now >= self._usage_at:
             self._report_usage(now)
 
     def on_done(self, number: int, error: str | None) -> None:
-        """The store's thread: a commit is on disk, or failed."""
+        """Called on the writer thread when a commit succeeds or fails."""
         assert self._loop is not None
         self._loop.call_soon_threadsafe(self._done, number, error)
 
     def on_read(self, token: int, rows: list[ReadRow]) -> None:
-        """The store's thread: the answer of a read."""
+        """Called on the reader thread with the result of a read."""
         assert self._loop is not None
         self._loop.call_soon_threadsafe(self._segments, token, rows)
 
@@ -125,7 +125,7 @@ class StorePump:
             self.fatal = error
         if number == STAMP_ALONE:
             if error is not None:
-                self._log.noise("clock", f"the clock's stamp could not be stored: {error}", "warning")
+                self._log.noise("clock", f"the clock checkpoint could not be stored: {error}", "warning")
         elif error is None:
             self._router.on_committed(number, now)
         else:

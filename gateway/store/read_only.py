@@ -1,8 +1,7 @@
-"""In the place of the store where the disk cannot be written: everything waits, nothing is said to be kept.
+"""A stand-in store for a disk that cannot be written. It never reports a successful commit.
 
-What the database holds is read where that is possible, so that sessions and retained messages are known. Where it is
-not, one session stands for all that may be there: it wants everything, so no message is taken for one that nobody is
-to get.
+Sessions and retained messages are loaded if possible. Otherwise a placeholder session subscribes to everything, so that
+no message is acknowledged as having no subscriber.
 """
 
 import errno
@@ -23,13 +22,13 @@ from gateway.store.reader import OnRead, SegmentReader
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
 
-UNREADABLE: Final = "$unreadable"  # the session that stands for those that cannot be read
+UNREADABLE: Final = "$unreadable"  # the placeholder session
 _QOS2: Final = 2  # as options of a subscription
 _DISK: Final = (errno.EROFS, errno.EIO, errno.EUCLEAN, errno.ENODEV, errno.ENXIO)
 
 
 def why_frozen(folder: Path) -> str:
-    """Why nothing can be written there: the file system is read-only or damaged; "" when it can. Raises OSError."""
+    """Return why the directory is not writable (read-only or damaged file system), or "". Raises OSError."""
     probe = folder / ".probe"
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -61,7 +60,7 @@ class FrozenStore:
             try:
                 schema, oldest = retrying(lambda: versions(connection))
                 if schema < SCHEMA or oldest > SCHEMA:
-                    raise sqlite3.DatabaseError(f"of another version (schema {schema})")
+                    raise sqlite3.DatabaseError(f"written by another version (schema {schema})")
                 try:
                     snapshot = retrying(lambda: load(connection, Repairs()))
                 except ReadError:
@@ -74,8 +73,8 @@ class FrozenStore:
             snapshot = Snapshot()
             snapshot.sessions = [(1, UNREADABLE, 0, NEVER, 0)]
             snapshot.subscriptions = [(1, "#", _QOS2, 0)]
-            snapshot.damage.append(f"{self._path}: cannot be read: {one_line(e)}; no message is taken at QoS 1 or 2")
-        snapshot.damage.insert(0, f"{self._reason}: nothing can be kept until that is over")
+            snapshot.damage.append(f"{self._path}: cannot be read: {one_line(e)}; QoS 1 and 2 messages are refused")
+        snapshot.damage.insert(0, f"{self._reason}: nothing can be stored until this is fixed")
         return snapshot
 
     def _connect(self) -> sqlite3.Connection:

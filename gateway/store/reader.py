@@ -1,4 +1,4 @@
-"""Reads segments of the log, at the start on the caller's thread and later on one of its own."""
+"""Read log segments: on the caller's thread during start-up, then on the reader thread."""
 
 import json
 import logging
@@ -45,7 +45,6 @@ class SegmentReader:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread."""
         self._thread = threading.Thread(target=self._run, name="store-reader", daemon=True)
         self._thread.start()
 
@@ -54,7 +53,7 @@ class SegmentReader:
         self._jobs.put((token, ids))
 
     def close(self) -> None:
-        """Answer what was asked, then end."""
+        """Finish pending reads and stop."""
         if self._thread is not None:
             self._jobs.put(None)
             self._thread.join()
@@ -67,7 +66,7 @@ class SegmentReader:
             self._on_read(token, self.fetch(ids))
 
     def fetch(self, ids: list[int]) -> list[ReadRow]:
-        """The records of these segments, now, on this thread."""
+        """Read the segments on the calling thread."""
         try:
             rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
         except sqlite3.Error:  # one bad page must not cost its neighbours

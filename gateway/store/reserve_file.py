@@ -1,4 +1,4 @@
-"""A little of the disk held in reserve, so that a full one can still be opened and emptied."""
+"""Reserve some disk space, so that the store can still be opened and drained on a full disk."""
 
 import contextlib
 import os
@@ -12,27 +12,27 @@ _FULL: Final = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE, sqlite3.SQLIT
 
 
 def is_full(error: BaseException) -> bool:
-    """Whether more room might help; a file system says so in several ways."""
+    """Return whether the error is one of those that a full file system causes."""
     return getattr(error, "sqlite_errorcode", None) in _FULL
 
 
 @final
 class Spare:
-    """A file that is given up when nothing else is left, and made again when there is room."""
+    """A file that is deleted when the disk is full and recreated when there is room."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._there = path.exists()
 
     def spend(self) -> bool:
-        """Give it up; False when it was gone already."""
+        """Delete the file; False if it was already gone."""
         had, self._there = self._there, False
         with contextlib.suppress(OSError):
             self._path.unlink()
         return had
 
     def restore(self, free_bytes: int, least_bytes: int) -> None:
-        """Make it again where that leaves ``least_bytes`` of the free ones, and some more."""
+        """Recreate the file if that leaves ``least_bytes`` plus a margin free."""
         if self._there or free_bytes < least_bytes + 2 * SPARE_BYTES:
             return
         try:

@@ -18,7 +18,7 @@ from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
 from gateway.store.writer import WAL_BYTES_LEAST, OnDone, Writer
 
-_READER_CACHE_BYTES: Final = 256 * 1024  # a segment is read once: keeping its pages would serve nobody
+_READER_CACHE_BYTES: Final = 256 * 1024  # small, because each segment is read once
 
 
 @final
@@ -60,7 +60,7 @@ class Store:
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise StoreError(f"cannot make the data directory {self._path.parent}: {error.strerror}") from error
+            raise StoreError(f"cannot create the data directory {self._path.parent}: {error.strerror}") from error
         self._lock = DirectoryLock(self._path.parent / "forebay.lock")
         try:
             startup = Startup(self._path, self._connect)
@@ -100,10 +100,10 @@ class Store:
         self._writer.start()
 
     def submit(self, batch: Batch) -> None:
-        """Commit one batch; the next only after ``on_done(batch.number, reason or None)``.
+        """Commit one batch. Wait for ``on_done(batch.number, reason)`` before submitting the next.
 
-        None: durable as promised. A reason: nothing of it is applied; the caller may submit it again. Only when the
-        reason begins with "database damaged" or "database gone" is that in vain: the next ``open`` takes what is there.
+        None means that the batch is durable. Otherwise nothing was applied and the caller may retry, unless the reason
+        begins with "database damaged" or "database gone": those need a new ``open``.
         """
         assert self._writer is not None
         self._writer.submit(batch)
@@ -114,7 +114,7 @@ class Store:
         self._writer.wal_bytes_max = max(quota_bytes, WAL_BYTES_LEAST)
 
     def call(self, answer: Callable[[], None]) -> None:
-        """Let the thread that commits call this when it comes to it."""
+        """Queue a callback on the writer thread."""
         assert self._writer is not None
         self._writer.call(answer)
 
@@ -124,11 +124,11 @@ class Store:
         self._reader.submit(token, ids)
 
     def used_bytes(self) -> int:
-        """That figure of ``stats`` alone, without a question to the file system."""
+        """Return the used bytes without querying the file system."""
         return 0 if self._writer is None else self._writer.used_bytes()
 
     def stats(self) -> StoreStats:
-        """A reading that waits for no lock; sizes are refreshed at most every 0.2 s, after a commit or when idle."""
+        """Return statistics without locking. Sizes refresh at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()
         stats.file_bytes = file_bytes(self._path) + file_bytes(self._wal)
         if self._writer is not None:
@@ -138,7 +138,7 @@ class Store:
         return stats
 
     def close(self) -> None:
-        """Finish what was submitted and asked, write the log back and give the directory free."""
+        """Finish pending work, checkpoint and unlock the directory."""
         if self._reader is not None:
             self._reader.close()
             self._reader = None

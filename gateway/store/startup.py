@@ -21,7 +21,7 @@ _log: Final = logging.getLogger("forebay.store")
 BAD_SECTOR_S: Final = 20.0  # the same sectors must fail for this long before the database is rebuilt without them
 GIVE_UP_S: Final = 60.0
 _CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole after a crash
-_SMALLEST_BYTES: Final = 512  # of a database; SQLite takes a shorter file for a new one and writes over it
+_SMALLEST_BYTES: Final = 512  # SQLite treats a shorter file as new and overwrites it
 
 
 @final
@@ -103,7 +103,7 @@ class Startup:
         if 0 < size < _SMALLEST_BYTES:
             raise sqlite3.DatabaseError("too short for a database")
         if size % PAGE_BYTES and not file_bytes(self._wal):  # SQLite reads zeros there
-            raise sqlite3.DatabaseError("its end is missing")
+            raise sqlite3.DatabaseError("the file is truncated")
         connection = self._connect()
         try:
             with reading():

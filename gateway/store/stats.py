@@ -1,4 +1,4 @@
-"""The store's figures about itself."""
+"""Store statistics."""
 
 import os
 from bisect import bisect_left
@@ -19,7 +19,6 @@ class CommitTimes:
         self.sum_ms = 0.0
 
     def add(self, ms: float) -> None:
-        """Count one commit."""
         self.counts[bisect_left(BOUNDS_MS, ms)] += 1
         self.sum_ms += ms
         self.last_ms = ms
@@ -39,7 +38,7 @@ class CommitTimes:
 
 @final
 class StoreStats:
-    """One reading. Bytes are of the file system's; times in ms."""
+    """A snapshot of the statistics. Sizes are file system bytes; times are ms."""
 
     def __init__(self) -> None:
         self.used_bytes = 0  # pages in use
@@ -89,7 +88,6 @@ class WriteMeter:
         return self.last
 
     def detach(self) -> None:
-        """Stop measuring."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1

@@ -1,4 +1,4 @@
-"""The thread that commits: one batch at a time, checkpoints between commits, and tidies while nobody writes."""
+"""The writer thread: commits one batch at a time, checkpoints between commits and vacuums when idle."""
 
 import contextlib
 import logging
@@ -29,8 +29,8 @@ _VACUUM_PAUSE_S: Final = 0.02
 _VACUUM_PAGES: Final = 512  # freed in one go, while idle
 _SLACK_PAGES: Final = 1024  # free pages that stay in the file: they will be needed again
 _GAUGE_S: Final = 0.2
-_GAUGE_BYTES: Final = 1024 * 1024  # written; the budget is kept by what the gauge says
-_ROOM_BYTES: Final = 1024 * 1024  # never given to messages: taking them away writes a little, too
+_GAUGE_BYTES: Final = 1024 * 1024  # remeasure after this many bytes, because the quota depends on it
+_ROOM_BYTES: Final = 1024 * 1024  # reserved, because deleting messages also writes
 _SHRINK_AFTER_S: Final = 5.0  # under load, free pages are returned once they have been unused for this long
 _SHRINK_PAUSE_S: Final = 0.1
 _SHRINK_RETRY_S: Final = 60.0
@@ -43,7 +43,7 @@ OnDone = Callable[[int, str | None], None]
 
 @final
 class Writer:
-    """Owns the connection that writes. After any failure but a read error it is dropped and opened anew."""
+    """Owns the write connection, and reopens it after any failure other than a read error."""
 
     def __init__(
         self,
@@ -89,20 +89,19 @@ class Writer:
         self._gauge()
 
     def start(self) -> None:
-        """Start the thread."""
         self._thread = threading.Thread(target=self._run, name="store-writer", daemon=True)
         self._thread.start()
 
     def submit(self, batch: Batch) -> None:
-        """Commit one batch; ``on_done`` hears of it on the writer's thread."""
+        """Queue a batch; ``on_done`` is called on the writer thread."""
         self._jobs.put(batch)
 
     def call(self, answer: Callable[[], None]) -> None:
-        """Let the thread call this when it comes to it: it is still there."""
+        """Queue a callback, to prove that the thread is alive."""
         self._jobs.put(answer)
 
     def close(self) -> None:
-        """Finish what was submitted; as the last connection this writes the log back and removes it."""
+        """Finish pending commits. Closing the last connection checkpoints and removes the write-ahead log."""
         if self._thread is not None:
             self._jobs.put(None)
             self._thread.join()
@@ -112,9 +111,9 @@ class Writer:
             self._connection = None
 
     def used_bytes(self) -> int:
-        """Of the pages in use, with those that are still in the log.
+        """Return the size of the pages in use, including those in the write-ahead log.
 
-        Deferred deletes count as done, or a full store would evict again and again to make the same room.
+        Deferred deletes count as done, or a full store would evict repeatedly to free the same space.
         """
         return max(0, self._pages_used * PAGE_BYTES - self._deferred.bytes)
 
@@ -167,7 +166,7 @@ class Writer:
                 refusal = self._lost() or self._unsynced()
         except ReadError as error:
             refusal = self._bad_sector(batch) or one_line(error)
-        except Exception as error:  # whatever it was, the caller must hear of its batch
+        except Exception as error:  # the caller must always get a result
             refusal = one_line(error)
             if not isinstance(error, (sqlite3.Error, OSError)):
                 _log.exception("a batch could not be written")
@@ -226,24 +225,24 @@ class Writer:
         return f"{DAMAGED}: a page that commits need has been unreadable for {_BLOCKED_S:.0f} s"
 
     def _lost(self) -> str | None:
-        """Deleted or replaced under a running broker: no start will ever open what goes on in the open file."""
+        """Detect a deleted or replaced database file, whose further writes no restart would see."""
         try:
             if _identity(self._path) == self._file:
                 return None
         except FileNotFoundError:
             return f"{LOST}: {self._path} was deleted"
         except OSError:
-            return None  # not a word about the file itself
+            return None  # the error says nothing about the file
         return f"{LOST}: {self._path} was replaced"
 
     def _unsynced(self) -> str | None:
-        """It became read-only while this was written: then fsync may have said yes and done nothing."""
+        """Detect a file system that turned read-only during the commit: fsync may have falsely succeeded."""
         if not is_read_only(os.statvfs(self._directory)):
             return None
         return f"{LOST}: {self._directory} became read-only in the middle of a commit"
 
     def _refusal(self, batch: Batch) -> str | None:
-        """Why this batch must wait: the file is gone or read-only, or it would take room that is not for messages."""
+        """Return why the batch must wait: the file is gone or read-only, or it would use reserved space."""
         lost = self._lost()
         if lost is not None:
             return lost
@@ -325,7 +324,7 @@ class Writer:
             return
         try:
             if is_read_only(os.statvfs(self._directory)):
-                return  # what is written back would not be synced, and the log be taken for free
+                return  # the checkpoint would not be synced, yet the log would be reused
             with reading():
                 [(_, frames, copied)] = self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
             self._wal_held = frames * PAGE_BYTES if copied < frames else 0
@@ -337,13 +336,13 @@ class Writer:
 
     def _upkeep_failed(self, what: str, error: Exception) -> None:
         reason = f"{what}: {one_line(error)}"
-        if reason != self._upkeep_error:  # it is tried again and again: told once
+        if reason != self._upkeep_error:  # log once, not on every retry
             self._upkeep_error = reason
             _log.warning("%s", reason)
         self._distrust(error)
 
     def _tidy(self) -> float | None:
-        """Give free pages back while nobody writes; the seconds until it wants to go on, None when done."""
+        """Vacuum while idle. Return the seconds until the next step, or None when done."""
         self._delete_deferred()
         free = self._gauge()
         if (self._upkeep_error or self._wal_held) and self._connection is not None:

@@ -1,6 +1,6 @@
-"""Boards that a gateway runs on: TOML files, checked in the tests against ``firmware_profiles/boards/schema.json``.
+"""Board profiles: capacity, flash endurance, default settings and image contents.
 
-Each says how much the board holds and bears, which defaults of settings that means, and what its image is made of.
+The tests validate the TOML files against ``firmware_profiles/boards/schema.json``.
 """
 
 import functools
@@ -22,7 +22,7 @@ CLASSES: Final = {
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
-    """What an image for this board is made of; boards of one ``name`` share it."""
+    """The board's image, for display. A test compares it with ``images/``, which is not installed."""
 
     name: str
     kernel_package: str
@@ -45,10 +45,10 @@ class Board:
     rtc: str
     console: str
     storage: str  # a key of CLASSES
-    disk_bytes: int  # of the usual size, for the gateway's data
+    disk_bytes: int  # available for data on a typical disk
     commit_ms: float  # one commit with its fsync
-    endurance_bytes: int  # that may be written in the life of the storage
-    amplification: float  # bytes that the flash writes for each that it is given in small pieces
+    endurance_bytes: int  # rated lifetime writes
+    amplification: float  # write amplification for small writes
     settings: dict[str, Any]  # tables as in the settings file
     zram_percent: int
     source: tuple[str, ...]
@@ -59,25 +59,23 @@ class Board:
 
     @property
     def commit_interval_ms(self) -> int:
-        """Least time from commit to commit that it has by default."""
+        """The default minimum time between commits."""
         interval = self.settings.get("store", {}).get("commit_interval_ms", 0)
         assert isinstance(interval, int)
         return interval
 
 
 def names() -> list[str]:
-    """Of all boards that are known."""
     return sorted(path.stem for path in BOARDS.glob("*.toml"))
 
 
 @functools.cache
 def board(name: str) -> Board:
-    """The board of that name, which is one of ``names()``."""
     return parse(tomllib.loads((BOARDS / f"{name}.toml").read_text(encoding="utf-8")))
 
 
 def parse(values: dict[str, Any]) -> Board:
-    """The board of values that the schema allows."""
+    """Build a board from validated values."""
     hardware, storage, evidence, image = (values.get(key, {}) for key in ("hardware", "storage", "evidence", "image"))
     return Board(
         name=values["name"],
@@ -121,5 +119,5 @@ def detect(compatible: Iterable[str], machine: str, storage: str) -> str:
 
 
 def _head(path: Path) -> dict[str, Any]:
-    """What stands above the first table: each start reads all files, and most of them no further."""
+    """Parse only the keys before the first table, because every start reads all profiles."""
     return tomllib.loads(path.read_text(encoding="utf-8").partition("\n[")[0])

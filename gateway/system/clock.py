@@ -1,7 +1,7 @@
-"""The gateway clock: milliseconds that go on over restarts of the process and of the machine.
+"""Gateway time: monotonic milliseconds that continue across restarts and reboots.
 
-gateway ms = CLOCK_BOOTTIME + offset. Every deadline in the database is in gateway ms, so a start rewrites nothing:
-it only finds the offset. The wall clock never counts unless it was NTP-synchronised at both ends of a gap.
+gateway ms = CLOCK_BOOTTIME + offset. Stored deadlines use it, so start-up only has to find the offset. The wall clock
+is used only if it was NTP-synchronised at both ends of a gap.
 """
 
 import ctypes
@@ -32,7 +32,7 @@ _STA_UNSYNC: Final = 0x0040
 
 @final
 class Reading:
-    """What the clocks of the machine say at one moment."""
+    """A simultaneous reading of the system clocks."""
 
     def __init__(self, boot_id: str, boottime_ms: int, wall_ms: int, synced: bool) -> None:
         self.boot_id = boot_id
@@ -42,7 +42,6 @@ class Reading:
 
 
 def read_clocks() -> Reading:
-    """The clocks of this machine, now."""
     return Reading(boot_id(), boottime_ms(), time.time_ns() // 1_000_000, ntp_synchronised())
 
 
@@ -52,9 +51,9 @@ def boottime_ms() -> int:
 
 
 def boot_id() -> str:
-    """The kernel's name for this boot; empty (never equal to a stored one) when there is none.
+    """Return the kernel's boot ID, or "", which never matches a stored one.
 
-    A unit that hides all of /proc but processes says it in the environment, without dashes.
+    A unit that restricts /proc passes it in the environment, without dashes.
     """
     try:
         return PROC_BOOT_ID.read_text(encoding="ascii").strip()
@@ -72,9 +71,9 @@ class _Timex(ctypes.Structure):
 
 
 def ntp_synchronised() -> bool:
-    """Whether the kernel holds the wall clock for synchronised; False when that cannot be known.
+    """Return whether the wall clock is synchronised; False if unknown.
 
-    A sandbox that lets nobody near the clock does not let them read it so either: then systemd-timesyncd has the word.
+    If the sandbox blocks adjtimex, use systemd-timesyncd's marker file.
     """
     try:
         timex = _Timex()

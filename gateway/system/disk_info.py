@@ -1,6 +1,6 @@
-"""What the kernel says of the machine and of the disk that holds the data. Nothing here raises: "" or 0 = not known.
+"""Read machine and disk information from the kernel. Nothing raises: "" or 0 means unknown.
 
-``root`` is the root folder of the file system; the tests have one of their own.
+Tests pass their own file system ``root``.
 """
 
 import os
@@ -19,7 +19,7 @@ def compatible(root: Path = ROOT) -> list[str]:
 
 
 def model(root: Path = ROOT) -> str:
-    """What the maker calls the machine."""
+    """Return the vendor's model name."""
     tree = _text(root / "sys/firmware/devicetree/base/model").strip("\0\n ")
     return tree or " ".join(filter(None, (_text(root / "sys/class/dmi/id" / name) for name in _DMI)))
 
@@ -43,7 +43,7 @@ class Disk:
         if self.name.startswith("nvme"):
             return "nvme"
         if not self.name.startswith("sd"):
-            return ""  # of a virtual machine, in RAM, on the network
+            return ""  # a virtual, RAM or network device
         if any(word in _text(self._folder / "device/model").lower() for word in _CF):
             return "cf"
         if _text(self._folder / "removable") == "1":
@@ -51,17 +51,17 @@ class Disk:
         return "hdd" if _text(self._folder / "queue/rotational") == "1" else "ssd"
 
     def identity(self) -> str:
-        """Tells it from another one in the same place."""
+        """Return an ID that changes when the disk is replaced."""
         found = (_text(self._folder / "device" / name) for name in ("cid", "wwid", "serial"))
         return f"{self.name} {next(filter(None, found), '')}".strip()
 
     def written_bytes(self) -> int:
-        """Since the machine started, by all programs and the file system itself."""
+        """Return all bytes written to the disk since boot."""
         fields = _text(self._folder / "stat").split()
         return int(fields[_WRITTEN]) * SECTOR_BYTES if len(fields) > _WRITTEN else 0
 
     def life_used_percent(self) -> int:
-        """What an eMMC says is used of its life, in steps of ten, the upper end; -1 = not told."""
+        """Return an eMMC's used life, rounded up to ten percent; -1 = not reported."""
         steps = [_number(word) for word in _text(self._folder / "device/life_time").split()]
         used = max((step for step in steps if 1 <= step <= 11), default=-1)
         return min(10 * used, 100) if used > 0 else -1
@@ -72,7 +72,7 @@ class Disk:
 
 
 def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
-    """The disk that holds a file or folder, or will hold it; None on a file system that has none of its own."""
+    """Return the disk for a path, which need not exist yet; None if there is no block device."""
     while not path.exists() and path != path.parent:
         path = path.parent
     try:
@@ -82,7 +82,7 @@ def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
     if os.major(number) == 0:  # btrfs and such: the file system has a number of its own
         number = _source(path, root)
     folder = root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}"
-    for _ in range(8):  # a partition lies in its disk; mapped and mirrored disks have others below
+    for _ in range(8):  # follow partitions, mappings and mirrors down to the disk
         try:
             folder = folder.resolve()
             if (folder / "partition").exists():

@@ -1,7 +1,6 @@
-"""What is written to the disk that holds the data, per day and in all, and how long it lasts at that rate.
+"""Track daily and total writes to the data disk, and estimate its remaining life.
 
-The counters of the kernel begin at 0 with each start of the machine (those of a process with each of its own), so sums
-are kept in the database, in rows that go along with the clock's.
+Kernel counters reset at boot or process start, so the totals are stored along with the clock stamp.
 """
 
 import json
@@ -16,9 +15,9 @@ from gateway.system.disk_info import Disk
 from gateway.util.files import replace
 
 DAY_MS: Final = 86_400_000
-DAYS: Final = 7  # that the rate is taken from
-KNOWN_MS: Final = 3_600_000  # after it a rate is told
-SMART: Final = Path("/run/forebay/smart.json")  # what smartctl said last, if anything asks it
+DAYS: Final = 7  # averaging window of the write rate
+KNOWN_MS: Final = 3_600_000  # minimum observation time for a rate
+SMART: Final = Path("/run/forebay/smart.json")  # the latest smartctl output, if any
 SMART_DISKS: Final = ("ssd", "nvme")
 _SMART_BYTES_MAX: Final = 1 << 20
 _ATA: Final = ("Wear_Leveling_Count", "Media_Wearout_Indicator", "SSD_Life_Left", "Percent_Lifetime_Remain")
@@ -52,7 +51,7 @@ class Wear:
         self._day_ms = 0  # when the last of them began
 
     def restore(self, meta: Meta, boot_id: str, now: int) -> None:
-        """Go on where the last run was; another disk begins anew."""
+        """Restore the totals, or reset them if the disk was replaced."""
         self._boot_id, self._day_ms = boot_id, now
         raw, total, day_ms, days = (meta.get(key) for key in (KEY_RAW, KEY_TOTAL, KEY_DAY_MS, KEY_DAYS))
         known = _days(days)
@@ -61,11 +60,11 @@ class Wear:
             return
         self._total, self._days, self._day_ms = total, known, min(day_ms, now)
         if self._disk is not None and meta.get(KEY_BOOT) == boot_id and isinstance(raw, int):
-            self._raw = raw  # what others wrote while the gateway was away counts
+            self._raw = raw  # include writes made while the gateway was stopped
         self._count(now)
 
     def rows(self, now: int) -> dict[str, int | str]:
-        """To store, at least once a minute."""
+        """Return the rows to store at least once a minute."""
         self._count(now)
         return {
             KEY_DISK: self._name,
@@ -77,7 +76,7 @@ class Wear:
         }
 
     def report(self, now: int) -> dict[str, Any]:
-        """Bytes, and what is left: of 1, and in years; None = not known."""
+        """Return the bytes written, and the remaining life as a fraction and in years; None = unknown."""
         self._count(now)
         counted_ms = now - self._day_ms + (len(self._days) - 1) * DAY_MS
         day = sum(self._days) * DAY_MS / counted_ms if counted_ms >= KNOWN_MS else None
@@ -118,7 +117,7 @@ class Wear:
         self._days[-1] += grown
 
     def _life(self) -> tuple[float | None, str | None]:
-        """What is left of 1, and who says so: the storage itself, else what has been written of what it bears."""
+        """Return the remaining fraction of life and its source: the device, or writes against rated endurance."""
         if self._disk is None:
             return None, None
         used = self._disk.life_used_percent()
@@ -134,17 +133,17 @@ class Wear:
 
 
 def ask_smart(disk: str, to: Path = SMART) -> int:
-    """Have smartctl ask the disk of this name, and write what it says to the file; percent used, as below.
+    """Run smartctl, save its output and return the percentage of life used, or -1.
 
-    Raises OSError, also where smartctl is not there or says nothing of use.
+    Raises OSError, also if smartctl is missing or its output is unusable.
     """
-    # its exit status counts what it found amiss with the disk
+    # the exit status also reports disk problems
     line = ["smartctl", "--json", "--attributes", f"/dev/{disk}"]
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     try:
         done = subprocess.run(line, capture_output=True, check=False, env={**os.environ, "PATH": path})
     except FileNotFoundError:
-        raise OSError("smartctl: not found: expected the package smartmontools") from None
+        raise OSError("smartctl: not found: install the package smartmontools") from None
     if not done.stdout.startswith(b"{"):
         said = (done.stderr or done.stdout).decode(errors="replace").strip().splitlines()
         raise OSError(f"{' '.join(line)}: {said[-1] if said else f'exit status {done.returncode}'}")
@@ -153,7 +152,7 @@ def ask_smart(disk: str, to: Path = SMART) -> int:
 
 
 def smart_used_percent(path: Path) -> int:
-    """What a file in smartctl's JSON says is used of a disk's life; -1 = nothing."""
+    """Read the percentage of life used from smartctl's JSON; -1 = not reported."""
     try:
         with path.open("rb") as file:
             told = json.loads(file.read(_SMART_BYTES_MAX))

@@ -1,4 +1,4 @@
-"""What a process of the broker asks of the operating system and the interpreter."""
+"""Operating system and interpreter tuning for the broker's processes."""
 
 import asyncio
 import contextlib
@@ -11,13 +11,13 @@ import sys
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-# The store's thread asks for the interpreter lock after this time. A busy loop lets go of it at every poll, in turns of
-# some 50 us: with a longer wait each of them wakes the thread too late to get it and too early to ask, for seconds.
+# A store thread requests the GIL after this time. A busy loop releases it about every 50 us, which restarts the wait,
+# so a longer interval can starve the thread for seconds.
 SWITCH_INTERVAL_S: Final = 0.00001
 GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycles are rare
-DESCRIPTORS: Final = 65_536  # that the kernel's table has room for from the start, 8 bytes each
-# Else glibc gives the buffers of each turn back to the kernel and faults them in again: half the rate of a fan-out.
-# What is larger than two reads stays out of the heap, where one small block above it would keep it for good.
+DESCRIPTORS: Final = 65_536  # initial size of the descriptor table, 8 bytes each
+# By default glibc frees each iteration's buffers to the kernel and faults them in again, halving the fan-out rate.
+# Blocks larger than two reads use mmap, because a small block above them would pin them in the heap.
 MALLOC_BYTES: Final = {-1: 16 << 20, -3: 512 << 10}  # M_TRIM_THRESHOLD, M_MMAP_THRESHOLD of mallopt(3)
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -33,9 +33,9 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
 
 
 def raise_descriptor_limit() -> None:
-    """As many open files as this user may have: each connection is one.
+    """Raise the open file limit to its maximum, and pre-size the descriptor table.
 
-    Linux's table of them is made large now: once there are threads, each doubling stops accept() for 10 to 20 ms.
+    Once threads exist, each doubling of the table blocks accept() for 10 to 20 ms.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
@@ -45,7 +45,7 @@ def raise_descriptor_limit() -> None:
 
 
 def settle() -> None:
-    """Once all is loaded: what is there now stays, so the garbage collector need not walk it again."""
+    """Tune the GIL, the garbage collector and malloc. Call after loading, to exempt loaded objects from collection."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.collect()
     gc.freeze()
@@ -56,16 +56,12 @@ def settle() -> None:
 
 
 def give_way() -> None:
-    """This thread and what it starts interrupt no other on their core when they wake: they go on when that one waits.
-
-    A commit is a third of a millisecond of the kernel's work, and it would begin in the middle of the event loop's.
-    """
-    with contextlib.suppress(OSError, AttributeError):  # not allowed in a sandbox, or not known here
+    """Set SCHED_BATCH, so that this thread and its children do not preempt the event loop when they wake."""
+    with contextlib.suppress(OSError, AttributeError):  # forbidden by a sandbox, or unsupported
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def chance() -> int:
-    """A seed that nobody can guess."""
     return int.from_bytes(os.urandom(7), "big")
 
 

@@ -1,6 +1,6 @@
-"""What systemd and this process say to each other: sd_notify(3), sd_listen_fds(3), sd_watchdog_enabled(3).
+"""The systemd protocols sd_notify(3), sd_listen_fds(3) and sd_watchdog_enabled(3).
 
-All of it comes by the environment. Where there is none of it nothing is said, and every call here does nothing.
+Without systemd's environment variables, every call is a no-op.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, MutableMapping
 from typing import Final, final
 
 FIRST_DESCRIPTOR: Final = 3
-BEATS: Final = 3  # in the time after which systemd takes this process for dead
+BEATS: Final = 3  # per watchdog timeout
 _OURS: Final = (
     "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES",
 )  # fmt: skip
@@ -20,14 +20,14 @@ _OURS: Final = (
 
 @final
 class Handed:
-    """Listening sockets that were open before this process began, so that nobody was refused in between."""
+    """Listening sockets inherited from systemd, which stay open across restarts."""
 
     def __init__(self, sockets: list[tuple[str, socket.socket]]) -> None:
         """Each with its name in the socket unit (``FileDescriptorName``)."""
         self._sockets = sockets
 
     def take(self, family: int, address: object) -> socket.socket | None:
-        """The one of this address, as ``getsockname`` has it; it is not given twice."""
+        """Claim the socket with this ``getsockname`` address."""
         host_and_port = address[:2] if isinstance(address, tuple) else address
         for number, (_, sock) in enumerate(self._sockets):
             own = sock.getsockname()
@@ -36,13 +36,13 @@ class Handed:
         return None
 
     def named(self, name: str) -> list[socket.socket]:
-        """Those of this name that nobody has taken by their address."""
+        """Return the unclaimed sockets with this name."""
         found = [sock for own, sock in self._sockets if own == name]
         self._sockets = [(own, sock) for own, sock in self._sockets if own != name]
         return found
 
     def left(self) -> list[object]:
-        """The addresses that nobody has taken."""
+        """List the unclaimed addresses."""
         return [sock.getsockname() for _, sock in self._sockets]
 
 
@@ -51,7 +51,7 @@ class Systemd:
     """The service manager, as a unit of ``Type=notify`` sees it."""
 
     def __init__(self, environ: MutableMapping[str, str]) -> None:
-        """Takes what is meant for this process alone out of ``environ``: its children must not answer for it."""
+        """Remove systemd's variables from ``environ``, so that child processes do not use them."""
         told = {name: environ.pop(name) for name in _OURS if name in environ}
         self._address = told.get("NOTIFY_SOCKET", "")
         self._socket: socket.socket | None = None
@@ -63,19 +63,18 @@ class Systemd:
         self.handed = Handed(_sockets(told))
 
     def close(self) -> None:
-        """Say nothing any more."""
         if self._socket is not None:
             self._socket.close()
 
     def tell(self, *lines: str) -> None:
-        """Send assignments such as ``STATUS=...``; a manager that does not take them is no reason to stop."""
+        """Send assignments such as ``STATUS=...``, ignoring errors."""
         if self._socket is not None:
             address = "\0" + self._address[1:] if self._address[0] == "@" else self._address
             with contextlib.suppress(OSError):
                 self._socket.sendto("\n".join(lines).encode(), address)
 
     def ready(self, status: str) -> None:
-        """It serves, at the start and after each reload; ``status`` is a line for ``systemctl status``."""
+        """Report readiness after start-up or a reload. ``status`` appears in ``systemctl status``."""
         self.tell("READY=1", f"STATUS={status}")
 
     def reloading(self) -> None:
@@ -85,10 +84,7 @@ class Systemd:
         self.tell("STOPPING=1", f"STATUS={status}")
 
     def beat(self, through: Callable[[Callable[[], None]], None]) -> None:
-        """From now on feed the watchdog from the running event loop, as long as ``through`` calls what it is given.
-
-        Who feeds is the thread behind ``through``: when it or the event loop stands still, nobody does.
-        """
+        """Feed the watchdog from the event loop via the thread behind ``through``, so that a hang in either trips it."""
         if self.beat_s:
             through(self._alive)
             asyncio.get_running_loop().call_later(self.beat_s, self.beat, through)
@@ -115,7 +111,7 @@ def _sockets(told: Mapping[str, str]) -> list[tuple[str, socket.socket]]:
             os.set_inheritable(FIRST_DESCRIPTOR + number, False)
             sock = socket.socket(fileno=FIRST_DESCRIPTOR + number)
         except OSError:
-            continue  # no socket: nothing of ours
+            continue  # not a socket
         if sock.type == socket.SOCK_STREAM and sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
             sock.setblocking(False)
             if sock.family != socket.AF_UNIX:

@@ -1,27 +1,27 @@
-"""Which address an uplink dials and when, and whether its link forwards.
+"""The state machine of an uplink: reconnects, failover and heartbeats.
 
-Decisions only: time (gateway ms) and chance (0 to 1) are arguments. The supervisor tells what happened and does what
-``tick`` asks for.
+It does no I/O: time (gateway ms) and randomness (0 to 1) are arguments. The supervisor reports events and performs the
+action that ``tick`` returns.
 """
 
 from typing import Final, final
 
 # states
 PAUSED: Final = "paused"
-WAITING: Final = "waiting"  # for the next dial
-REFUSED: Final = "refused"  # the same, but trying soon would not help
+WAITING: Final = "waiting"  # for the next connection attempt
+REFUSED: Final = "refused"  # also waiting, but an early retry would not help
 DIALLING: Final = "dialling"
-CONNECTED: Final = "connected"  # a CONNACK came
-FORWARDING: Final = "forwarding"  # and a heartbeat made it there and back
+CONNECTED: Final = "connected"  # CONNACK received
+FORWARDING: Final = "forwarding"  # a heartbeat completed its round trip
 STALLED: Final = "stalled"  # the last one did not
 
-# what tick() asks for
+# actions returned by tick()
 NOTHING: Final = 0
-DIAL: Final = 1  # the address of the course
-BEAT: Final = 2  # send the heartbeat with the number of the course
+DIAL: Final = 1  # connect to the current address
+BEAT: Final = 2  # send the current heartbeat
 LEAVE: Final = 3  # end the connection: another address is tried
 RETURN: Final = 4  # see whether the first address answers; if it does, switch over
-GIVE_UP: Final = 5  # no CONNACK came: end the connection and tell by failed()
+GIVE_UP: Final = 5  # CONNACK timeout: disconnect and call failed()
 
 FIRST_MS: Final = 100
 LAST_MS: Final = 30_000
@@ -33,26 +33,26 @@ FAR: Final = 2**62
 
 
 def pause_ms(rounds: int, chance: float) -> int:
-    """The pause after so many rounds over all addresses: 100 ms, doubled up to 30 s, and of that half to all."""
+    """Return the backoff after this many rounds over all addresses: 100 ms doubling to 30 s, with 50-100% jitter."""
     longest = min(FIRST_MS << min(max(rounds, 1) - 1, 16), LAST_MS)
     return round(longest * (0.5 + chance / 2))
 
 
 @final
 class Course:
-    """``due`` is the gateway ms at which ``tick`` wants to be asked again."""
+    """``due`` is the gateway ms of the next ``tick``."""
 
     def __init__(self, addresses: int, hold_off_ms: int, heartbeat_ms: int, now: int) -> None:
         self.state = WAITING
-        self.address = 0  # index of the one that is dialled or connected
+        self.address = 0  # index of the current address
         self.due = now
-        self.error = ""  # why there is no link, or why it is no good; empty when it is
+        self.error = ""  # empty while the connection is healthy
         self.beat = 0  # number of the last heartbeat
         self.since = now  # of the state
         self._addresses = addresses
         self._heartbeat_ms = heartbeat_ms
         self._hold_off_ms = hold_off_ms
-        self._hold_off = 1  # times so long
+        self._hold_off = 1  # multiplier of the hold-off time
         self._failures = 0  # since a connection was steady
         self._refusals = 0  # in a row
         self._stalls = 0  # addresses that did not forward, in a row
@@ -60,7 +60,7 @@ class Course:
         self._return_at = FAR
         self._beat_at = FAR  # the next one is due
         self._beat_out = False
-        self._received = 0  # what had come in when the heartbeat left
+        self._received = 0  # messages received when the heartbeat was sent
 
     @property
     def linked(self) -> bool:
@@ -68,7 +68,7 @@ class Course:
         return self.state in (CONNECTED, FORWARDING, STALLED)
 
     def tick(self, now: int, received: int = 0) -> int:
-        """What is to be done now; ``received`` counts the messages that this connection has brought."""
+        """Return the next action. ``received`` counts this connection's inbound messages."""
         if now < self.due:
             return NOTHING
         if self.state in (WAITING, REFUSED):
@@ -90,13 +90,13 @@ class Course:
         return action
 
     def _beat(self, now: int, received: int) -> int:
-        # what came meanwhile was forwarded: then the heartbeat only stands behind it
+        # other messages arrived, so the remote is forwarding and the heartbeat is queued behind them
         if self._beat_out and received == self._received:
             late = self.state != STALLED
             self._enter(STALLED, now)
             self.error = f"heartbeat {self.beat} did not come back within {self._heartbeat_ms / 1000:g} s"
             self._stalls += late
-            # all of them stalled: then the round goes on at the pace of the hold-off
+            # if all addresses stalled, rotate at the hold-off interval
             if self._stalls < self._addresses or (
                 self._addresses > 1 and now - self._connected_at >= self._hold_off_ms
             ):
@@ -109,7 +109,6 @@ class Course:
         return BEAT
 
     def beat_back(self, number: int, now: int) -> None:
-        """A heartbeat came back."""
         if not self.linked or number != self.beat:
             return
         self._beat_out = False
@@ -119,14 +118,14 @@ class Course:
             self._enter(FORWARDING, now)
 
     def beat_refused(self, error: str) -> None:
-        """The broker takes no heartbeat: nothing can be said about whether it forwards."""
+        """Handle a refused heartbeat, which leaves forwarding unverified."""
         self.error = error
         self._beat_at = FAR
         self._beat_out = False
         self._plan()
 
     def connected(self, now: int) -> None:
-        """A CONNACK with success came."""
+        """Handle a successful CONNACK."""
         self._enter(CONNECTED, now)
         self.error = ""
         self._connected_at = now
@@ -137,13 +136,13 @@ class Course:
         self._plan()
 
     def switched(self, address: int, now: int) -> None:
-        """Another connection, to this address, takes the place of the one before; its CONNACK is still to come."""
+        """Handle a switch to a new connection whose CONNACK is pending."""
         self.address = address
         self._enter(DIALLING, now)
         self.due = now + HANDSHAKE_MS
 
     def failed(self, error: str, now: int, chance: float, refused: bool = False) -> None:
-        """The dial or the handshake failed; ``refused``: it will fail again until somebody changes something."""
+        """Handle a failed connection attempt. ``refused`` means that it needs an operator."""
         if self.state == PAUSED:
             return
         self.error = error
@@ -161,7 +160,6 @@ class Course:
             self.due = now + pause_ms(self._failures // self._addresses, chance)
 
     def lost(self, error: str, now: int, chance: float) -> None:
-        """The connection is gone."""
         if not self.linked:
             return self.failed(error, now, chance)
         lasted = now - self._connected_at
@@ -187,7 +185,7 @@ class Course:
             self._failures = self._refusals = self._stalls = 0
 
     def _go_on(self, now: int) -> None:
-        """To the next address, at once."""
+        """Try the next address immediately."""
         self.address = (self.address + 1) % self._addresses
         self._enter(WAITING, now)
         self.due = now

@@ -1,4 +1,4 @@
-"""From an address to an open connection on which nothing was said yet: name, TCP, TLS, WebSocket."""
+"""Open an outbound connection: DNS, TCP, TLS and WebSocket."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ Told = Callable[[str, str], None]
 
 
 class DialError(Exception):
-    """One line: which step failed, and why. ``refused``: it will fail again until somebody changes something."""
+    """A connection step failed. ``refused`` means that retries will fail until an operator acts."""
 
     def __init__(self, step: str, why: str, refused: bool = False) -> None:
         super().__init__(f"{step}: {why}")
@@ -27,10 +27,7 @@ class DialError(Exception):
 
 @final
 class Held(asyncio.Protocol):
-    """An open connection that waits for its user, then hands everything on to it.
-
-    ``user`` has the methods of asyncio.Protocol. ``error`` is what ended the connection, if that was an error.
-    """
+    """An open connection that buffers input until a protocol takes it. ``error`` is the exception that closed it."""
 
     def __init__(self) -> None:
         self.lost = False
@@ -40,7 +37,7 @@ class Held(asyncio.Protocol):
         self._early = bytearray()
 
     def take(self, user: asyncio.Protocol) -> None:
-        """From now on it is the user's; one that is lost already is told so at once."""
+        """Attach the protocol, and replay buffered input and any disconnect."""
         assert self.transport is not None
         self._user = user
         user.connection_made(self.transport)
@@ -50,12 +47,12 @@ class Held(asyncio.Protocol):
             user.connection_lost(self.error)
 
     def close(self) -> None:
-        """Once what was written is on its way."""
+        """Flush and close."""
         if self.transport is not None:
             self.transport.close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)  # uvloop's has the methods, not the base
+        self.transport = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
 
     def data_received(self, data: bytes) -> None:
         if self._user is not None:
@@ -81,14 +78,14 @@ class Held(asyncio.Protocol):
 
 
 def why(error: BaseException) -> str:
-    """For people, on one line."""
+    """Describe the error in one line."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the broker's certificate is refused: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:
         return error.reason.replace("_", " ").lower()
     if isinstance(error, TimeoutError):
         return f"no answer within {STEP_TIMEOUT_S:g} s"
-    # the loops put their own words in place of the system's
+    # event loops replace the system's error text
     text = os.strerror(error.errno) if isinstance(error, OSError) and error.errno else str(error)
     return " ".join(text.split()) or type(error).__name__
 
@@ -100,7 +97,7 @@ async def dial(uplink: UplinkRow, remote: Remote, told: Told = lambda step, what
     held = Held()
     protocol: asyncio.Protocol = held
     if remote.websocket:
-        from gateway.net.websocket import ClientWebSocket  # only where one is asked for
+        from gateway.net.websocket import ClientWebSocket  # imported on demand
 
         default = 443 if remote.tls else 80
         host = f"[{remote.host}]" if ":" in remote.host else remote.host
@@ -169,12 +166,12 @@ async def _connected(uplink: UplinkRow, remote: Remote, told: Told) -> socket.so
 
 def _tune(sock: socket.socket, keep_alive_s: int) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):  # of Linux: what is sent and not acknowledged for so long ends the link
+    if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux: drop the connection if sent data stays unacknowledged
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, keep_alive_s * 1500)
 
 
 def tls_context(uplink: UplinkRow) -> ssl.SSLContext:
-    """From its files as they are now. Raises DialError."""
+    """Build a TLS context from the current files. Raises DialError."""
     try:
         return client_context(uplink.ca, uplink.cert, uplink.key, insecure=uplink.insecure, alpn=uplink.alpn)
     except TlsError as e:
@@ -182,7 +179,7 @@ def tls_context(uplink: UplinkRow) -> ssl.SSLContext:
 
 
 def _secured(transport: asyncio.BaseTransport) -> str:
-    """Version, and who the broker is."""
+    """Describe the TLS version and the remote broker's identity."""
     link = transport.get_extra_info("ssl_object")
     names = [value for part in (link.getpeercert() or {}).get("subject", ()) for key, value in part]
     return ", ".join([link.version() or "TLS", *names])

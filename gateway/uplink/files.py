@@ -1,4 +1,4 @@
-"""Whether the files that a TLS connection was made from are other ones now."""
+"""Detect changes to an uplink's TLS files."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -7,14 +7,14 @@ from typing import final
 
 @final
 class Files:
-    """Compares what identifies their content without reading it."""
+    """Compares file metadata, not content."""
 
     def __init__(self, paths: Iterable[Path | None]) -> None:
         self._paths = [path for path in paths if path is not None]
         self._seen = self._look()
 
     def changed(self) -> bool:
-        """Since the last call; a file that is missing for the moment of its replacement says nothing."""
+        """Return whether a file changed since the last call. A missing file is ignored: it may be being replaced."""
         now = self._look()
         if None in now or now == self._seen:
             return False

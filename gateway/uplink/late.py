@@ -1,4 +1,4 @@
-"""The uplinks of a broker, of which most is imported once there is one: RAM is short on small boards."""
+"""Import the uplink code only if an uplink is configured, to save RAM."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,17 +15,13 @@ if TYPE_CHECKING:
 
 @final
 class LateUplinks:
-    """Stands for ``Uplinks``, there or not. ``folder`` is the data folder.
-
-    ``held``: none is dialled before ``release()``, but what is for them is queued.
-    """
+    """A proxy for an optional ``Uplinks``. With ``held``, messages queue but nothing connects until ``release()``."""
 
     def __init__(self, turn: Turn, log: Log, folder: Path, held: bool = False) -> None:
         self._turn, self._log, self._folder, self._held = turn, log, folder, held
         self._uplinks: Uplinks | None = None
 
     def configure(self, rows: Sequence[UplinkRow], now: int) -> None:
-        """These are the uplinks from now on."""
         if rows and self._uplinks is None:
             from gateway.uplink.uplinks import Uplinks
 
@@ -33,26 +29,25 @@ class LateUplinks:
         if self._uplinks is not None:
             self._uplinks.configure(rows, now)
         else:
-            self._turn.router.uplinks.configure([], "", 0, now)  # what was one before the start goes on no more
+            self._turn.router.uplinks.configure([], "", 0, now)  # deactivate the previous run's uplinks
 
     def release(self) -> None:
-        """They may be dialled."""
+        """Allow the uplinks to connect."""
         self._held = False
         if self._uplinks is not None:
             self._uplinks.release()
 
     def run(self) -> None:
-        """Behind each turn."""
+        """Call after each event-loop iteration."""
         if self._uplinks is not None:
             self._uplinks.run()
 
     def stop(self) -> None:
-        """Every link ends."""
         if self._uplinks is not None:
             self._uplinks.stop()
 
     def rows(self, now: int) -> list[dict[str, Any]]:
-        """What ``forebay uplink list`` shows."""
+        """Return the rows of ``forebay uplink list``."""
         return [] if self._uplinks is None else self._uplinks.rows(now)
 
     def command(self, name: str, uplink: object) -> dict[str, Any]:

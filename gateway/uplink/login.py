@@ -1,4 +1,4 @@
-"""From an uplink's settings to what the core wants to know of it."""
+"""Convert an uplink's settings to the core's types."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.uplink.dial import DialError
 
-# CONNACK codes after which trying soon is of no use: somebody must change something here or there
+# CONNACK codes that need a configuration change, so that an early retry is pointless
 FOR_GOOD: Final = frozenset((0x81, 0x82, 0x84, 0x85, 0x86, 0x87, 0x8A, 0x8C, 0x90, 0x95, 0x99, 0x9A, 0x9B, 0x9C, 0x9D))
 FOR_GOOD_V3: Final = frozenset((1, 2, 4, 5))
 _WORDS_V3: Final = {
@@ -22,14 +22,13 @@ _WORDS_V3: Final = {
 
 
 def refusal(code: int, version: int) -> tuple[str, bool]:
-    """What a CONNACK says, and whether trying soon is of no use."""
+    """Describe a CONNACK code, and return whether it needs a configuration change."""
     if version == V5:
         return f"{reason_name(code)} (0x{code:02x})", code in FOR_GOOD
     return f"{_WORDS_V3.get(code, 'unknown reason')} (return code {code})", code in FOR_GOOD_V3
 
 
 def uplink_of(row: UplinkRow) -> Uplink:
-    """Its rules and limits."""
     uplink = Uplink(row.name, list(row.rules))
     uplink.max_bytes = row.max_bytes
     uplink.drop_newest = row.when_full == "drop_newest"
@@ -43,17 +42,15 @@ def uplink_of(row: UplinkRow) -> Uplink:
 
 
 def client_id_of(row: UplinkRow, gateway_id: str) -> str:
-    """As the broker knows it."""
     return row.client_id or f"forebay-{gateway_id}-{row.name}"
 
 
 def status_topic_of(row: UplinkRow, client_id: str) -> str:
-    """Where its state is published."""
     return row.status_topic or f"$SYS/broker/connection/{client_id}/state"
 
 
 def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
-    """How to log in there. Raises DialError when the password cannot be read."""
+    """Raises DialError if the password cannot be read."""
     login = Login(row.name, f"{remote.host}:{remote.port}", client_id)
     login.version = row.version
     login.keep_alive_s = row.keep_alive_s
@@ -69,7 +66,7 @@ def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
 
 
 def password_of(row: UplinkRow) -> bytes | None:
-    """From the settings, or the first line of its file as it is now. Raises DialError."""
+    """Return the configured password, or the first line of the password file. Raises DialError."""
     if row.password_file is None:
         return row.password.encode() if row.password else None
     try:

@@ -1,6 +1,4 @@
-"""What uplinks know over a restart besides their queues: this gateway's own id, which of them are paused, and what
-they have subscribed to at which broker.
-"""
+"""Persistent uplink state: the gateway ID, paused uplinks and remote subscriptions."""
 
 import json
 import secrets
@@ -15,16 +13,16 @@ _ID_BYTES: Final = 6
 
 @final
 class Remembered:
-    """``note`` is a line about a file that could not be read, and is set aside then; else empty.
+    """``note`` is a warning if the file could not be used; an unreadable file is moved aside.
 
-    The id is in the client ids that brokers know this gateway by, and marks what it hands on: it never changes.
+    The gateway ID never changes, because it is part of remote client IDs and marks forwarded messages.
     """
 
     def __init__(self, folder: Path) -> None:
         self.note = ""
         self.paused: set[str] = set()
         self.gateway_id = ""
-        self._asked: dict[str, list[str]] = {}  # uplink and broker -> filters that the session there may have
+        self._asked: dict[str, list[str]] = {}  # uplink and broker -> possible remote subscriptions
         self._path = folder / FILE
         self._read()
         if not self.gateway_id:
@@ -50,7 +48,7 @@ class Remembered:
         return set(self._asked.get(f"{name} {remote}", ()))
 
     def ask(self, name: str, remote: str, filters: set[str]) -> None:
-        """It may have these from now on; on disk when this returns. Raises OSError."""
+        """Durably record the filters that the remote session may have. Raises OSError."""
         before = self.asked(name, remote)
         if before == filters:
             return
@@ -77,7 +75,7 @@ class Remembered:
             try:
                 self._path.replace(aside)
             except OSError:
-                pass  # the next write says what is wrong there
+                pass  # the next write reports the error
             return
         self.gateway_id = name
         self.paused = {one for one in paused if isinstance(one, str)}

@@ -1,4 +1,4 @@
-"""One uplink at work: dials, watches its link and the files it was made from, and says how it is."""
+"""Run one uplink: connect, monitor the connection and its TLS files, and report its state."""
 
 import asyncio
 import random
@@ -19,11 +19,11 @@ from gateway.uplink.login import client_id_of, login_of, refusal, status_topic_o
 from gateway.uplink.remembered import Remembered
 from gateway.util.log import Log
 
-LOOK_MS: Final = 5_000  # between two looks at files and counters
+LOOK_MS: Final = 5_000  # poll interval for files and counters
 
 
 class Site(NamedTuple):
-    """What all uplinks of this gateway share."""
+    """State shared by all uplinks."""
 
     turn: Turn
     log: Log
@@ -38,7 +38,7 @@ class Supervisor:
         now = site.turn.now()
         self.row = row
         self.client_id = client_id_of(row, site.remembered.gateway_id)
-        self.denied: dict[str, int] = {}  # filter -> reason code: what the broker does not let it subscribe to
+        self.denied: dict[str, int] = {}  # refused filter -> reason code
         self._site = site
         self._course = Course(len(row.addresses), row.hold_off_ms, row.heartbeat_ms, now)
         self._port = site.turn.router.uplinks
@@ -46,16 +46,16 @@ class Supervisor:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._held: Held | None = None  # what carries the link
+        self._held: Held | None = None  # the current connection
         self._beat_topic = ""  # of this link
         self._remote = ""  # likewise: the broker's name
         self._wanted: set[str] = set()  # filters that it subscribes to
-        self._hung_up = 0  # links ended by this side whose end the core has still to tell: no news then
-        self._nonce = secrets.token_hex(4)  # tells our heartbeats from those of a process before
+        self._hung_up = 0  # local disconnects whose events are still to come and will be ignored
+        self._nonce = secrets.token_hex(4)  # distinguishes our heartbeats from a previous process's
         self._look_at = now
         self._last_error = ""
-        self._said = ""  # of it, since there was a link
-        self._shown = ""  # the state as published here
+        self._said = ""  # the last error logged since it was connected
+        self._shown = ""  # the state last published locally
         self._rate = (now, 0, 0.0)  # time, acknowledged by then, messages/s up to then
         if paused:
             self._course.pause(now)
@@ -64,7 +64,7 @@ class Supervisor:
         self._settle(self._site.turn.now())
 
     def stop(self) -> None:
-        """The link ends; what waits stays in its queue."""
+        """Disconnect. Queued messages are kept."""
         self._cancel()
         self._hang_up(self._site.turn.now())
         self._course.pause(self._site.turn.now())
@@ -85,7 +85,6 @@ class Supervisor:
 
     @property
     def address(self) -> Remote:
-        """The one that is dialled or connected."""
         return self.row.addresses[self._course.address]
 
     def view(self, now: int) -> dict[str, Any]:
@@ -105,17 +104,17 @@ class Supervisor:
             **{key: value for key, value in row.items() if key not in ("client_id", "kind", "connected", "peer")},
         }
 
-    # what the core tells
+    # events from the core
 
     def on_event(self, event: Event) -> None:
         now = self._site.turn.now()
         if self._held is None and event.kind in (CONNECTED, BEAT, DENIED, FORGOTTEN):
-            return  # of a link that this side has ended
+            return  # from a connection that we closed
         if event.kind == CONNECTED:
             self.denied.clear()
             self._said = ""
             self._course.connected(now)
-            kept = "" if event.present else ", which held no session of it"
+            kept = "" if event.present else ", new session (session present = 0)"
             self._site.log.info(f"uplink {self.row.name}: connected to {self.address}{kept}")
             self._forget(event.present, now)
         elif event.kind == FORGOTTEN:
@@ -141,7 +140,7 @@ class Supervisor:
         self._settle(now)
 
     def _forget(self, present: bool, now: int) -> None:
-        """What rules of before asked for would be sent, and kept while this is away, for ever."""
+        """Unsubscribe from the filters of removed rules, or the remote would send and queue their messages forever."""
         gone = self._site.remembered.asked(self.row.name, self._remote) - self._wanted if present else set()
         if gone:
             self._port.unsubscribe(self.row.name, sorted(gone), now)
@@ -153,7 +152,7 @@ class Supervisor:
         try:
             self._site.remembered.ask(self.row.name, self._remote, filters)
         except OSError as e:
-            self._say(f"what it subscribes to is not remembered: {e.strerror}", True)
+            self._say(f"cannot save its subscriptions: {e.strerror}", True)
 
     def _on_lost(self, event: Event, now: int) -> None:
         if self._hung_up:
@@ -180,16 +179,16 @@ class Supervisor:
         before = self._course.state
         self._course.beat_back(int(number), now)
         if self._course.state != before:
-            self._site.log.info(f"uplink {self.row.name}: forwarding, {self.address} sends back what it gets")
+            self._site.log.info(f"uplink {self.row.name}: forwarding, heartbeat OK from {self.address}")
 
-    # what time brings
+    # timers
 
     def _tick(self) -> None:
         self._timer = None
         now = self._site.turn.now()
         try:
             self._act(now)
-        finally:  # a defect in one tick must not be the end of all ticks
+        finally:  # an exception must not stop the timer
             self._settle(now)
 
     def _act(self, now: int) -> None:
@@ -197,7 +196,9 @@ class Supervisor:
         action = self._course.tick(now, self._port.received(self.row.name))
         if action == course.LEAVE or self._course.state == course.STALLED != before:
             self._last_error = self._course.error
-            self._site.log.warning(f"uplink {self.row.name}: {at} takes but does not forward: {self._course.error}")
+            self._site.log.warning(
+                f"uplink {self.row.name}: {at} accepts messages but does not forward them: {self._course.error}"
+            )
         if action == course.DIAL:
             self._dial(self._course.address)
         elif action == course.RETURN:
@@ -213,10 +214,10 @@ class Supervisor:
             self._look(now)
 
     def _look(self, now: int) -> None:
-        """A renewed certificate asks for a new connection; the one that is there stays until that is open."""
+        """Reconnect after a certificate renewal, keeping the old connection until the new one is open."""
         self._look_at = now + LOOK_MS
         if self.address.tls and self._files.changed():
-            self._site.log.info(f"uplink {self.row.name}: new certificate files, connecting anew")
+            self._site.log.info(f"uplink {self.row.name}: new certificate files, reconnecting")
             self._dial(self._course.address)
         row = self._port.row(self.row.name, now) or {}
         done = row.get("acknowledged", 0)
@@ -225,7 +226,7 @@ class Supervisor:
             self._rate = (now, done, max(done - before, 0) * 1000 / (now - then))
 
     def _settle(self, now: int) -> None:
-        """Behind every change: what it means for the next tick and for those who watch."""
+        """Reschedule the timer and publish the state. Call after every change."""
         self._show()
         if self._timer is not None:
             self._timer.cancel()
@@ -236,17 +237,17 @@ class Supervisor:
         self._site.turn.touch()
 
     def _show(self) -> None:
-        """The state on the topic of mosquitto's bridges."""
+        """Publish the state on the topic that mosquitto's bridges use."""
         state = "1" if self._course.linked else "0"
         if state != self._shown and self.row.status_topics != "off":
             self._shown = state
             topic = status_topic_of(self.row, self.client_id)
             self._site.turn.router.bridge.publish(topic, state.encode(), 1, True, self._site.turn.now())
 
-    # dialling
+    # connecting
 
     def _dial(self, address: int) -> None:
-        """In a task; a link that is there stays until the new one is open."""
+        """Connect in a task, keeping any current connection until the new one is open."""
         if self._dialling is None:
             self._dialling = self._loop.create_task(self._run(address))
 
@@ -254,18 +255,18 @@ class Supervisor:
         remote = self.row.addresses[address]
         try:
             login = login_of(self.row, remote, self.client_id)
-            self._files.changed()  # what is there now is what this connection is made from
+            self._files.changed()  # record the files that this connection uses
             held = await dial(self.row, remote)
         except DialError as e:
             self._dialling = None
             now = self._site.turn.now()
             if self._course.linked:
-                self._say(f"{remote} cannot take over: {e}")
+                self._say(f"cannot open a new connection to {remote}: {e}")
             else:
                 self._failed(str(e), now, e.refused)
             self._settle(now)
             return
-        except Exception as e:  # a defect must not leave it without a next try
+        except Exception as e:  # a bug must not stop the retries
             self._dialling = None
             self._site.log.defect(f"uplink {self.row.name}", e)
             now = self._site.turn.now()
@@ -285,12 +286,11 @@ class Supervisor:
         self._wanted = {rule.there for rule in self.row.rules if rule.direction != OUT} | {login.beat_topic} - {""}
         self._ask(self._site.remembered.asked(self.row.name, self._remote) | self._wanted)
         remote = self.row.addresses[address]
-        # a compiled class has no Protocol for a base, only its methods
+        # a compiled class cannot inherit from asyncio.Protocol
         held.take(cast(asyncio.Protocol, attach(self._site.turn, login, f"{remote.host}:{remote.port}")))
         self._settle(now)
 
     def _hang_up(self, now: int) -> None:
-        """End the link, if there is one."""
         if self._held is not None:
             self._held = None
             self._hung_up += 1
@@ -303,13 +303,13 @@ class Supervisor:
             self._dialling = None
 
     def _failed(self, error: str, now: int, lasting: bool) -> None:
-        """No link to the address that was dialled."""
+        """Handle a failed connection attempt."""
         text = f"{self.address}: {error}"
         self._say(text, lasting)
         self._course.failed(text, now, random.random(), lasting)
 
     def _say(self, text: str, lasting: bool = False) -> None:
-        """Once, until it is another."""
+        """Log an error unless it repeats the previous one."""
         self._last_error = text
         if text == self._said:
             return

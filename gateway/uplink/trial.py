@@ -1,4 +1,4 @@
-"""Whether an uplink would work: one address, one step after the other, as a client of its own."""
+"""Test one address of an uplink step by step, with a separate client."""
 
 import secrets
 import time
@@ -16,9 +16,9 @@ WAIT_S: Final = 10.0
 
 
 async def trial(row: UplinkRow, remote: Remote, client_id: str, report: Told) -> None:
-    """Tell every step that worked; the one that did not is the DialError.
+    """Report each successful step, and raise DialError for the one that fails.
 
-    The client id is another one than the uplink's, which may be connected; the topic is its heartbeat topic.
+    Uses the uplink's heartbeat topic but a different client ID, since the uplink may be connected.
     """
     login = login_of(row, remote, client_id)
     held = await dial(row, remote, report)
@@ -61,5 +61,5 @@ async def _round_trip(client: CheckClient, topic: str, report: Told) -> None:
     await client.publish(topic, payload)
     report("PUBLISH", f"acknowledged in {(time.monotonic() - sent_at) * 1000:.0f} ms")
     while (await client.expect("heartbeat", Publish)).payload != payload:
-        pass  # of the uplink itself
-    report("heartbeat", f"there and back in {(time.monotonic() - sent_at) * 1000:.0f} ms")
+        pass  # the running uplink's heartbeat
+    report("heartbeat", f"round trip in {(time.monotonic() - sent_at) * 1000:.0f} ms")

@@ -1,4 +1,4 @@
-"""All uplinks of this gateway, as the broker has them: settings and commands in, rows out."""
+"""Manage all uplinks: configuration, commands and status."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -21,7 +21,7 @@ class Uplinks:
 
     def __init__(self, turn: Turn, log: Log, folder: Path, held: bool = False) -> None:
         self._turn = turn
-        self._held = held  # none is dialled
+        self._held = held  # do not connect yet
         self._log = log
         self._remembered = Remembered(folder)
         if self._remembered.note:
@@ -30,7 +30,7 @@ class Uplinks:
         self._uplinks: dict[str, Supervisor] = {}
 
     def configure(self, rows: Sequence[UplinkRow], now: int) -> None:
-        """These are the uplinks from now on; those whose settings did not change go on undisturbed."""
+        """Apply the configuration without interrupting unchanged uplinks."""
         wanted = {row.name: row for row in rows}
         for name, supervisor in list(self._uplinks.items()):
             if wanted.get(name) != supervisor.row:
@@ -42,35 +42,36 @@ class Uplinks:
         for name, row in wanted.items():
             if name not in self._uplinks:
                 if row.insecure:
-                    self._log.warning(f"uplink {name}: insecure = true: any broker is taken for the right one")
+                    self._log.warning(
+                        f"uplink {name}: insecure = true: the remote broker's certificate is not verified"
+                    )
                 self._uplinks[name] = Supervisor(row, self._site, self._held or name in self._remembered.paused)
                 self._uplinks[name].start()
 
     def release(self) -> None:
-        """Those that nobody has paused are dialled from now on."""
+        """Allow the uplinks that are not paused to connect."""
         self._held = False
         for name, supervisor in self._uplinks.items():
             if name not in self._remembered.paused:
                 supervisor.resume()
 
     def run(self) -> None:
-        """Hand out what the core has to tell."""
+        """Dispatch the core's events to the supervisors."""
         for event in self._turn.router.uplinks.take_events():
             supervisor = self._uplinks.get(event.uplink)
             if supervisor is not None:
                 supervisor.on_event(event)
 
     def stop(self) -> None:
-        """Every link ends."""
         for supervisor in self._uplinks.values():
             supervisor.stop()
 
     def rows(self, now: int) -> list[dict[str, Any]]:
-        """What ``forebay uplink list`` shows."""
+        """Return the rows of ``forebay uplink list``."""
         return [supervisor.view(now) for supervisor in self._uplinks.values()]
 
     def command(self, name: str, uplink: object) -> dict[str, Any]:
-        """``uplink_pause`` and ``uplink_resume``, over restarts too. Raises CommandError."""
+        """Handle ``uplink_pause`` and ``uplink_resume``, which persist across restarts. Raises CommandError."""
         supervisor = self._uplinks.get(uplink) if isinstance(uplink, str) else None
         if supervisor is None:
             known = ", ".join(self._uplinks) or "none"
@@ -78,7 +79,7 @@ class Uplinks:
         try:
             self._remembered.pause(supervisor.row.name, name == "uplink_pause")
         except OSError as e:
-            raise CommandError(f"cannot be remembered: {e.filename}: {e.strerror}") from e
+            raise CommandError(f"cannot save the uplink state: {e.filename}: {e.strerror}") from e
         if name == "uplink_pause":
             supervisor.pause()
         else:

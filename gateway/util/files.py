@@ -1,4 +1,4 @@
-"""Files that a command changes while others may read or change them: replaced as a whole, or not at all."""
+"""Atomic file replacement, locking and syncing. Failures raise OSError."""
 
 import errno
 import fcntl
@@ -11,10 +11,7 @@ from pathlib import Path
 
 @contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Hold off other writers of the file; the lock is on its folder, since the file itself is replaced. Raises OSError.
-
-    The folder is made where there is none. On leaving it, what was done there is on disk.
-    """
+    """Lock the file's directory, since the file itself gets replaced. Creates the directory and syncs it on exit."""
     if not path.parent.is_dir():
         path.parent.mkdir(parents=True, exist_ok=True)
         hand_over(path.parent, path.parent.parent)
@@ -28,17 +25,16 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def hand_over(new: Path, like: Path) -> None:
-    """What root makes gets the owner of ``like``: a gateway of another user could not read it. Raises OSError."""
+    """As root, give a file the owner of ``like``, so that the gateway's user can read it."""
     if os.geteuid() == 0:
         owner = like.stat()
         os.chown(new, owner.st_uid, owner.st_gid)
 
 
 def replace(path: Path, data: bytes, mode: int = stat.S_IRUSR | stat.S_IWUSR, lasting: bool = True) -> None:
-    """Put a new file in the place of the old one at once; only the owner may read it. Raises OSError.
+    """Atomically replace a file, keeping its owner or taking the directory's.
 
-    Its owner is that of the old one, or of the folder. Unless ``lasting``, a loss of power may cost the contents, and
-    a disk that hangs is not waited for.
+    With ``lasting=False`` there is no fsync: a hung disk does not block, but a power cut may lose the content.
     """
     new = stage(path, data, mode, lasting)
     hand_over(new, path if path.exists() else path.parent)
@@ -54,7 +50,7 @@ def replace_durably(path: Path, data: bytes, mode: int = 0o666) -> None:
 def stage(path: Path, data: bytes, mode: int, sync: bool = True) -> Path:
     """Write the replacement next to ``path`` and return its name."""
     new = path.with_name(path.name + ".new")
-    new.unlink(missing_ok=True)  # it would keep the mode that it has
+    new.unlink(missing_ok=True)  # a leftover would keep its mode
     with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
         out.write(data)
         out.flush()
@@ -72,13 +68,12 @@ def sync_folder(folder: Path) -> None:
 
 
 def is_read_only(figures: os.statvfs_result) -> bool:
-    """Of the file system with these figures."""
     return bool(figures.f_flag & os.ST_RDONLY)
 
 
 @contextmanager
 def synced(folder: Path) -> Iterator[None]:
-    """What is written and synced there inside is on disk afterwards. Raises OSError where fsync's yes means nothing."""
+    """Raise OSError if the file system is read-only before or after the block: fsync can then falsely succeed."""
     _require(folder)
     yield
     _require(folder)

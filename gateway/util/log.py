@@ -1,4 +1,4 @@
-"""The broker's log: lines on a text stream, plain or JSON, and a brake on what every peer can cause."""
+"""The broker's log: plain or JSON lines, with rate limiting for those that peers can trigger."""
 
 import json
 import logging
@@ -11,10 +11,10 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TextIO, final
 
 LEVELS: Final = ("debug", "info", "warning", "error")
-RECENT_LINES: Final = 500  # kept for who asks
-RECENT_CHARS_MAX: Final = 1000  # of one of these
-NOISE_LINES: Final = 10  # of one kind in a window, before only their number is told
-NOISE_KINDS: Final = 30  # told apart; a peer that thinks of new ones shares the brake of the rest
+RECENT_LINES: Final = 500  # kept in memory for status reports
+RECENT_CHARS_MAX: Final = 1000  # per line
+NOISE_LINES: Final = 10  # per kind and window; further lines are only counted
+NOISE_KINDS: Final = 30  # further kinds share one limit
 NOISE_WINDOW_MS: Final = 10_000
 
 
@@ -37,10 +37,10 @@ class Line(NamedTuple):
 
 @final
 class Log:
-    """One line for each thing that is told; those below ``level`` are left out. ``clock`` gives milliseconds.
+    """Writes one line per event at or above ``level``. ``clock`` returns milliseconds.
 
-    ``form`` "console": ``LEVEL text``. "json": an object with ``time`` (UTC), ``level``, ``message``; with ``kind``
-    where the brake holds, ``held_back`` where it tells how many lines it kept, ``error`` and ``traceback`` of defects.
+    ``form`` "console" writes ``LEVEL text``. "json" writes ``time`` (UTC), ``level`` and ``message``, plus ``kind`` for
+    rate-limited lines, ``held_back`` for the number suppressed, and ``error`` and ``traceback`` for bugs.
     """
 
     def __init__(
@@ -67,12 +67,12 @@ class Log:
         self._line("error", text)
 
     def noise(self, kind: str, text: str, level: str = "info") -> None:
-        """A line that may come at any rate: after NOISE_LINES of a kind in a window the rest is only counted."""
+        """Log with a rate limit of NOISE_LINES per kind and window."""
         if self._counts(kind):
             self._line(level, text, kind=kind)
 
     def defect(self, text: str, error: Exception) -> None:
-        """An exception that only a defect of ours can cause, with its traceback; braked like noise."""
+        """Log an unexpected exception with its traceback, rate limited."""
         if not self._counts("defect"):
             return
         told = f"{text}: {type(error).__name__}: {error}"
@@ -84,12 +84,12 @@ class Log:
             self._line("error", line)
 
     def sweep(self) -> None:
-        """End a window that is over."""
+        """Flush if the window has expired."""
         if self._noise and self._clock() >= self._window_end_ms:
             self.flush()
 
     def flush(self) -> None:
-        """End the window: tell how many lines were held back."""
+        """End the window, and log how many lines were suppressed."""
         for kind, count in self._noise.items():
             if count > NOISE_LINES:
                 more = count - NOISE_LINES
@@ -113,7 +113,7 @@ class Log:
     def _line(self, level: str, text: str, **more: Any) -> None:
         if LEVELS.index(level) < LEVELS.index(self.level):
             return
-        # what a peer sent must not be able to forge a line or move the cursor of a terminal
+        # peer input must not forge log lines or inject terminal escapes
         clean = "".join(c if c.isprintable() else "?" for c in text)
         at_ms = self._wall()
         self._number += 1
@@ -127,12 +127,12 @@ class Log:
             self._stream.write(told + "\n")
             self._stream.flush()
         except (OSError, ValueError):
-            pass  # a log that nobody can read any more must not stop the broker
+            pass  # a broken log stream must not stop the broker
 
 
 @final
 class LogHandler(logging.Handler):
-    """Takes in what other parts and libraries say through ``logging``; the brake holds for each message template."""
+    """Forwards ``logging`` records, rate limited per message template."""
 
     def __init__(self, log: Log) -> None:
         super().__init__(logging.WARNING)

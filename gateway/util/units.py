@@ -1,8 +1,8 @@
-"""Figures for people."""
+"""Human-readable numbers."""
 
 
 def size(count: int) -> str:
-    """Bytes for people: 12.3 MiB."""
+    """Format bytes: 12.3 MiB."""
     value = float(count)
     for unit in ("B", "KiB", "MiB", "GiB"):
         if value < 1024:
@@ -12,7 +12,7 @@ def size(count: int) -> str:
 
 
 def span(millis: float) -> str:
-    """A time span for people: 3.2 s, 5 min, 2 h 10 min, 4 d 3 h."""
+    """Format a duration: 3.2 s, 5 min, 2 h 10 min, 4 d 3 h."""
     if millis < 60_000:
         return f"{millis / 1000:.1f} s"
     minutes = int(millis // 60_000)
@@ -23,7 +23,7 @@ def span(millis: float) -> str:
 
 
 def count(number: float) -> str:
-    """A number for people: 999, 12,345, 1.23 M."""
+    """Format a count: 999, 12,345, 1.23 M."""
     if number < 100_000:
         return f"{number:,.0f}"
     for factor, unit in ((1e6, "k"), (1e9, "M"), (1e12, "G")):
@@ -33,7 +33,7 @@ def count(number: float) -> str:
 
 
 def rate(per_second: float) -> str:
-    """So many a second, for people: 0, 0.4, 12, 3,456."""
+    """Format a rate per second: 0, 0.4, 12, 3,456."""
     if 0 < per_second < 0.05:
         return "< 0.1"
     return f"{per_second:.1f}" if 0 < per_second < 9.95 else count(per_second)

@@ -1,7 +1,6 @@
-"""Who may see the page: browsers on this machine, and users who logged in.
+"""Web UI authentication: local browsers and logged-in users.
 
-A cookie names the visitor, signed with a key in the data folder, so that it outlives a restart. It is also what the
-token of each form is made from: a form that another site sends has no token.
+The session cookie is signed with a key in the data directory, so it survives restarts. CSRF tokens derive from it.
 """
 
 import asyncio
@@ -36,7 +35,7 @@ class KeyFileError(Exception):
 
 
 class Visitor(NamedTuple):
-    """``user`` is empty for who did not log in; ``session`` is a random word."""
+    """``user`` is empty before login; ``session`` is a random ID."""
 
     user: str
     session: str
@@ -44,7 +43,7 @@ class Visitor(NamedTuple):
 
 
 def read_key(path: Path) -> bytes:
-    """The secret of the cookies; made when there is none, readable for the owner only. Raises KeyFileError."""
+    """Read the cookie signing key, or create it readable only by its owner. Raises KeyFileError."""
     try:
         with contextlib.suppress(FileExistsError):
             made = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -54,13 +53,13 @@ def read_key(path: Path) -> bytes:
     except OSError as error:
         raise KeyFileError(f"{path}: {error.strerror}") from None
     if len(key) < 32:
-        raise KeyFileError(f"{path}: expected 32 random bytes; without the file it is made anew")
+        raise KeyFileError(f"{path}: expected 32 random bytes; delete the file to generate a new key")
     return key
 
 
 @final
 class Access:
-    """``roles`` says what a user may do; ``clock`` gives seconds and only goes forward."""
+    """``roles`` provides user permissions; ``clock`` returns monotonic seconds."""
 
     def __init__(
         self, passwords: Passwords, roles: Roles, key: bytes, always: bool, clock: Callable[[], float]
@@ -77,7 +76,7 @@ class Access:
         self._read_at: tuple[int, int] | None = None
 
     def visitor(self, request: Request) -> Visitor:
-        """Who asks, by the cookie; one without a valid one gets a new session."""
+        """Identify the visitor by cookie, or start a new session."""
         try:
             user, session, mark = self._cookies.loads(request.cookies.get(COOKIE, ""), max_age=LOGIN_S)
         except (BadData, ValueError, TypeError):
@@ -93,12 +92,12 @@ class Access:
         return not self._always and is_near(request)
 
     def remember(self, response: Response, visitor: Visitor, secure: bool) -> None:
-        """Give the visitor its cookie."""
+        """Set the session cookie."""
         value = self._cookies.dumps([visitor.user, visitor.session, self._mark(visitor.user)])
         response.set_cookie(COOKIE, value, max_age=LOGIN_S, httponly=True, samesite="strict", secure=secure, path="/")
 
     def form_token(self, visitor: Visitor) -> str:
-        """What each form of this visitor must bring."""
+        """Return the visitor's CSRF token."""
         return self._forms.get_signature(visitor.session.encode()).decode()
 
     def is_own_form(self, visitor: Visitor, token: str) -> bool:
@@ -112,11 +111,11 @@ class Access:
         return Visitor(user, secrets.token_urlsafe(16), True)
 
     async def knows(self, address: str, user: str, password: str, may: Callable[[str], bool]) -> bool:
-        """Whether these are of a user who ``may``. Raises BusyError before anything is hashed."""
+        """Check the credentials and the permission ``may``. Raises BusyError before hashing."""
         self._guesses.check(address)
         if self._waiting >= HASHES_WAITING_MAX:
             raise BusyError(1)
-        # counted before it is known: many at a time are not told apart from many in a row
+        # count the attempt in advance, so that parallel guesses are throttled too
         self._guesses.wrong(address, user)
         self._waiting += 1
         try:
@@ -131,7 +130,7 @@ class Access:
         return True
 
     async def basic(self, request: Request) -> bool:
-        """Whether the request brings name and password of one who may read metrics. Raises BusyError."""
+        """Check HTTP Basic credentials for access to the metrics. Raises BusyError."""
         kind, _, encoded = request.headers.get("authorization", "").partition(" ")
         if kind.lower() != "basic":
             return False
@@ -142,7 +141,7 @@ class Access:
         return await self.knows(address_of(request), user, password, self._roles.reads)
 
     def logout(self, visitor: Visitor) -> None:
-        """Its cookie counts no more, whoever kept a copy."""
+        """Invalidate the session, including copies of its cookie."""
         self._ended[visitor.session] = None
         if len(self._ended) > ENDED_MAX:
             self._ended.popitem(last=False)
@@ -156,12 +155,12 @@ class Access:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
     def _mark(self, user: str) -> str:
-        """Changes with the password, which so ends the logins made with the old one."""
+        """Return the password's fingerprint, so that a password change ends existing logins."""
         self._refresh()
         return self._passwords.mark(user) if user else ""
 
     def _refresh(self) -> None:
-        """Read the password file again when it is another."""
+        """Reload the password file if it changed."""
         try:
             stat = self._passwords.path.stat()
             at = stat.st_mtime_ns, stat.st_ino
@@ -174,10 +173,9 @@ class Access:
 
 
 def is_near(request: Request) -> bool:
-    """Whether a browser on this machine asks by itself, over a loopback listener.
+    """Return whether the request comes directly from a local browser over a loopback listener.
 
-    A proxy's request comes from here too, but for somebody else; and a page of another site may give its own name the
-    address 127.0.0.1, which the Host header tells.
+    Excludes proxied requests, and DNS rebinding, which the Host header reveals.
     """
     server = request.scope.get("server") or ("", 0)
     if not is_loopback(address_of(request)) or not is_loopback(str(server[0])):
@@ -190,5 +188,4 @@ def is_near(request: Request) -> bool:
 
 
 def address_of(request: Request) -> str:
-    """Of the peer."""
     return request.client.host if request.client is not None else ""

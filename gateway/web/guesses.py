@@ -1,4 +1,7 @@
-"""Wrong logins of an address: after a few it is refused unheard for a while."""
+"""Lock an address out of the web UI and the remote API after repeated failed logins.
+
+MQTT logins use a rate limit instead (net/throttle.py), because devices retry unattended and may share an address.
+"""
 
 from collections import OrderedDict
 from collections.abc import Callable
@@ -7,13 +10,13 @@ from typing import Final, final
 from gateway.auth.passwords import NAME_CHARS_MAX
 from gateway.net.throttle import network_of
 
-FAILURES_MAX: Final = 5  # of an address, before it is refused unheard
-FAILURES_S: Final = 300.0  # for so long
+FAILURES_MAX: Final = 5  # per address
+FAILURES_S: Final = 300.0  # duration of the lockout
 ADDRESSES_MAX: Final = 1000
 
 
 class BusyError(Exception):
-    """Too many failures from this address, or too many logins at a time; ``wait_s``: when to come again."""
+    """Too many failed or concurrent logins; retry after ``wait_s``."""
 
     def __init__(self, wait_s: int) -> None:
         super().__init__(f"too many logins, try again in {wait_s} s")
@@ -22,14 +25,14 @@ class BusyError(Exception):
 
 @final
 class Guesses:
-    """``clock`` gives seconds and only goes forward."""
+    """``clock`` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._failures: OrderedDict[str, list[tuple[str, float]]] = OrderedDict()  # address -> (user, expiry)
 
     def check(self, address: str) -> None:
-        """Raises BusyError where this address has to wait."""
+        """Raise BusyError if the address is locked out."""
         failures = self._current(address)
         if len(failures) >= FAILURES_MAX:
             raise BusyError(int(failures[-1][1] - self._clock()) + 1)

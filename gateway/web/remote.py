@@ -1,7 +1,7 @@
-"""POST /api/control: what the control socket answers on this machine, for commands of other machines with a token.
+"""POST /api/control: the control socket's commands for remote callers with a bearer token, over HTTPS only.
 
-Only over HTTPS, since the token is all that it takes. Questions are for every token, changes for an operator's; what
-needs a connection of its own, or the files of this machine, is not offered.
+Any token may query; changes need the operator role. Commands that need their own connection or local files are not
+available.
 """
 
 import asyncio
@@ -30,13 +30,13 @@ CHANGES: Final = frozenset(
     {"remove", "reassign", "discard", "uplink_pause", "uplink_resume", "sparkplug_rebirth", "reload", "config"}
 )
 BYTES_MAX: Final = 65_536  # of a request
-REQUEST_S: Final = 10.0  # for all of it
+REQUEST_S: Final = 10.0  # for the whole request
 BEARER: Final = {"www-authenticate": 'Bearer realm="forebay"'}
 
 
 @final
 class Remote:
-    """The handler. ``clock`` gives seconds and only goes forward."""
+    """The request handler. ``clock`` returns monotonic seconds."""
 
     def __init__(self, site: Site, tokens: Tokens, clock: Callable[[], float] = time.monotonic) -> None:
         self._site = site
@@ -46,9 +46,9 @@ class Remote:
             site.log.warning(line)
 
     async def control(self, request: Request) -> Response:
-        """The answer to one command: its result with 200, or an error for people."""
+        """Run one command, and respond with its result (200) or an error message."""
         if request.url.scheme != "https":
-            return _no(403, "only over HTTPS: a token must not be read on its way")
+            return _no(403, "HTTPS is required to protect the token")
         address = address_of(request)
         try:
             self._guesses.check(address)
@@ -57,13 +57,15 @@ class Remote:
         holder = self._holder(request)
         if holder is None:
             self._guesses.wrong(address)
-            self._site.log.noise("remote control", f"{address} came for the control without a valid token", "warning")
-            return _no(401, "the token is not known here, or was revoked", BEARER)
+            self._site.log.noise(
+                "remote control", f"{address} requested remote control without a valid token", "warning"
+            )
+            return _no(401, "the token is unknown or was revoked", BEARER)
         try:
             async with asyncio.timeout(REQUEST_S):
                 command = await _read(request)
         except TimeoutError:
-            return _no(408, "the request takes too long")
+            return _no(408, "the request timed out")
         if command is None:
             return _no(400, f"expected a JSON object with a command, of at most {BYTES_MAX} bytes")
         return await self._answer(command, holder, address)
@@ -78,9 +80,9 @@ class Remote:
     async def _answer(self, command: dict[str, Any], holder: Holder, address: str) -> Response:
         name = command.get("cmd")
         if not isinstance(name, str) or name not in QUESTIONS | CHANGES:
-            return _no(404, f"{name}: not offered over HTTPS")
+            return _no(404, f"{name}: not available over HTTPS")
         if name in CHANGES and holder.role != OPERATOR:
-            return _no(403, f"the token {holder.name} is {holder.role}: {name} needs one of an {OPERATOR}")
+            return _no(403, f"the token {holder.name} is {holder.role}: {name} requires the {OPERATOR} role")
         ask: Callable[[dict[str, Any]], Awaitable[Any]] = self._site.control.ask
         if name == "config":
             ask = self._config
@@ -99,7 +101,7 @@ class Remote:
         return JSONResponse({"result": result})
 
     async def _config(self, command: dict[str, Any]) -> Any:
-        """Settings changed in the file and in the broker; null as a value takes one out."""
+        """Change settings in the file and in the broker. A null value removes a setting."""
         path, wanted = self._site.settings.sources.config, command.get("set")
         if path is None:
             raise RefusedError("the broker was started without a settings file: forebay run --config FILE")

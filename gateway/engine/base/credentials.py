@@ -1,4 +1,4 @@
-"""What proves to the servers of an engine who this gateway is, as its files are now."""
+"""Load the credentials for an engine's servers."""
 
 import base64
 import binascii
@@ -18,7 +18,7 @@ _SUM_BYTES: Final = 2
 
 
 class Login(NamedTuple):
-    """``token`` and ``sign``: of a .creds file; a challenge is answered with its signature, base64."""
+    """``token`` and ``sign`` come from a .creds file; ``sign`` returns the base64 signature of a challenge."""
 
     user: str = ""
     password: str = ""
@@ -30,7 +30,7 @@ class Login(NamedTuple):
 @final
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Files:
-    """Called for each connection, so that what was renewed counts from the next one on."""
+    """Reads the files for each connection, so that renewed credentials take effect."""
 
     user: str = ""
     password: Path | None = None
@@ -59,7 +59,7 @@ class Files:
 
 @contextmanager
 def _named(key: str, path: Path | None) -> Iterator[Path | None]:
-    """What is wrong with a file, with its setting."""
+    """Add the setting's name to file errors."""
     try:
         yield path
     except UnicodeDecodeError as e:
@@ -69,7 +69,7 @@ def _named(key: str, path: Path | None) -> Iterator[Path | None]:
 
 
 def _credentials(text: str) -> tuple[str, Callable[[str], bytes]]:
-    """The token in a .creds file of NATS, and what signs by its seed (an Ed25519 key). Raises ValueError."""
+    """Return the token of a NATS .creds file, and a signer for its Ed25519 seed. Raises ValueError."""
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
     token = _between(text, "NATS USER JWT")
@@ -79,7 +79,7 @@ def _credentials(text: str) -> tuple[str, Callable[[str], bytes]]:
     except binascii.Error:
         raw = b""
     if len(raw) != _PREFIX_BYTES + _SEED_BYTES + _SUM_BYTES:
-        raise ValueError("its seed is none: expected a .creds file of NATS")
+        raise ValueError("invalid seed: expected a NATS .creds file")
     key = Ed25519PrivateKey.from_private_bytes(raw[_PREFIX_BYTES:-_SUM_BYTES])
     return token, lambda challenge: base64.b64encode(key.sign(challenge.encode()))
 
@@ -87,5 +87,5 @@ def _credentials(text: str) -> tuple[str, Callable[[str], bytes]]:
 def _between(text: str, name: str) -> str:
     found = re.search(rf"-BEGIN {name}-+\s+(\S+)\s+-+END ", text)
     if found is None:
-        raise ValueError(f"no {name} in it: expected a .creds file of NATS")
+        raise ValueError(f"{name} is missing: expected a NATS .creds file")
     return found[1]

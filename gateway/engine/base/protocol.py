@@ -1,8 +1,7 @@
-"""What an engine that keeps the log of the APPLICATIONs can do (docs/engines.md).
+"""The interface of an external log for APPLICATION sessions.
 
-With ``application_log.engine = "sqlite"`` there is none: the log is the one in the store here, and these verbs are the
-core's own (append: a commit; read: a read ahead; ack: a cursor; trim: a segment that nobody needs).
-All methods run on the event loop; only the driver calls them.
+With ``application_log.engine = "sqlite"`` there is no engine: the core appends by commit, reads ahead, moves cursors
+and deletes segments itself. Only the driver calls these methods, on the event loop.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,15 +11,15 @@ from gateway.core.base.topics import matches
 
 
 class EngineError(Exception):
-    """One line for an operator."""
+    """An engine failure, with a one-line message for the operator."""
 
 
 class EngineDown(EngineError):
-    """Not now: connect() and try again."""
+    """A temporary failure: call connect() and retry."""
 
 
 class EngineRefused(EngineError):
-    """Not before somebody changes something: version, rights, settings."""
+    """A failure that needs an operator: version, permissions or settings."""
 
 
 class CursorTaken(EngineError):
@@ -28,94 +27,93 @@ class CursorTaken(EngineError):
 
 
 class Record(NamedTuple):
-    """What is kept of a PUBLISH."""
+    """The stored form of a PUBLISH."""
 
     topic: str
     payload: bytes
     qos: int  # 0 or 1
     retain: bool  # it was published with RETAIN
-    props: bytes  # the encoded properties of MQTT 5 that go along, without their length
+    props: bytes  # encoded MQTT 5 properties to forward, without the length prefix
     expires_ms: int  # UTC, 0 = never
 
 
 class Entry(NamedTuple):
-    """A record as a cursor has it; positions grow along the cursor."""
+    """A record with its position, which increases along the cursor."""
 
     position: int
     record: Record
 
 
 class Cursor(Protocol):
-    """One application's place in the log: each message is settled by itself."""
+    """One application's position in the log. Messages are acknowledged individually."""
 
     @property
     def before(self) -> Sequence[str]:
-        """Filters that it had before it was opened; what they match is kept until narrow()."""
+        """The filters from before it was opened. They apply until narrow()."""
 
     async def read(self, most: int, wait_s: float) -> list[Entry]:
-        """At most about so many, in order; none twice. What no filter matches may be among them.
+        """Read up to about the given number of entries, in order and without duplicates; [] on timeout.
 
-        [] when nothing came in that time. Raises EngineDown and CursorTaken.
+        Some may match no filter. Raises EngineDown and CursorTaken.
         """
 
     def ack(self, position: int) -> None:
-        """It is settled; in any order."""
+        """Acknowledge an entry, in any order."""
 
     async def committed(self) -> None:
-        """All that was settled before this call is kept as such by the engine. Raises EngineDown."""
+        """Wait until the engine has persisted all earlier acknowledgements. Raises EngineDown."""
 
     async def narrow(self, filters: Sequence[str]) -> None:
-        """Its filters are these from now on; what is appended after the call is matched by them."""
+        """Set the filters for records appended after this call."""
 
     async def resume(self) -> None:
-        """After EngineDown and connect(): read() goes on behind what it has given. Raises EngineDown, CursorTaken."""
+        """Continue after the last entry read, following a reconnect. Raises EngineDown, CursorTaken."""
 
     async def lag(self) -> int:
         """Messages that were not read yet."""
 
     async def close(self) -> None:
-        """Nobody reads any more here; what is not settled comes again to whoever opens it."""
+        """Stop reading. The next reader gets the unacknowledged entries again."""
 
 
 class Engine(Protocol):
-    """A log beyond this machine."""
+    """An external message log."""
 
     @property
     def name(self) -> str:
-        """As in the settings."""
+        """The name used in the settings."""
 
     @property
     def largest(self) -> int:
-        """Bytes of a payload that it takes, 0 = any; known after connect()."""
+        """The maximum payload size in bytes, 0 = unlimited. Known after connect()."""
 
     async def connect(self) -> None:
-        """Everything is checked and made that is needed. Raises EngineDown and EngineRefused."""
+        """Connect, check the server and create missing resources. Raises EngineDown and EngineRefused."""
 
     async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
-        """Keep these, in this order; when it returns each is where the engine's promise puts it.
+        """Store the records in order, with the engine's durability guarantee.
 
-        ``number`` is that of the first one; a record that is given again has the same. ``kept(n)``: the first n are
-        kept. Raises EngineDown; then the others are given again after connect(), from the first that is not kept on,
-        and nothing behind a record that is not kept has been.
+        ``number`` identifies the first record and stays the same on retry. ``kept(n)`` reports that the first n are
+        stored. Raises EngineDown; the caller then reconnects and retries the rest. No record is stored after a gap.
         """
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
-        """It has a place in the log from now on, if it had none; nobody reads yet."""
+        """Create the application's position in the log if it has none, without reading."""
 
     async def open(self, application: str, filters: Sequence[str], earliest: bool, fresh: bool) -> Cursor:
-        """Where it stood, whoever read it, else at the end or at the ``earliest``; ``fresh``: wherever it stood."""
+        """Open at the saved position. Without one, or with ``fresh``, start at the end or the ``earliest`` record."""
 
     async def forget(self, application: str, wherever: bool) -> None:
-        """Its session has ended: the place that was made here goes, or every one (``wherever``)."""
+        """Delete an ended session's position: this gateway's, or with ``wherever`` those of all gateways."""
 
     async def trim(self) -> None:
-        """What every application has is deleted."""
+        """Delete the records that all applications have acknowledged."""
 
     async def stats(self) -> dict[str, Any]:
-        """For ``forebay status``: messages, bytes, and what else it can tell."""
+        """Return message and byte counts, and engine-specific figures, for ``forebay status``."""
 
     async def close(self) -> None:
-        """The connection ends; nothing raises."""
+        """Disconnect. Never raises."""
 
 
 def wanted(filters: Sequence[str], topic: str) -> bool:

@@ -1,4 +1,4 @@
-"""One application's place in its topic: at most a pack is read and not committed."""
+"""One application's Kafka cursor. At most ``pack`` records are read but uncommitted."""
 
 import asyncio
 import contextlib
@@ -20,16 +20,16 @@ log: Final = logging.getLogger(__name__)
 
 @final
 class Given:
-    """What was read and is not committed, in order; positions are counted, offsets are Kafka's."""
+    """Uncommitted records in read order. Positions are local counters; offsets are Kafka's."""
 
     def __init__(self, base: int) -> None:
         self.base = base  # position of the first
         self._offsets: deque[int] = deque()
         self._settled: deque[bool] = deque()
-        self.end = -1  # offset behind all that is settled in a row, -1 = nothing new
+        self.end = -1  # offset after the acknowledged prefix, -1 = unchanged
 
     def add(self, offset: int) -> int:
-        """Its position."""
+        """Add a record and return its position."""
         self._offsets.append(offset)
         self._settled.append(False)
         return self.base + len(self._offsets) - 1
@@ -50,24 +50,24 @@ class Given:
 
 @final
 class Place:
-    """What is known of an application, read or not."""
+    """An application's state, with or without an open cursor."""
 
     def __init__(self, application: str, lane: Lane) -> None:
         self.application = application
         self.lane = lane
         self.filters: tuple[str, ...] = ()
-        self.ready = False  # its topic is there, and its group's offset where it is to begin
-        self.fresh = False  # it is to begin behind what is in the topic
-        self.position = 1  # the next of its cursors: one never settles what another has read
+        self.ready = False  # its topic and its group's initial offset exist
+        self.fresh = False  # start at the end of the topic
+        self.position = 1  # continues across cursors, so that one cannot acknowledge another's records
         self.committed = -1  # offset of its group, -1 = not known
-        self.committed_s = 0.0  # loop's time then
-        self.lost = 0  # records that fell off unread
+        self.committed_s = 0.0  # loop time of that commit
+        self.lost = 0  # unread records deleted by retention
 
 
 @final
 class KafkaCursor:
     def __init__(self, place: Place, options: KafkaOptions, narrowed: Callable[[Sequence[str]], None]) -> None:
-        """``narrowed`` is told other filters."""
+        """``narrowed`` is called when the filters change."""
         self._place = place
         self._options = options
         self._narrowed = narrowed
@@ -75,8 +75,8 @@ class KafkaCursor:
         self._consumer: AIOKafkaConsumer | None = None
         self._given = Given(place.position)
         self._committed = 0  # offset
-        self._next = -1  # offset behind what was read, -1 = not known
-        self._told = asyncio.Event()  # something was settled
+        self._next = -1  # next offset to read, -1 = unknown
+        self._told = asyncio.Event()  # set on each acknowledgement
         self._writing = asyncio.Lock()
 
     @property
@@ -84,14 +84,14 @@ class KafkaCursor:
         return ()
 
     async def open(self) -> None:
-        """Where the group stood, which is known to Kafka. Raises EngineDown."""
+        """Start at the group's committed offset. Raises EngineDown."""
         consumer = self._consumer = await consumer_of(self._place.application, self._options)
         partition = self._partition
         try:
             async with asyncio.timeout(self._options.timeout_s):
                 if self._next < 0:
                     found = await consumer.committed(partition)
-                    if found is None:  # Kafka forgets groups that are silent for a week: what was read comes again
+                    if found is None:  # Kafka expires groups after an idle week; records are then redelivered
                         found = (await consumer.beginning_offsets([partition]))[partition]
                     self._committed = self._next = found
                 consumer.seek(partition, self._next)
@@ -125,7 +125,9 @@ class KafkaCursor:
             self._place.position = position + 1
             mine = unpack(record.key, record.value, record.headers)
             if mine is None:
-                log.warning("topic %s, offset %d: not a gateway's record: passed over", record.topic, record.offset)
+                log.warning(
+                    "topic %s, offset %d: skipped a record that Forebay did not write", record.topic, record.offset
+                )
                 self._given.settle(position)
             else:
                 entries.append(Entry(position, mine))
@@ -139,10 +141,14 @@ class KafkaCursor:
         return self._options.pack - uncommitted
 
     def _look(self, offset: int) -> None:
-        """Retention takes the oldest whether they were read or not; a topic made anew begins at 0."""
+        """Detect records deleted by retention, and a recreated topic, whose offsets restart at 0."""
         if 0 <= self._next < offset:
             self._place.lost += offset - self._next
-            log.warning("topic %s: %d messages fell off unread", self._partition.topic, offset - self._next)
+            log.warning(
+                "topic %s: retention limit reached: %d messages fell off unread",
+                self._partition.topic,
+                offset - self._next,
+            )
         self._next = offset + 1
 
     def ack(self, position: int) -> None:
@@ -150,7 +156,6 @@ class KafkaCursor:
         self._told.set()
 
     async def committed(self) -> None:
-        """See Cursor."""
         async with self._writing:
             end, consumer = self._given.end, self._consumer
             if end < 0 or consumer is None:
@@ -170,7 +175,6 @@ class KafkaCursor:
         self._narrowed(filters)
 
     async def resume(self) -> None:
-        """See Cursor."""
         await self._leave()
         await self.open()
 
@@ -191,7 +195,7 @@ class KafkaCursor:
 
 
 async def consumer_of(application: str, options: KafkaOptions) -> AIOKafkaConsumer:
-    """In its group, with its topic and no other member. Raises EngineDown."""
+    """Start the only consumer of an application's group. Raises EngineDown."""
     consumer = AIOKafkaConsumer(**options.link(), **options.reading(application))
     consumer.assign([TopicPartition(options.topic(application), 0)])
     try:
@@ -204,7 +208,7 @@ async def consumer_of(application: str, options: KafkaOptions) -> AIOKafkaConsum
 
 
 async def stop(consumer: AIOKafkaConsumer) -> None:
-    """Without waiting for a cluster that is not there."""
+    """Stop without waiting for an unreachable cluster."""
     with contextlib.suppress(KafkaError, OSError, TimeoutError):
         async with asyncio.timeout(2):
             await consumer.stop()

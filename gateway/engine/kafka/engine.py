@@ -1,6 +1,6 @@
-"""The log of the APPLICATIONs on Kafka, or what speaks its protocol, as TBMQ has it: a topic and a group for each.
+"""The Kafka engine: one topic and one consumer group per APPLICATION, as in TBMQ.
 
-An application's topic has one partition, and in it what its subscriptions asked for when it was appended.
+Each topic has one partition, with the messages that matched the application's subscriptions when they were appended.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from gateway.engine.kafka.consumer import KafkaCursor, Place
 from gateway.engine.kafka.options import KafkaOptions
 from gateway.engine.kafka.producer import Numbered, Writer
 
-CHUNK: Final = 256  # records on their way at a time: so many more come twice when the gateway dies
+CHUNK: Final = 256  # records inflight; a crash can duplicate this many more
 CHUNK_BYTES: Final = 1_048_576
 REMIND_S: Final = 43_200.0
 ROUTES_MAX: Final = 10_000
@@ -22,12 +22,12 @@ ROUTES_MAX: Final = 10_000
 
 @final
 class KafkaEngine:
-    """One gateway alone: what another appends or reads under the same prefix is not looked for."""
+    """Assumes that no other gateway uses the same prefix."""
 
     name: Final = "kafka"
 
     def __init__(self, options: KafkaOptions) -> None:
-        logging.getLogger("aiokafka").setLevel(logging.CRITICAL)  # it tells each try; what matters comes as an error
+        logging.getLogger("aiokafka").setLevel(logging.CRITICAL)  # it logs every retry; real failures raise
         self._options = options
         self._writer = Writer(options)
         self._places: dict[str, Place] = {}
@@ -60,7 +60,7 @@ class KafkaEngine:
             kept(done)
 
     async def _put(self, lanes: dict[Place, list[Numbered]]) -> None:
-        """Side by side; all have ended when one has failed."""
+        """Write to the topics concurrently. On failure, all writes have ended before this raises."""
         puts = [self._writer.put(place.lane, numbered) for place, numbered in lanes.items()]
         failed = [e for e in await asyncio.gather(*puts, return_exceptions=True) if isinstance(e, BaseException)]
         if failed:
@@ -76,7 +76,7 @@ class KafkaEngine:
         return found
 
     async def _prepare(self, places: Sequence[Place]) -> None:
-        """Their topics are there, and their groups stand where they begin. Raises EngineDown and EngineRefused."""
+        """Create missing topics and initial group offsets. Raises EngineDown and EngineRefused."""
         if all(place.ready for place in places):
             return
         async with self._making:
@@ -125,10 +125,10 @@ class KafkaEngine:
         async with self._making:
             await topics.delete(self._options, self._options.topic(application))
 
-    # what is told
+    # status
 
     async def trim(self) -> None:
-        """Retention is the topics' own; here it is seen to that Kafka does not forget where a silent reader stood."""
+        """Keep the offsets of idle groups from expiring. Kafka applies retention itself."""
         now = asyncio.get_running_loop().time()
         for place in list(self._places.values()):
             if place.ready and place.committed >= 0 and now - place.committed_s > REMIND_S:

@@ -1,4 +1,4 @@
-"""How Kafka is reached, and what is asked of its topics."""
+"""Kafka connection options, topic settings and names."""
 
 import dataclasses
 import hashlib
@@ -9,14 +9,14 @@ from typing import Any, Final, final
 from gateway.engine.base.credentials import Login
 
 _BATCH_BYTES: Final = 524_288
-_ROOM_BYTES: Final = 65_536  # more than a record adds to a packet
-_LEAST_BYTES: Final = 1_048_588  # of a record, what Kafka takes unless told otherwise
+_ROOM_BYTES: Final = 65_536  # upper bound of a record's overhead
+_LEAST_BYTES: Final = 1_048_588  # Kafka's default maximum record size
 
 
 @final
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class KafkaOptions:
-    """``retention_ms`` and ``retention_bytes`` are of a topic, -1 = for ever; ``replication`` 0 = the cluster's own."""
+    """Retention is per topic, -1 = unlimited. ``replication`` 0 uses the cluster's default."""
 
     servers: list[str]
     prefix: str = ""
@@ -40,7 +40,7 @@ class KafkaOptions:
         return max(_LEAST_BYTES, self.packet_bytes + _ROOM_BYTES)
 
     def link(self) -> dict[str, Any]:
-        """What all clients of aiokafka are told. Raises EngineRefused."""
+        """Return the options common to all aiokafka clients. Raises EngineRefused."""
         login = self.login()
         secure = login.tls is not None
         protocol = ("SASL_SSL" if secure else "SASL_PLAINTEXT") if login.user else ("SSL" if secure else "PLAINTEXT")
@@ -58,7 +58,7 @@ class KafkaOptions:
         return out
 
     def writing(self) -> dict[str, Any]:
-        """What a producer is told besides: one order for each topic, no record twice, kept by all replicas in sync."""
+        """Return the producer options: ordered, idempotent and acknowledged by all in-sync replicas."""
         return {
             "acks": "all",
             "enable_idempotence": True,
@@ -68,7 +68,7 @@ class KafkaOptions:
         }
 
     def reading(self, application: str) -> dict[str, Any]:
-        """What a consumer is told besides."""
+        """Return the consumer options."""
         return {
             "group_id": self.group(application),
             "enable_auto_commit": False,
@@ -78,7 +78,7 @@ class KafkaOptions:
         }
 
     def topic_settings(self) -> dict[str, str]:
-        """Of a topic that is made here; retention as in the settings of the application log."""
+        """Return the configuration for new topics."""
         return {
             "retention.ms": str(self.retention_ms),
             "retention.bytes": str(self.retention_bytes),
@@ -95,9 +95,9 @@ _BYTES_MAX: Final = 249  # of a topic's name
 
 
 def topic_of(client_id: str, prefix: str = "") -> str:
-    """The topic: letters and digits as they are, any other client id as the SHA-256 of its UTF-8, in hex.
+    """Name the topic after an alphanumeric client ID, or else after its SHA-256 in hex.
 
-    So is one that would make the name longer than Kafka takes, where TBMQ fails.
+    IDs that would exceed Kafka's name limit are hashed too; TBMQ fails on those.
     """
     name = client_id if _PLAIN.fullmatch(client_id) else _hash(client_id)
     topic = prefix + _TOPIC + name
@@ -105,7 +105,7 @@ def topic_of(client_id: str, prefix: str = "") -> str:
 
 
 def group_of(client_id: str, prefix: str = "") -> str:
-    """The consumer group, which has no illegal characters: the client id as it is."""
+    """Name the consumer group. Kafka allows any characters here, so the client ID is unchanged."""
     return prefix + _GROUP + client_id
 
 

@@ -1,7 +1,7 @@
-"""Records go to Kafka: each topic gets its own in order, a batch at a time, and is never given one twice.
+"""Write records to Kafka in order, one batch per topic at a time, without duplicates.
 
-The producer is idempotent and tries for as long as it takes, so a batch that got no answer is not sent anew but waited
-for by who comes next: Kafka may be killed and started again without a record lost or doubled.
+The producer is idempotent and retries indefinitely. After a timeout, the next call waits for the pending batch instead
+of resending it, so a Kafka restart neither loses nor duplicates records.
 """
 
 import asyncio
@@ -22,14 +22,14 @@ from gateway.engine.base.protocol import EngineDown, EngineRefused, Record
 from gateway.engine.kafka.options import KafkaOptions
 from gateway.engine.kafka.record import pack
 
-ANEW: Final = 10  # looks at a cluster that does not answer before all of its addresses are tried again
+ANEW: Final = 10  # failed checks before all bootstrap addresses are tried again
 STOP_S: Final = 2.0
 
 Numbered = tuple[int, Record]
 
 
 class Pending(NamedTuple):
-    """A batch on its way, of so many records; ``last`` is the number of the last."""
+    """An inflight batch; ``last`` is the number of its last record."""
 
     sent: "asyncio.Future[object]"
     last: int
@@ -42,8 +42,8 @@ class Lane:
 
     def __init__(self, topic: str) -> None:
         self.topic = topic
-        self.last = 0  # number of the last record that it has
-        self.end = -1  # offset behind that, -1 = not known
+        self.last = 0  # number of the last stored record
+        self.end = -1  # the offset after it, -1 = unknown
         self.pending: Pending | None = None
 
 
@@ -56,7 +56,7 @@ class Writer:
         self._producer: AIOKafkaProducer | None = None
         self._lanes: list[Lane] = []
         self._unanswered = 0
-        self._stuck = False  # it tries for ever to send to a topic that is no more
+        self._stuck = False  # retrying forever on a deleted topic
 
     def lane(self, topic: str) -> Lane:
         lane = Lane(topic)
@@ -64,18 +64,18 @@ class Writer:
         return lane
 
     def drop(self, lane: Lane) -> None:
-        """Nothing more goes there."""
+        """Stop writing to the topic."""
         if lane in self._lanes:
             self._lanes.remove(lane)
         if lane.pending is not None and not lane.pending.sent.done():
             self._stuck = True
 
     def servers(self) -> int:
-        """How many the cluster has, as far as is known."""
+        """Return the number of known Kafka brokers."""
         return 0 if self._producer is None else len(self._producer.client.cluster.brokers())
 
     async def connect(self) -> None:
-        """The cluster answers. Raises EngineDown and EngineRefused."""
+        """Check that the cluster responds. Raises EngineDown and EngineRefused."""
         producer = self._producer
         if producer is not None and (self._stuck or producer._sender is None or producer._sender.sender_task.done()):
             await self._discard()
@@ -104,7 +104,7 @@ class Writer:
         self._unanswered = 0
 
     async def _discard(self) -> None:
-        """What is on its way may still arrive, and is given again: only here a record can come twice."""
+        """Discard the producer. Its inflight records may still arrive: the only source of duplicates here."""
         producer, self._producer = self._producer, None
         self._unanswered, self._stuck = 0, False
         for lane in self._lanes:
@@ -113,7 +113,7 @@ class Writer:
             await stop(producer)
 
     async def put(self, lane: Lane, records: Sequence[Numbered]) -> None:
-        """All of these are kept when it returns. Raises EngineDown and EngineRefused; then some may be."""
+        """Store all records. Raises EngineDown or EngineRefused, possibly after storing some."""
         try:
             async with asyncio.timeout(self._options.timeout_s):
                 await self._put(lane, records)
@@ -141,7 +141,7 @@ class Writer:
     async def _send(self, lane: Lane, records: Sequence[Numbered]) -> None:
         producer = self._producer
         if producer is None or self._stuck:
-            raise EngineDown("the producer has to begin anew")
+            raise EngineDown("the producer must restart")
         batch = producer.create_batch()
         last = 0
         for number, record in records:
@@ -158,13 +158,13 @@ class Writer:
 
 
 def _heard(sent: "asyncio.Future[object]") -> None:
-    """Nobody may wait for it any more when it fails."""
+    """Retrieve the exception of a future that may have no waiter left."""
     if not sent.cancelled():
         sent.exception()
 
 
 async def stop(producer: AIOKafkaProducer) -> None:
-    """At once: left alone it would wait until the cluster is back."""
+    """Stop immediately; a normal stop would wait for the cluster to return."""
     task = asyncio.ensure_future(producer.stop())
     await asyncio.wait([task], timeout=STOP_S)
     if not task.done():
@@ -178,7 +178,7 @@ async def stop(producer: AIOKafkaProducer) -> None:
 
 
 def fault(error: Exception, what: str) -> EngineDown | EngineRefused:
-    """What it means for who wants to go on."""
+    """Classify a Kafka error as temporary or permanent."""
     text = f"{what}: {str(error) or type(error).__name__}"
     if isinstance(error, MessageSizeTooLargeError | RecordListTooLargeError):
         return EngineRefused(f"{text}; its max.message.bytes must be raised")

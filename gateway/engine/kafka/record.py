@@ -1,7 +1,7 @@
-"""A record of the log as Kafka has it.
+"""The Kafka record format.
 
-The key is the MQTT topic and the value the payload, as they are, so that any consumer can read them; what else there
-is of a PUBLISH is packed in the header ``mqtt``: flags, the expiry in UTC ms where it has one, and its properties.
+The key is the MQTT topic and the value is the payload, so any consumer can read them. The ``mqtt`` header holds the
+flags, the optional expiry in UTC ms, and the properties.
 """
 
 from collections.abc import Sequence

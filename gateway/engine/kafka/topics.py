@@ -1,4 +1,4 @@
-"""The topics of applications, and where their groups begin."""
+"""Manage the applications' Kafka topics and group offsets."""
 
 import asyncio
 import contextlib
@@ -45,7 +45,7 @@ async def _asking(options: KafkaOptions) -> AsyncIterator[AIOKafkaAdminClient]:
 
 
 async def make(options: KafkaOptions, topics: Sequence[str]) -> None:
-    """One partition each, for one order; those that are there stay. Raises EngineDown and EngineRefused."""
+    """Create missing topics, with one partition each to preserve order. Raises EngineDown and EngineRefused."""
     settings = options.topic_settings()
     wanted = [
         NewTopic(topic, 1, options.replication or -1, {} if not options.replication else None, settings)
@@ -56,12 +56,12 @@ async def make(options: KafkaOptions, topics: Sequence[str]) -> None:
     for topic, code, *told in made.topic_errors:
         error = for_code(code)
         if code and error is not TopicAlreadyExistsError:
-            text = f"topic {topic} cannot be made: {(told and told[0]) or error.__name__}"
+            text = f"topic {topic} cannot be created: {(told and told[0]) or error.__name__}"
             raise EngineRefused(text) if issubclass(error, _FOR_GOOD) else EngineDown(text)
 
 
 async def delete(options: KafkaOptions, topic: str) -> None:
-    """With all that is in it; its group's offset goes with it. Raises EngineDown."""
+    """Delete a topic, and with it the group's offset. Raises EngineDown."""
     async with _asking(options) as admin:
         done = await admin.delete_topics([topic])
     for name, code, *_ in done.topic_error_codes:
@@ -71,7 +71,7 @@ async def delete(options: KafkaOptions, topic: str) -> None:
 
 
 async def replicas(options: KafkaOptions, topics: Sequence[str]) -> tuple[int, list[str]]:
-    """How many servers keep the topic that the fewest keep, and those that are away or behind. Raises EngineDown."""
+    """Return the lowest replica count of any topic, and the offline or lagging servers. Raises EngineDown."""
     async with _asking(options) as admin:
         found = await admin.describe_topics(list(topics))
     parts = [part for topic in found for part in topic["partitions"]]
@@ -80,12 +80,12 @@ async def replicas(options: KafkaOptions, topics: Sequence[str]) -> tuple[int, l
 
 
 async def begin(options: KafkaOptions, place: Place) -> None:
-    """Its group goes on behind what is in the topic now. Raises EngineDown."""
+    """Move the group to the end of its topic. Raises EngineDown."""
     await _commit(options, place, -1)
 
 
 async def remind(options: KafkaOptions, place: Place) -> None:
-    """Commit the same once more: Kafka forgets the offset of a group that is silent for long. Raises EngineDown."""
+    """Commit the same offset again, so that Kafka does not expire it. Raises EngineDown."""
     if place.committed >= 0:
         await _commit(options, place, place.committed)
 

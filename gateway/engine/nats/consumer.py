@@ -1,7 +1,7 @@
-"""The consumers of a stream: one for each application, made anew by whoever opens it, and what is read from one.
+"""JetStream consumers: one per application, recreated each time it is opened.
 
-A consumer is called APPLICATION_NUMBER: the highest number is the one that counts, and others are deleted. It begins
-behind the highest message up to which one before it had all acknowledged.
+They are named APPLICATION_NUMBER. The highest number is current and the others are deleted. A new consumer starts after
+the highest acknowledgement floor of its predecessors.
 """
 
 import asyncio
@@ -21,12 +21,12 @@ from nats.aio.subscription import Subscription
 from gateway.engine.base.protocol import CursorTaken, EngineDown, EngineError, EngineRefused, Entry, Record
 from gateway.engine.nats.subjects import cover
 
-PENDING_MAX: Final = 10_000  # of one consumer, given and not acknowledged
-ACK_WAIT_S: Final = 3_600  # what is on its way does not come again by itself: that would be out of order
-BEAT_S: Final = 1.0  # a pull that the server still knows says so
+PENDING_MAX: Final = 10_000  # unacknowledged messages per consumer
+ACK_WAIT_S: Final = 3_600  # long, because automatic redelivery would break the order
+BEAT_S: Final = 1.0  # heartbeat interval of a pull
 PULL_S: Final = 30.0
 SILENCE_S: Final = 3.0
-READ_BYTES: Final = 1_048_576  # of one pull, and at least one message
+READ_BYTES: Final = 1_048_576  # per pull, but at least one message
 
 NO_CONSUMER: Final = 10014
 
@@ -42,19 +42,19 @@ class Consumers:
         self.connection: Connection | None = None
         self.timeout_s = timeout_s
         self.request = request
-        self.identity = identity  # of this gateway: the names that it makes end with it
-        self.epoch = ""  # when the stream was made: positions of another one mean nothing
-        self.rested: dict[str, tuple[str, set[int]]] = {}  # application -> epoch, what it has settled ahead of others
+        self.identity = identity  # this gateway's suffix for consumer names
+        self.epoch = ""  # the stream's creation time; positions are valid within one epoch
+        self.rested: dict[str, tuple[str, set[int]]] = {}  # application -> epoch, out-of-order acks
         self._cursors: dict[NatsCursor, Subscription | None] = {}
 
     def lost(self) -> None:
-        """The connection is gone."""
+        """Handle a lost connection."""
         self.connection = None
         for cursor in self._cursors:
             cursor.wake()
 
     async def enter(self, cursor: "NatsCursor") -> str:
-        """A subject at which its messages may come: a new one with each call, so that those of before are not heard."""
+        """Create a new inbox subject, so that deliveries to earlier ones are ignored."""
         await self.leave(cursor)
         connection = self.connection
         if connection is None:
@@ -90,7 +90,7 @@ class Consumers:
                 return found
 
     async def of(self, application: str) -> list[str]:
-        """Those of one application; the last is the one that counts."""
+        """List an application's consumers, the current one last."""
         start = base(application) + "_"
         return sorted(
             one for one in await self.names() if one.startswith(start) and _NUMBER.fullmatch(one[len(start) :])
@@ -106,9 +106,9 @@ class Consumers:
         raise EngineDown(str(error.get("description")))
 
     async def floors(self) -> list[int]:
-        """Up to where each consumer of the stream, whoever made it, has had all of it acknowledged.
+        """Return the acknowledgement floors of all consumers, including those of other gateways.
 
-        Raises EngineDown when one of them goes meanwhile: another may have taken its place.
+        Raises EngineDown if one disappears meanwhile, because it may have been replaced.
         """
         floors: list[int] = []
         for name in await self.names():
@@ -119,7 +119,7 @@ class Consumers:
         return floors
 
     async def make(self, name: str, application: str, filters: Sequence[str], begin: int, earliest: bool) -> None:
-        """``begin``: the position at which it begins; 0 = where a new one does."""
+        """Create a consumer at position ``begin``; 0 = the default for a new one."""
         config: dict[str, Any] = {
             "durable_name": name,
             "name": name,
@@ -138,7 +138,7 @@ class Consumers:
         await self._create(name, config, "create")
 
     async def change(self, name: str, filters: Sequence[str]) -> None:
-        """Raises EngineDown, too, when it is gone."""
+        """Update a consumer. Raises EngineDown, also if it was deleted."""
         info = await self.info(name)
         if info is None:
             raise EngineDown(f"consumer {name} is gone")
@@ -161,7 +161,7 @@ class Consumers:
             await self.api(f"DELETE.{self.stream}.{name}", {})
 
     def numbered(self, application: str, number: int) -> str:
-        """Two gateways that make the same number at the same time make two names."""
+        """Build a consumer name that is unique even if two gateways pick the same number."""
         return f"{base(application)}_{number:08d}{self.identity}"
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
@@ -179,14 +179,14 @@ _SAFE: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
 
 def base(application: str) -> str:
-    """The part of the names of its consumers that is its own."""
+    """Return the application's prefix for consumer names."""
     if _SAFE.fullmatch(application):
         return application
     return "x_" + hashlib.sha256(application.encode()).hexdigest()[:40]
 
 
 def floor(info: dict[str, Any]) -> int:
-    """The position up to which all was acknowledged, or before which it began."""
+    """Return the position up to which all messages were acknowledged or precede the consumer."""
     acked: int = info["ack_floor"]["stream_seq"]
     begun: int = info["config"].get("opt_start_seq", 0)
     return max(acked, begun - 1)
@@ -202,7 +202,7 @@ def filters_of(info: dict[str, Any]) -> list[str]:
 
 @final
 class NatsCursor:
-    """The protocol ``store.engine.Cursor``."""
+    """Implements ``engine.base.protocol.Cursor``."""
 
     def __init__(
         self,
@@ -222,14 +222,14 @@ class NatsCursor:
         self._record = record
         self._name = ""
         self._inbox = ""
-        self._last = 0  # position of the last that was read
-        self._handed: dict[int, str] = {}  # read and not settled: where to acknowledge it
-        self._done: set[int] = set()  # settled, though one before it may not be
+        self._last = 0  # last position read
+        self._handed: dict[int, str] = {}  # unacknowledged position -> reply subject
+        self._done: set[int] = set()  # acknowledged, possibly out of order
         self._epoch = ""
         self._acks: list[str] = []  # not sent yet
         self._given = 0  # the server's number of the last delivery of this consumer
         self._came: deque[Msg] = deque()
-        self._left = 0  # of the pull under way
+        self._left = 0  # messages left in the current pull
         self._heard = 0.0
         self._event = asyncio.Event()
         self._trouble: EngineError | None = None
@@ -237,7 +237,7 @@ class NatsCursor:
     # opening
 
     async def resume(self) -> None:
-        """A consumer of our own, behind what is settled."""
+        """Create this gateway's consumer after the acknowledged messages."""
         consumers = self._consumers
         await self._drop()
         self._recall()
@@ -268,11 +268,11 @@ class NatsCursor:
         self._inbox = await consumers.enter(self)
 
     def _taken(self) -> CursorTaken:
-        self._trouble = CursorTaken(f"{self._application} reads at another gateway")
+        self._trouble = CursorTaken(f"{self._application} is connected to another gateway")
         return self._trouble
 
     def _recall(self) -> None:
-        """What is known of what it has settled, as long as the stream is the same."""
+        """Restore the known acknowledgements, unless the stream was recreated."""
         consumers = self._consumers
         epoch, ahead = consumers.rested.pop(self._application, ("", set()))
         if not self._fresh and epoch == consumers.epoch:
@@ -284,9 +284,7 @@ class NatsCursor:
         self._epoch = consumers.epoch
 
     async def _drop(self) -> None:
-        """Nothing that was on its way counts; settled ones that the server may not know are acknowledged when they
-        come again.
-        """
+        """Forget inflight messages. Those already acknowledged here are acknowledged again on redelivery."""
         await self._consumers.leave(self)
         self._came.clear()
         self._acks.clear()
@@ -302,7 +300,7 @@ class NatsCursor:
     # reading
 
     async def heard(self, message: Msg) -> None:
-        """Something came to the inbox."""
+        """Handle a message on the inbox."""
         self._heard = asyncio.get_running_loop().time()
         if message.reply.startswith("$JS.ACK."):
             self._came.append(message)
@@ -321,7 +319,7 @@ class NatsCursor:
             self._trouble = EngineDown(f"consumer {self._name} is gone, or has no leader")
 
     def wake(self) -> None:
-        """The connection is gone."""
+        """Wake the reader after a lost connection."""
         self._trouble = EngineDown("the connection was lost")
         self._event.set()
 
@@ -373,8 +371,8 @@ class NatsCursor:
             message = self._came.popleft()
             fields = message.reply.split(".")
             position, given = (int(fields[5]), int(fields[6])) if len(fields) == 9 else (int(fields[7]), int(fields[8]))
-            if given > self._given + 1:  # those between are lost on the way: they must come before this one
-                self._trouble = EngineDown("messages were lost on the way")
+            if given > self._given + 1:  # a sequence gap: the missing messages must be delivered first
+                self._trouble = EngineDown("messages were lost in transit")
                 self._came.clear()
                 break
             self._given = max(self._given, given)
@@ -388,7 +386,7 @@ class NatsCursor:
                 entries.append(Entry(position, self._record(message)))
         return entries
 
-    # settling
+    # acknowledging
 
     def ack(self, position: int) -> None:
         reply = self._handed.pop(position, None)
@@ -409,7 +407,7 @@ class NatsCursor:
                 await connection.publish(reply, b"+ACK")
             await self._consumers.request(acks[-1], b"+ACK", self._consumers.timeout_s)
         except BaseException as e:
-            self._acks[:0] = acks  # twice does no harm
+            self._acks[:0] = acks  # duplicate acks are harmless
             if isinstance(e, OSError | nats.errors.Error):
                 raise EngineDown(str(e)) from e
             raise

@@ -1,7 +1,7 @@
-"""NATS JetStream as the engine: one replicated stream, one durable pull consumer for each application.
+"""The NATS JetStream engine: one replicated stream, and one durable pull consumer per application.
 
-A consumer is made anew, behind what is settled, whenever an application is opened: so what was on its way to another
-gateway comes again at once and in order, and that gateway is told (nats_cursor.py).
+Opening an application recreates its consumer. That notifies the previous gateway, and redelivers its inflight messages
+immediately and in order (see consumer.py).
 """
 
 import asyncio
@@ -25,10 +25,10 @@ from gateway.engine.nats.monitoring import syncs
 from gateway.engine.nats.subjects import is_long, subject, topic
 
 VERSION_MIN: Final = (2, 10)  # several filter subjects for one consumer
-BURST: Final = 512  # records on their way at a time
+BURST: Final = 512  # records inflight
 BURST_BYTES: Final = 1_048_576
-DUPLICATES_S: Final = 30  # for so long the stream knows what it has: what is given again in it is not stored twice
-HEADER_ROOM: Final = 1024  # of what a message may hold, for what is no payload
+DUPLICATES_S: Final = 30  # the stream's deduplication window
+HEADER_ROOM: Final = 1024  # bytes of a message reserved for headers
 META: Final = "Forebay"
 TOPIC: Final = "Forebay-Topic"
 ID: Final = "Nats-Msg-Id"
@@ -42,9 +42,7 @@ CONFLICTS: Final = (WRONG_LAST_ID, IN_PROCESS)
 
 
 class NatsOptions(NamedTuple):
-    """``identity``: eight hexadecimal digits that no other gateway has and this one keeps. ``timeout_s``: how long an
-    answer may take.
-    """
+    """``identity`` is this gateway's unique, persistent ID of eight hex digits. ``timeout_s`` is per request."""
 
     servers: Sequence[str]
     identity: str
@@ -58,7 +56,7 @@ class NatsOptions(NamedTuple):
 
 @final
 class NatsEngine:
-    """The protocol ``store.engine.Engine``. ``lost`` is called when the connection ends by itself."""
+    """Implements ``engine.base.protocol.Engine``. ``lost`` is called when the connection drops."""
 
     name: Final = "nats"
 
@@ -68,7 +66,7 @@ class NatsEngine:
         self._lost = lost
         self._connection: Connection | None = None
         self._consumers = Consumers(options.stream, options.identity, options.timeout_s, self._request)
-        self._run = secrets.token_hex(5)  # of the message ids of this process
+        self._run = secrets.token_hex(5)  # makes message IDs unique to this process
         self._size = BURST
         self._answers: dict[int, dict[str, Any] | None] = {}
         self._all: asyncio.Future[None] | None = None
@@ -98,7 +96,7 @@ class NatsEngine:
             await connection.connect(
                 [server],
                 name="forebay",
-                allow_reconnect=False,  # what was not answered must go again before all that follows
+                allow_reconnect=False,  # unacknowledged records must be resent before later ones
                 max_reconnect_attempts=1,
                 reconnect_time_wait=0,
                 connect_timeout=max(1, int(o.timeout_s)),
@@ -147,7 +145,7 @@ class NatsEngine:
             "description": "Forebay: the log of the applications",
             "subjects": [f"{o.stream}.>"],
             "retention": "limits",
-            "discard": "new",  # full means that nothing new is taken, never that something unread goes
+            "discard": "new",  # a full stream rejects new messages and keeps unread ones
             "storage": "file",
             "num_replicas": o.replicas,
             "max_bytes": o.max_bytes or -1,
@@ -203,7 +201,7 @@ class NatsEngine:
         try:
             answer = await connection.request(what, payload, timeout=timeout_s)
         except nats.errors.NoRespondersError as e:
-            raise EngineDown("JetStream does not answer: it is off there, or has no leader") from e
+            raise EngineDown("JetStream does not answer: it is disabled or has no leader") from e
         except (OSError, TimeoutError, nats.errors.Error) as e:
             raise EngineDown(str(e) or "no answer") from e
         return answer.data
@@ -213,7 +211,7 @@ class NatsEngine:
         answer: dict[str, Any] = json.loads(data)
         return answer
 
-    # what is appended
+    # appending
 
     async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
         done = 0
@@ -222,7 +220,7 @@ class NatsEngine:
             done += n
             if n:
                 kept(done)
-            if conflict:  # another gateway's came between ours: what followed it was not taken
+            if conflict:  # another gateway appended in between, so the rest was rejected
                 self._size = max(1, self._size // 2)
                 if not n:
                     await asyncio.sleep(0.002)
@@ -230,9 +228,9 @@ class NatsEngine:
                 self._size = min(BURST, self._size + 8)
 
     async def _send(self, number: int, records: Sequence[Record]) -> tuple[int, bool]:
-        """One burst: how many of it were taken, from the first on, and whether another gateway's came between them.
+        """Send a burst. Return how many leading records were stored, and whether another gateway interleaved.
 
-        Each but the first is taken only right behind the one before, so that nothing is stored behind a gap.
+        Each record after the first must directly follow its predecessor, so nothing is stored after a gap.
         """
         connection = self._connection
         if connection is None:
@@ -253,7 +251,7 @@ class NatsEngine:
             async with asyncio.timeout(self._options.timeout_s):
                 await waits
         except TimeoutError:
-            pass  # what was answered counts
+            pass  # use the acknowledgements received so far
         except (OSError, nats.errors.Error) as e:
             raise EngineDown(str(e)) from e
         finally:
@@ -300,7 +298,7 @@ class NatsEngine:
             raise EngineDown(f"stream {self._options.stream}: {error.get('description', 'refused')}")
         return self._expected, False
 
-    # who reads
+    # consumers
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
         await self._consumers.declare(application, filters, earliest)
@@ -326,7 +324,7 @@ class NatsEngine:
     # upkeep
 
     async def trim(self) -> None:
-        last: int = (await self._info())["state"]["last_seq"]  # a consumer that comes from now on begins behind it
+        last: int = (await self._info())["state"]["last_seq"]  # later consumers start after this
         floors = await self._consumers.floors()
         if last:
             await self._api(f"STREAM.PURGE.{self._options.stream}", {"seq": min([last, *floors]) + 1})
@@ -353,13 +351,13 @@ class NatsEngine:
 
 
 async def _on_error(error: Exception) -> None:
-    """What the network brings is told as an exception of a call, or as the end of the connection."""
+    """Ignore the callback: network errors also surface as exceptions or as a lost connection."""
     if not isinstance(error, OSError | nats.errors.Error):
         logging.getLogger(__name__).error("nats", exc_info=error)
 
 
 def describe(record: Record) -> str:
-    """What goes along with the payload, for a header; "" = QoS 1 and nothing else."""
+    """Encode a record's metadata as a header value; "" = plain QoS 1."""
     parts: list[str] = []
     if not record.qos:
         parts.append("q=0")
@@ -373,7 +371,7 @@ def describe(record: Record) -> str:
 
 
 def described(topic: str, payload: bytes, text: str) -> Record:
-    """The inverse; what another program has published there has no such header. What cannot be read is left out."""
+    """Decode that header, skipping invalid parts. Messages from other programs do not have it."""
     qos, retain, props, expires_ms = 1, False, b"", 0
     for part in text.split(";") if text else ():
         key, _, value = part.partition("=")

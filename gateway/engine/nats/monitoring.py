@@ -11,7 +11,7 @@ TIMEOUT_S: Final = 2.0
 
 
 async def syncs(addresses: Sequence[str]) -> str:
-    """ "always", "not always" or "unknown": what all that answer have in common, the worst first."""
+    """Return the worst result among the responding servers: "always", "not always" or "unknown"."""
     if not addresses:
         return "unknown"
     found = await asyncio.gather(*(asyncio.to_thread(_ask, address) for address in addresses))

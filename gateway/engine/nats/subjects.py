@@ -5,12 +5,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-# what would mean something in a subject, or end the line that it stands in
+# characters that are special in a subject or would end the protocol line
 _SPECIAL: Final = re.compile(r"[%.*>\x00-\x20\x7f\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff\x80-\x9f]")
 _ESCAPED: Final = re.compile(r"%([0-9A-F]{2,6});")
-_EMPTY: Final = "%"  # a level without a character
-_LONG: Final = "%long"  # in place of the levels of a topic for which a subject has no room
-SUBJECT_BYTES_MAX: Final = 1500  # a line of the protocol has 4096, with another subject, the sizes and a prefix on it
+_EMPTY: Final = "%"  # an empty level
+_LONG: Final = "%long"  # replaces the levels of a topic that is too long
+SUBJECT_BYTES_MAX: Final = 1500  # a 4096-byte protocol line also holds a second subject, sizes and a prefix
 
 
 def token(level: str, first: bool) -> str:
@@ -44,7 +44,7 @@ def subject(prefix: str, topic: str) -> str:
 
 
 def is_long(prefix: str, subject: str) -> bool:
-    """Whether it does not say the topic, which the message then has to say itself."""
+    """Return whether the subject is hashed, so that the message must carry its topic."""
     return subject.startswith(f"{prefix}.{_LONG}.")
 
 
@@ -89,10 +89,7 @@ def join(first: str, second: str) -> str:
 
 
 def cover(prefix: str, filters: Sequence[str]) -> list[str]:
-    """Subjects that match at least what the filters match and of which no two collide; [] for no filters.
-
-    Topics whose subject would be too long are always among them.
-    """
+    """Return non-overlapping subjects that cover the filters and all hashed topics; [] for no filters."""
     if not filters:
         return []
     waiting = [f"{prefix}.{_LONG}.>", *(one for filter in filters for one in of_filter(prefix, filter))]

@@ -1,7 +1,6 @@
-"""The whole gateway in one file: copied while it serves, and checked before it counts.
+"""Create and verify online backups.
 
-The file is a plain tar: ``manifest.json`` first, then the database and the files that belong to it, each with the size
-and SHA-256 that the manifest gives.
+A backup is a plain tar: ``manifest.json`` with each member's size and SHA-256, then the database and related files.
 """
 
 import hashlib
@@ -56,13 +55,13 @@ class Manifest(NamedTuple):
 def take(
     data_dir: Path, files: Mapping[Path, Path], target: Path, version: str, taken: str, progress: Progress
 ) -> Manifest:
-    """Write a backup of ``data_dir``, of a running gateway or of one that rests, and of ``files`` (place -> content).
+    """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
-    What was acknowledged before the call is in it. Raises BackupError; ``target`` is then as it was.
+    Includes everything acknowledged before the call. Raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
     if os.path.lexists(target) and not (target.is_file() and _is_backup(target)):
-        raise BackupError(f"{target}: is there already and no backup, so it is not replaced")
+        raise BackupError(f"{target}: exists and is not a backup; refusing to overwrite it")
     source = data_dir / DATABASE
     if not source.is_file():
         raise BackupError(f"{source}: there is no database to back up")
@@ -96,7 +95,7 @@ def check(file: Path) -> Manifest:
 
 
 def _is_backup(file: Path) -> bool:
-    """Whether it begins like one of ours, of whatever version."""
+    """Return whether the file starts like a backup of any version."""
     try:
         with opened(file):
             return True
@@ -107,7 +106,7 @@ def _is_backup(file: Path) -> bool:
 
 
 def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
-    """One moment of the database, while others write to it; its schema and the oldest that can read it."""
+    """Copy a consistent snapshot, and return its schema and minimum reader versions."""
     try:
         with closing(retrying(lambda: connect_read_only(source))) as origin:
             schema, min_reader = retrying(lambda: versions(origin))
@@ -123,12 +122,12 @@ def _check_version(file: Path, schema: int, min_reader: int) -> None:
     if min_reader > SCHEMA:
         raise VersionError(
             f"{file}: written by a newer version (schema {schema}, readable from schema {min_reader} on;"
-            f" this version knows {SCHEMA})"
+            f" this version supports {SCHEMA})"
         )
 
 
 def verify(file: Path, database: Path) -> None:
-    """That the database is sound."""
+    """Check the database's integrity."""
 
     def quick_check() -> None:
         with closing(sqlite3.connect(database, isolation_level=None)) as connection, reading():
@@ -149,7 +148,7 @@ class _Source(NamedTuple):
 
 
 def _read(file: Path, place: Path) -> _Source:
-    """All of it at once: it is small, and may be another one by the time that a large database is written."""
+    """Read a small file up front, since it may change while the database is copied."""
     return _Source(BytesIO(file.read_bytes()), file.stat().st_mode & 0o777, place)
 
 
@@ -182,7 +181,7 @@ def _entry(name: str, size: int, mode: int = 0o600) -> tarfile.TarInfo:
 
 @contextmanager
 def opened(file: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
-    """The files of a backup, and what they are. Raises BackupError."""
+    """Open a backup and read its manifest. Raises BackupError."""
     try:
         source = file.open("rb")
     except OSError as error:
@@ -191,20 +190,20 @@ def opened(file: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
         with source, tarfile.open(fileobj=source, mode="r:") as tar:
             yield tar, _manifest(file, tar)
     except (tarfile.TarError, ValueError, OverflowError) as error:  # some headers get further than tarfile's checks
-        raise BackupError(f"{file}: no backup, or cut short: {one_line(error)}") from error
+        raise BackupError(f"{file}: not a backup, or truncated: {one_line(error)}") from error
 
 
 def _manifest(file: Path, tar: tarfile.TarFile) -> Manifest:
     first = tar.next()
     if first is None or first.name != _MANIFEST or not first.isreg() or not 0 < first.size <= _MANIFEST_BYTES_MAX:
-        raise BackupError(f"{file}: no backup: it does not begin with a manifest")
+        raise BackupError(f"{file}: not a backup: it does not begin with a manifest")
     content = tar.extractfile(first)
     assert content is not None
     try:
         found: dict[str, Any] = json.loads(content.read())
         forebay, format = str(found["forebay"]), int(found["format"])
         if format != _FORMAT:
-            raise VersionError(f"{file}: a backup of another kind ({format}; this version knows {_FORMAT})")
+            raise VersionError(f"{file}: unsupported backup format ({format}; this version supports {_FORMAT})")
         members = {
             str(name): Member(int(m["bytes"]), str(m["sha256"]), _path(m["path"]))
             for name, m in found["members"].items()
@@ -212,9 +211,9 @@ def _manifest(file: Path, tar: tarfile.TarFile) -> Manifest:
         schema, min_reader = int(found["schema"]), int(found["min_reader"])
         manifest = Manifest(forebay, str(found["taken"]), schema, min_reader, members)
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
-        raise BackupError(f"{file}: no backup: its manifest cannot be read") from error
+        raise BackupError(f"{file}: not a backup: its manifest cannot be read") from error
     if DATABASE not in members:
-        raise BackupError(f"{file}: no backup: it has no database")
+        raise BackupError(f"{file}: not a backup: it has no database")
     _check_version(file, schema, min_reader)
     return manifest
 
@@ -227,20 +226,20 @@ def _path(text: str) -> str:
 
 
 def chunks(file: Path, tar: tarfile.TarFile, name: str, member: Member) -> Iterator[bytes]:
-    """The content of a file in it; BackupError at the end when it is not what the manifest says."""
+    """Yield a member's content. Raises BackupError at the end if it does not match the manifest."""
     try:
         content = tar.extractfile(name)
     except (KeyError, RecursionError):  # not there, or a link to itself
         content = None
     if content is None:
-        raise BackupError(f"{file}: cut short: {name} is missing")
+        raise BackupError(f"{file}: truncated: {name} is missing")
     total, hashed = 0, hashlib.sha256()
     while chunk := content.read(_CHUNK_BYTES):
         total += len(chunk)
         hashed.update(chunk)
         yield chunk
     if total != member.bytes or hashed.hexdigest() != member.sha256:
-        raise BackupError(f"{file}: damaged: {name} is not what was backed up")
+        raise BackupError(f"{file}: damaged: {name} does not match the manifest")
 
 
 def private(path: Path) -> IO[bytes]:
@@ -251,7 +250,7 @@ def private(path: Path) -> IO[bytes]:
 
 @contextmanager
 def removed(*paths: Path) -> Iterator[None]:
-    """These are gone afterwards, whatever happens."""
+    """Delete these files when the block ends."""
     try:
         yield
     finally:

@@ -1,7 +1,7 @@
-"""What waits in the database for one session or shared group, read beside a gateway that serves, or without one.
+"""Read the stored queue of a session or shared group, whether or not the gateway is running.
 
-The database is some milliseconds behind: what its receiver has just acknowledged may still be shown. No transaction
-stays open while the caller handles a message, because that would keep the write-ahead log from being reused.
+The database lags by milliseconds, so a message that was just acknowledged may still appear. No transaction stays open
+while the caller handles a message, because that would keep the write-ahead log from being reused.
 """
 
 import logging
@@ -42,9 +42,9 @@ class Waiting(NamedTuple):
 
 
 def waiting(database: Path, client_id: str, show: Callable[[int], None] = lambda _: None) -> Iterator[Waiting]:
-    """The messages of a session, or of a group by its name "$share/GROUP/FILTER", the oldest first. QueueError.
+    """Yield the messages of a session or of "$share/GROUP/FILTER", oldest first. Raises QueueError.
 
-    ``show`` is told how much of the log was looked at, in per cent.
+    ``show`` receives the progress in percent.
     """
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")

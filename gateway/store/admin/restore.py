@@ -1,7 +1,6 @@
-"""A backup put in place: all of it or, whatever fails on the way, nothing.
+"""Restore a backup completely or not at all.
 
-Each file is written beside its place first. Then one rename swaps it with the old one, so that a kill leaves either of
-them under the name, never none.
+Each file is staged next to its target and renamed over it, so a kill leaves either the old or the new version.
 """
 
 import os
@@ -20,17 +19,17 @@ from gateway.util.files import hand_over
 
 
 def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files: bool = True) -> list[str]:
-    """Put a backup in place, all of it or nothing; what it did, a line each.
+    """Restore a backup, and return one line per action.
 
-    The database goes into ``data_dir``, or to where it was. What is there already stays unless ``replace``, and even
-    then beside the new one, its name ending in ``stamp``. Raises BackupError or, where a gateway serves, StoreError.
+    The database goes to ``data_dir`` or to its original path. Existing files need ``replace``, and are kept with the
+    suffix ``stamp``. Raises BackupError, or StoreError if a gateway is running.
     """
     try:
         with opened(file) as (tar, manifest), ExitStack() as locks:
             places = _places(file, manifest, data_dir, files)
             folder = data_dir or Path(manifest.members[DATABASE].path).parent
             folder.mkdir(parents=True, exist_ok=True)
-            # the other files go to the gateway that it came from, wherever the database goes
+            # the other files return to their original paths, wherever the database goes
             origin = Path(manifest.members[DATABASE].path).parent if files else folder
             for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
                 locks.callback(DirectoryLock(served / "forebay.lock").release)
@@ -42,17 +41,19 @@ def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files:
 
 
 def _places(file: Path, manifest: Manifest, data_dir: Path | None, files: bool) -> dict[str, Path]:
-    """Where each file goes; two that links of folders make one here go there once."""
+    """Map members to target paths, merging those that symlinked directories make identical."""
     places = {name: Path(member.path) for name, member in manifest.members.items() if files or name == DATABASE}
     if data_dir is not None:
         places[DATABASE] = data_dir / DATABASE
-    # what is a link here stays one: others replace the file behind it
+    # preserve symlinks: other programs replace their targets
     places = {name: Path(os.path.realpath(place)) if place.exists() else place for name, place in places.items()}
     names: dict[Path, str] = {}
     for name, place in places.items():
         other = names.setdefault(Path(os.path.realpath(place.parent), place.name), name)
         if manifest.members[other].sha256 != manifest.members[name].sha256:
-            raise BackupError(f"{file}: {places[other]} and {place} are two files in it, and one here")
+            raise BackupError(
+                f"{file}: {places[other]} and {place} are separate files in the backup but the same file here"
+            )
     return {name: places[name] for name in names.values()}
 
 
@@ -62,7 +63,7 @@ def _restore(
     data_dir = places[DATABASE].parent
     for place in () if replace else places.values():
         if os.path.lexists(place):
-            raise BackupError(f"{place}: is there already; --replace puts it aside")
+            raise BackupError(f"{place}: already exists; use --replace to move it aside")
     parts = {name: beside(place, ".restoring") for name, place in places.items()}
     asides = {name: beside(place, f".{stamp}") for name, place in places.items()}
     with removed(*parts.values()), ExitStack() as undo:
@@ -73,7 +74,7 @@ def _restore(
                     out.write(chunk)
                 out.flush()
                 os.fsync(out.fileno())
-            parts[name].chmod(tar.getmember(name).mode)  # others may have to read it, such as the system's authorities
+            parts[name].chmod(tar.getmember(name).mode)  # some, such as CA bundles, must stay readable
             hand_over(parts[name], place if place.exists() else data_dir)
         verify(file, parts[DATABASE])
         done = _settle(places[DATABASE], asides[DATABASE], undo)
@@ -91,9 +92,9 @@ def _make_folder(folder: Path, like: Path) -> None:
 
 
 def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
-    """Bring the log of the old database into its file: left beside the new one, it would be taken for that one's.
+    """Checkpoint the old write-ahead log, which SQLite would otherwise apply to the new database.
 
-    A damaged one does not take its log, which goes aside before it; the lines say what no database would take.
+    The log of a damaged database is moved aside first. Returns messages about an unusable log.
     """
     done, damaged = set_aside_unreadable_log(database), False
     if database.exists():
@@ -114,7 +115,7 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
 
 
 def _swap(part: Path, place: Path, aside: Path, undo: ExitStack) -> list[str]:
-    """Put a file in its place; what was there stays as ``aside``."""
+    """Move a file into place, keeping the old one as ``aside``."""
     done = []
     if os.path.lexists(place):
         try:
@@ -122,7 +123,7 @@ def _swap(part: Path, place: Path, aside: Path, undo: ExitStack) -> list[str]:
         except OSError:  # FAT has no links
             os.replace(place, aside)
         undo.callback(_put_back, aside, place)
-        done.append(f"{place}: put aside as {aside.name}")
+        done.append(f"{place}: renamed to {aside.name}")
     else:
         undo.callback(place.unlink, missing_ok=True)
     os.replace(part, place)

@@ -1,4 +1,4 @@
-"""Opening a connection the way the store needs it, and what an SQLite error means."""
+"""Open SQLite connections and classify their errors."""
 
 import sqlite3
 from collections.abc import Callable, Iterator
@@ -11,13 +11,13 @@ from gateway.store.db.read_errors import reading
 Connect = Callable[[], sqlite3.Connection]
 
 PAGE_BYTES: Final = 4096
-DAMAGED: Final = "database damaged"  # how such a reason begins
+DAMAGED: Final = "database damaged"  # prefix of a failure reason
 LOST: Final = "database gone"  # likewise
 SUSPECT: Final = ".suspect"  # a file beside the database: the next start checks the whole database
-# a net only: the writer checkpoints earlier, between two commits instead of inside one
+# a fallback: the writer checkpoints earlier, between commits
 _AUTOCHECKPOINT_PAGES: Final = 4096
-_WAL_KEPT_BYTES: Final = 8 * 1024 * 1024  # a log file that one huge commit blew up is cut back to this
-_BUSY_S: Final = 2.0  # somebody inspects the file with another program
+_WAL_KEPT_BYTES: Final = 8 * 1024 * 1024  # the write-ahead log is truncated to this after a large commit
+_BUSY_S: Final = 2.0  # another program may be inspecting the file
 
 _DAMAGE_CODES: Final = frozenset((sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR))
 
@@ -38,7 +38,7 @@ def connect(path: Path, durability: str, cache_bytes: int) -> sqlite3.Connection
         connection.execute(f"PRAGMA wal_autocheckpoint = {_AUTOCHECKPOINT_PAGES}")
         connection.execute(f"PRAGMA journal_size_limit = {_WAL_KEPT_BYTES}")
         connection.execute("PRAGMA temp_store = MEMORY")
-        # on in some builds: it writes every page of a deleted message once more, full of zeros
+        # some builds enable this, which rewrites every deleted page with zeros
         connection.execute("PRAGMA secure_delete = OFF")
         connection.execute("PRAGMA trusted_schema = OFF")
     return connection
@@ -74,7 +74,7 @@ def file_bytes(path: Path) -> int:
 def is_damage(error: sqlite3.Error) -> bool:
     """Whether the file is damaged, rather than unreadable, locked, full or not to be opened."""
     code = getattr(error, "sqlite_errorcode", None)
-    # no code: Python's own complaint about the data, as text that is not UTF-8
+    # no code: Python rejected the data, for example invalid UTF-8
     return code is None or code & 0xFF in _DAMAGE_CODES or code == sqlite3.SQLITE_IOERR_SHORT_READ
 
 

@@ -12,7 +12,7 @@ from gateway.util.files import hand_over
 
 @final
 class DirectoryLock:
-    """An exclusive flock that the kernel gives back however the process ends; the file names its holder."""
+    """An exclusive flock, released by the kernel when the process exits. The file holds the owner's pid."""
 
     def __init__(self, path: Path) -> None:
         """Take the lock or raise StoreError with the holder's pid in its one line."""
@@ -34,5 +34,5 @@ class DirectoryLock:
             os.pwrite(self._fd, f"{os.getpid()}\n".encode("ascii"), 0)
 
     def release(self) -> None:
-        """Give the lock back; the file stays, since removing it would race with the next holder."""
+        """Unlock. The file stays, since removing it would race with the next holder."""
         os.close(self._fd)

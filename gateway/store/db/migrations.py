@@ -24,7 +24,7 @@ KEY_MIN_READER: Final = "store.min_reader"
 def _first(db: "Database") -> None:
     # no affinity for the value: integers stay integers, text stays text
     db.create_table("meta", {"key": str, "value": bytes}, pk="key")
-    # targets stand before records: a start reads them without walking the overflow chain of the records
+    # targets precede records, so that start-up can read them without walking the overflow chain
     db.create_table(
         "segment",
         {"id": int, "last": int, "targets_crc": int, "records_crc": int, "targets": bytes, "records": bytes},
@@ -46,12 +46,12 @@ def _first(db: "Database") -> None:
     db.execute("CREATE TABLE will (client_id TEXT NOT NULL PRIMARY KEY, crc INTEGER, data BLOB) WITHOUT ROWID")
 
 
-# with it came records that say when a message was ingested, which the first version would misread
+# added ingest timestamps to records, which schema 1 readers would misread
 def _bridge(db: "Database") -> None:
     db.execute("CREATE TABLE bridge (key TEXT NOT NULL PRIMARY KEY, crc INTEGER, data BLOB) WITHOUT ROWID")
 
 
-# with it came runs of targets, which the versions before would misread
+# added runs of targets, which earlier readers would misread
 def _delayed(db: "Database") -> None:
     db.create_table("delayed", {"id": int, "crc": int, "data": bytes}, pk="id")
 
@@ -70,15 +70,12 @@ OPTIONAL_COLUMNS: Final = {
 
 
 def migrate(connection: sqlite3.Connection, path: Path) -> None:
-    """Bring the database up to date, each migration in a transaction of its own.
-
-    Raises StoreError when a newer version of the program has closed the file to this one.
-    """
+    """Apply pending migrations, one transaction each. Raises StoreError if the schema is too new."""
     have, min_reader = versions(connection)
     if min_reader > SCHEMA:
         raise StoreError(
             f"{path}: written by a newer version (schema {have}, readable from schema {min_reader} on;"
-            f" this version knows {SCHEMA})"
+            f" this version supports {SCHEMA})"
         )
     if have < SCHEMA:
         _run_migrations(connection, have)
@@ -95,7 +92,7 @@ def optional_column(connection: sqlite3.Connection, table: str) -> str:
 
 
 def _run_migrations(connection: sqlite3.Connection, have: int) -> None:
-    from sqlite_utils import Database  # 4 MB that most starts need not have
+    from sqlite_utils import Database  # 4 MB, which most starts do not need
 
     db = Database(connection, execute_plugins=False)
     for number in range(have + 1, SCHEMA + 1):
@@ -108,11 +105,11 @@ def _run_migrations(connection: sqlite3.Connection, have: int) -> None:
 
 
 def create(path: Path) -> None:
-    """Make a new database in a process that need not keep what that takes; one that is there is not touched.
+    """Create a missing database. Call from a short-lived process, to keep the imports out of the broker.
 
-    What goes wrong is left to who opens it next, who can say it better.
+    Errors are ignored, because the next open reports them better.
     """
-    # it may be damaged, which opening it would hide from a start; or a salvage is to be brought to its end
+    # opening it could hide damage from start-up, or an interrupted salvage may be pending
     if path.exists() or path.with_name(path.name + ".new").exists():
         return
     try:
@@ -155,5 +152,5 @@ def versions(connection: sqlite3.Connection) -> tuple[int, int]:
         )
     schema, min_reader = found.get(KEY_SCHEMA), found.get(KEY_MIN_READER)
     if not isinstance(schema, int) or not isinstance(min_reader, int):
-        raise sqlite3.DatabaseError("no schema version in it")
+        raise sqlite3.DatabaseError("the schema version is missing")
     return schema, min_reader

@@ -29,7 +29,7 @@ def each_leaf(copy: Path, roots: dict[int, str]) -> Iterator[tuple[str, sqlite3.
     with copy.open("r+b", buffering=0) as file:
         pages = file.seek(0, os.SEEK_END) // PAGE_BYTES
         parents = _parents(file, pages)
-        # no write-ahead log beside the copy: each change of the counter below is what makes SQLite read anew
+        # without a write-ahead log, changing the counter below makes SQLite reread the file
         _write(file, 18, b"\x01\x01")
         originals = {root: _read(file, root) for root in roots}
         counter = 1

@@ -16,7 +16,7 @@ from typing import Final, TypeVar, final
 
 T = TypeVar("T")
 
-READ_ERROR: Final = "disk read error"  # how such a reason begins
+READ_ERROR: Final = "disk read error"  # prefix of a failure reason
 RETRY_S: Final = 5.0  # how long start-up and commands wait for one read
 PAUSE_S: Final = 0.1
 

@@ -1,6 +1,4 @@
-"""What a start does not hold as it was read: segments of the log, of which there may be a million, are packed; large
-rows are read each time they are asked for.
-"""
+"""Compact snapshot rows: up to a million segments are packed into arrays, and large rows are read on demand."""
 
 import sqlite3
 from array import array

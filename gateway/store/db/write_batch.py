@@ -46,7 +46,7 @@ def _count_rows(table: str, key: str, deleted: str, written: str) -> str:
     )
 
 
-# deletes stand before the inserts of the same table: a batch may remove what was and put something new
+# deletes precede inserts into the same table, because a batch may replace a row
 _STEPS: Final = (
     "DELETE FROM segment WHERE id IN (SELECT value FROM json_each(NEW.dead))",
     "INSERT OR REPLACE INTO segment (id, last, targets_crc, records_crc, targets, records, checksums)"

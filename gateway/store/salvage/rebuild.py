@@ -1,6 +1,6 @@
-"""Gets what can be read out of a damaged database into a new one, and sets the damaged files aside.
+"""Copy the readable rows of a damaged database into a new one, and move the damaged files aside.
 
-The new database is built beside the damaged one and swapped in by renames, so that a crash on the way loses nothing.
+The new database is swapped in by renames, so a crash during the salvage loses nothing.
 """
 
 import errno
@@ -26,12 +26,11 @@ _WAL_HEADER_BYTES: Final = 32
 
 
 def beside(path: Path, ending: str) -> Path:
-    """The file of that name with an ending added."""
     return path.with_name(path.name + ending)
 
 
 def finish_interrupted(path: Path) -> list[str]:
-    """Bring a salvage to its end that a crash cut off between its renames; drop one that was not complete."""
+    """Complete a salvage that crashed between its renames, or discard an incomplete one."""
     fresh = beside(path, ".new")
     if not fresh.exists():
         return []
@@ -44,7 +43,7 @@ def finish_interrupted(path: Path) -> list[str]:
 
 
 def set_aside_unreadable_log(path: Path) -> list[str]:
-    """Set a log aside that SQLite would pass over in silence: with a broken header, or beside an empty file."""
+    """Move aside a write-ahead log that SQLite would silently ignore: bad header, or empty database."""
     wal = beside(path, "-wal")
     try:
         with wal.open("rb") as file:
@@ -131,9 +130,9 @@ def _readable(path: Path, bad: BadSectors, harvest: Harvest) -> Iterator[Path]:
 
 
 def _copy(path: Path, harvest: Harvest) -> None:
-    """Walk the tables; where a page at or below their roots is gone, look at their leaves in a copy of the file.
+    """Scan the tables, and recover unreachable leaf pages from a copy of the file.
 
-    A first page that is gone is replaced in the copy, since all tables hang on it.
+    A destroyed first page is replaced in the copy, since all tables depend on it.
     """
     copy = beside(path, ".patched")
     try:
@@ -149,14 +148,14 @@ def _copy(path: Path, harvest: Harvest) -> None:
                 harvest.add_leaf(source, tables[name])
     except OSError as error:  # most likely no room for the copy: what the walk found is kept
         _raise_if_io_error(error)
-        harvest.note(f"the damaged parts got no closer look: {error.strerror}")
+        harvest.note(f"the damaged pages could not be scanned: {error.strerror}")
     finally:
         for ending in ("", "-wal", "-shm"):
             beside(copy, ending).unlink(missing_ok=True)
 
 
 def _walk(path: Path, harvest: Harvest) -> dict[int, Table]:
-    """The tables by root page; none when the file's first page does not make sense."""
+    """Scan the tables and return them by root page; none if the first page is invalid."""
     source = sqlite3.connect(path, isolation_level=None)
     source.text_factory = bytes
     try:
@@ -171,7 +170,7 @@ def _walk(path: Path, harvest: Harvest) -> dict[int, Table]:
 def _tables(source: sqlite3.Connection) -> dict[int, Table]:
     """Those of our tables that the file's schema still has, by root page."""
     try:
-        # reads a file that is shorter than it says, and a schema that it finds odd
+        # tolerate a truncated file and a malformed schema
         source.execute("PRAGMA writable_schema = ON")
         source.execute("PRAGMA query_only = ON")
         roots = dict(source.execute("SELECT name, rootpage FROM sqlite_master WHERE type = 'table'"))
@@ -201,7 +200,7 @@ def _with_first_page_of(damaged: Path, patched: Path) -> bool:
         return False
     struct.pack_into(">I", first_page, 28, pages)
     struct.pack_into(">II", first_page, 32, 0, 0)  # no free pages
-    first_page[92:96] = first_page[24:28]  # the size above is the one to believe
+    first_page[92:96] = first_page[24:28]  # marks the size above as valid
     with damaged.open("rb") as source, patched.open("wb") as target:
         target.write(first_page)
         source.seek(PAGE_BYTES)
@@ -212,7 +211,7 @@ def _with_first_page_of(damaged: Path, patched: Path) -> bool:
 
 
 def _aside_name(path: Path) -> Path:
-    """forebay.db.damaged-YYYYMMDD-HHMMSS, numbered on when that is taken."""
+    """Return forebay.db.damaged-YYYYMMDD-HHMMSS, with a counter if that exists."""
     base = beside(path, time.strftime(".damaged-%Y%m%d-%H%M%S"))
     name, number = base, 1
     while any(beside(name, ending).exists() for ending in ("", "-wal", "-shm")):

@@ -47,10 +47,10 @@ TABLES: Final = (
 
 @final
 class Harvest:
-    """Copies what can be read, counts what was kept and names what was not."""
+    """Copies the readable rows, counts them and records the losses."""
 
     def __init__(self, target: sqlite3.Connection) -> None:
-        self.gapped: set[str] = set()  # tables with parts that no path leads to
+        self.gapped: set[str] = set()  # tables with unreachable pages
         self._target = target
         self._losses: list[str] = []
         self._lost_records = 0
@@ -73,14 +73,13 @@ class Harvest:
         return [*self._losses, f"messages of {self._lost_records} segment(s) were damaged and are lost"]
 
     def note(self, line: str) -> None:
-        """Add a line to the losses."""
         self._losses.append(line)
 
     def walk(self, source: sqlite3.Connection, table: Table) -> None:
-        """Copy every row of one table that can be reached and makes sense."""
+        """Copy every reachable, valid row of a table."""
         walk = _Walk(source, table)
         if bad := self._copy(source, table, walk):
-            self._losses.append(f"table {table.name}: {bad} row(s) made no sense and are lost")
+            self._losses.append(f"table {table.name}: {bad} row(s) were invalid and are lost")
         if walk.gaps:
             self._losses.append(f"table {table.name}: {len(walk.gaps)} unreadable part(s), rows may be missing")
             self.gapped.add(table.name)
@@ -124,14 +123,14 @@ class Harvest:
         return end - max((cursor for cursor in cursors if cursor < end), default=end)
 
     def add_leaf(self, source: sqlite3.Connection, table: Table) -> None:
-        """Copy what one leaf of the table has and the walk could not reach."""
+        """Copy the rows of a leaf page that the scan could not reach."""
         self._copy(source, table, _Walk(source, table))
 
     def _copy(self, source: sqlite3.Connection, table: Table, walk: "_Walk") -> int:
-        """Rows that made no sense."""
+        """Copy rows, and return the number of invalid ones."""
         with_records = table.name == "segment"
         columns = f"{table.columns}, records, checksums" if with_records else table.columns
-        # a row that is already there stands: a walk and a leaf may meet the same one
+        # keep an existing row: the scan and a leaf may both find it
         insert = f"INSERT OR IGNORE INTO {table.name} ({columns}) VALUES ({', '.join('?' * (columns.count(',') + 1))})"
         bad = 0
         for row in walk.rows():
@@ -188,7 +187,7 @@ def _with_records(source: sqlite3.Connection, row: Row) -> tuple[Row, bool]:
 
 @final
 class _Walk:
-    """Goes through a table in key order, leaps over what cannot be read and comes back to it from behind."""
+    """Scans a table in key order, skips unreadable ranges, and then scans backwards into them."""
 
     def __init__(self, source: sqlite3.Connection, table: Table) -> None:
         self.gaps: list[Value | None] = []  # the first key column of the row before each
@@ -202,12 +201,11 @@ class _Walk:
                 raise_if_unreadable(error)
         self._columns = f"{table.keys}, {columns} FROM {table.name}"
         self._keys = table.keys.split(", ")
-        # text comes and goes as bytes: what is damaged need not be UTF-8
+        # handle text as bytes: damaged text may not be UTF-8
         self._slots = ["CAST(? AS TEXT)" if kind == "t" else "?" for kind in table.key_kinds]
         self._broken = False
 
     def rows(self) -> Iterator[Row]:
-        """Every row that can be read."""
         lower: Bound | None = None
         last: Value | None = None  # of the first key column
         while True:
@@ -250,7 +248,7 @@ class _Walk:
                 limit, found = " LIMIT 1", not limit
 
     def _check_order(self, keys: Row, lower: Bound | None, upper: Bound | None) -> None:
-        """A torn page can yield rows that were not asked for; without this the walk would go round in circles."""
+        """Reject out-of-range rows from a torn page, which would make the scan loop forever."""
         for bound, wanted in ((lower, 1), (upper, -1)):
             if bound is None:
                 continue
@@ -274,7 +272,7 @@ class _Walk:
         return f"{self._keys[0]} {comparison} {self._slots[0]}", (value,)
 
     def _landing(self, last: Value | None) -> Value | None:
-        """A value of the first key column from which on rows can be read again; None when there is none."""
+        """Find a value of the first key column at which rows are readable again, or None."""
         for value in _leaps(last, self._table.key_kinds[0]):
             try:
                 bound = self._first(">=", value)

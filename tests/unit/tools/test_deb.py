@@ -39,7 +39,7 @@ def test_a_compiler_that_is_missing_is_named_before_anything_is_fetched(tmp_path
         env={"PATH": str(tmp_path)}, capture_output=True, text=True,
     )  # fmt: skip
     assert done.returncode == 1
-    assert "-linux-gnu-gcc: not found here: expected the packages: apt-get install gcc-" in done.stderr
+    assert "-linux-gnu-gcc: not found: apt-get install gcc-" in done.stderr
     assert f"libc6-dev-{other}-cross" in done.stderr
 
 

@@ -58,5 +58,5 @@ def test_a_kernel_is_known_by_its_head(tmp_path: Path) -> None:
         (b"MZ" + b"\xff" * 100, machine), (b"\x1f\x8b" + kernel("")[2:], machine),
     ):  # fmt: skip
         file.write_bytes(head)
-        with pytest.raises(OSError, match=f"vmlinuz: no kernel for {asked}"):
+        with pytest.raises(OSError, match=f"vmlinuz: not a kernel for {asked}"):
             require_kernel(file, asked)

@@ -45,7 +45,7 @@ def test_nothing_is_taken_for_kept_on_a_data_partition_in_ram(tmp_path: Path, te
 
 
 def test_what_is_missing_is_named() -> None:
-    with pytest.raises(ValueError, match="SLOT, DATA_STATE: not there"):
+    with pytest.raises(ValueError, match="SLOT, DATA_STATE: missing"):
         parse(TEXT.replace("SLOT=a\n", "").replace("DATA_STATE=read-only\n", ""))
 
 

@@ -102,15 +102,15 @@ def test_names_that_are_none(authority: Authority, name: str) -> None:
 
 
 def test_what_cannot_be_done_is_one_line(authority: Authority, tmp_path: Path) -> None:
-    with pytest.raises(CertificateError, match="holds an authority already"):
+    with pytest.raises(CertificateError, match="already contains a certificate authority"):
         authority.create("Other")
     with pytest.raises(CertificateError, match="was never issued"):
         authority.renew("plc-1")
     with pytest.raises(CertificateError, match="has no valid certificate"):
         authority.revoke("plc-1")
-    with pytest.raises(CertificateError, match=r"holds no authority \(forebay cert init\)"):
+    with pytest.raises(CertificateError, match=r"no certificate authority found \(forebay cert init\)"):
         Authority(tmp_path / "none", NOW_MS).issue("plc-1")
-    with pytest.raises(CertificateError, match="never set"):
+    with pytest.raises(CertificateError, match="clock is not set"):
         Authority(tmp_path / "none", 1_000_000)
     with pytest.raises(CertificateError, match="expected a host name"):
         authority.issue("plc-1", hosts=["münchen"])

@@ -100,7 +100,7 @@ def test_a_second_line_for_a_user_does_not_count(passwords: Passwords) -> None:
     passwords.add("anna", b"two")
     passwords.path.write_text("# users\n\n" + passwords.path.read_text() + first)
     passwords.reload()
-    assert 'line 4: a second line for "anna"' in passwords.damage[0]
+    assert 'line 4: duplicate entry for "anna"' in passwords.damage[0]
     assert passwords.verify("anna", b"two")
     assert not passwords.verify("anna", b"one")
 

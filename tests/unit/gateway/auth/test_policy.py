@@ -85,7 +85,7 @@ def test_bad_rows_are_set_aside_and_told(access: Access, text: str, count: int) 
     assert len(access.damage) == count
     assert all(str(access.path) in line and "\n" not in line for line in access.damage)
     assert len(access.rules) + len(access.bans) == (0 if count == 4 else 1)
-    with pytest.raises(AccessError, match="first put that right"), access.change():
+    with pytest.raises(AccessError, match="fix this first"), access.change():
         pass
     assert access.path.read_text() == text
 

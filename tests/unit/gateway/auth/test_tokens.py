@@ -64,7 +64,7 @@ def test_what_cannot_be_done(tokens: Tokens) -> None:
     with pytest.raises(TokenError, match="expected one of read-only, operator"):
         tokens.make("ann", "root")
     tokens.make("ann", OPERATOR)
-    with pytest.raises(TokenError, match=r'there is a token "ann" already'):
+    with pytest.raises(TokenError, match=r'token "ann" already exists'):
         tokens.make("ann", READ_ONLY)
     with pytest.raises(TokenError, match=r'no token "bob"'):
         tokens.revoke("bob")

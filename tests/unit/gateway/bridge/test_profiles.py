@@ -112,7 +112,7 @@ def test_a_date_may_be_a_date(tmp_path: Path) -> None:
         (changed(retry={"resend": True}), "retry.resend", "expected one of resends"),
         (changed(match={"make": "acme"}), "match.make", "expected a list"),
         (changed(match={"topic": ["a/b/c"]}), "match.topic[0]", "expected text like"),
-        ({**MINIMAL, "name": "other"}, "name", 'expected "acme-press", as the file is called'),
+        ({**MINIMAL, "name": "other"}, "name", 'expected "acme-press", to match the file name'),
         ({name: value for name, value in MINIMAL.items() if name != "upgrade"}, "upgrade", "expected a table"),
     ],
 )
@@ -135,7 +135,7 @@ def test_a_fault_names_file_key_and_what_is_expected(
         (b"\xff\xfe", "not UTF-8 at byte 0"),
         (b"a = " + b"[" * 100_000, "expected a TOML file"),
         (b"a = " + b"9" * 5000, "expected a TOML file"),
-        (b"#" * (profiles.FILE_BYTES_MAX + 1), "larger than expected"),
+        (b"#" * (profiles.FILE_BYTES_MAX + 1), "too large"),
     ],
 )
 def test_what_is_no_profile_at_all_is_one_line(tmp_path: Path, data: bytes, said: str) -> None:

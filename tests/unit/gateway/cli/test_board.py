@@ -15,7 +15,7 @@ def test_this_machine(forebay: Forebay) -> None:
     assert told["board"] == told["found"]
     code, out, err = forebay("board")
     assert (code, err) == (0, "")
-    assert "disk of the data" in out
+    assert "data disk" in out
 
 
 def test_a_board_that_is_set_gives_its_defaults_and_the_file_wins(forebay: Forebay, tmp_path: Path) -> None:
@@ -57,4 +57,4 @@ def test_the_list_and_a_wrong_name(forebay: Forebay) -> None:
 def test_a_disk_that_is_no_ssd_is_not_asked_how_worn_it_is(forebay: Forebay) -> None:
     """/proc is on no disk at all."""
     code, out, err = forebay("board", "--smart", "--data-dir", "/proc/nowhere")
-    assert (code, out, err) == (0, "the data are on no SSD: nobody was asked\n", "")
+    assert (code, out, err) == (0, "the data directory is not on an SSD: SMART check skipped\n", "")

@@ -83,7 +83,7 @@ async def test_each_line_gets_its_answer(tmp_path: Path) -> None:
     assert answers[0] == {"ok": True, "result": 3}
     assert answers[1] == {"ok": False, "error": "no such command"}
     assert answers[2]["error"].startswith("not JSON")
-    assert answers[3] == {"ok": False, "error": "a command is a JSON object"}
+    assert answers[3] == {"ok": False, "error": "a command must be a JSON object"}
     assert answers[4] == {"ok": True, "result": "xy"}
 
 

@@ -229,5 +229,5 @@ async def test_a_websocket_leads_to_the_same_connection(rig: Rig) -> None:
     async with asyncio.timeout(60):
         assert (await reader.read()).startswith(b"HTTP/1.1 400")
     writer.close()
-    assert "did not get through" in rig.text.getvalue()
+    assert "handshake failed" in rig.text.getvalue()
     listener.close()

@@ -88,17 +88,17 @@ async def test_every_way_in(rig: Rig) -> None:
 async def test_who_needs_no_name(rig: Rig) -> None:
     rig.open("listen=127.0.0.1:0,0.0.0.0:0", f"listeners.unix={rig.folder}/m.sock")
     assert [listener.anonymous for listener in rig.listeners.all] == [True, False, True]
-    assert rig.text.getvalue().count("admits nobody") == 1
+    assert rig.text.getvalue().count("rejects all clients") == 1
     rig.listeners.apply(rig.settings("allow_anonymous=false"), True, {})
     assert not any(listener.anonymous for listener in rig.listeners.all)
-    assert rig.text.getvalue().count("admits nobody") == 1
+    assert rig.text.getvalue().count("rejects all clients") == 1
 
 
 async def test_certificates_are_a_way_in_without_users(rig: Rig) -> None:
     rig.open("listen=", "listeners.mtls=0.0.0.0:0", f"tls.client_ca={rig.folder}/ca.pem")
-    assert "admits nobody" not in rig.text.getvalue()
+    assert "rejects all clients" not in rig.text.getvalue()
     rig.listeners.apply(rig.settings("tls.certificate_user=off"), False, {})
-    assert rig.text.getvalue().count("admits nobody") == 1
+    assert rig.text.getvalue().count("rejects all clients") == 1
 
 
 async def test_renewed_files_count_for_the_next_connections(rig: Rig) -> None:
@@ -110,7 +110,7 @@ async def test_renewed_files_count_for_the_next_connections(rig: Rig) -> None:
     rig.look()
     after = rig.contexts()
     assert all(after[kind] is not before[kind] for kind in ("tls", "mtls", "wss"))
-    assert "new connections get the new ones" in rig.text.getvalue()
+    assert "reloaded for new connections" in rig.text.getvalue()
     trustme.CA().cert_pem.write_to_path(str(rig.folder / "ca.pem"))
     rig.look()
     assert rig.contexts()["mtls"] is not after["mtls"]
@@ -137,7 +137,7 @@ async def test_bad_files_are_told_once_and_those_of_before_stay(rig: Rig) -> Non
         rig.look()
     assert rig.contexts() == before
     assert rig.text.getvalue().count("ERROR TLS certificate") == 1
-    assert "goes on with the files of before" in rig.text.getvalue()
+    assert "continues with the previous files" in rig.text.getvalue()
     os.unlink(rig.folder / "key.pem")
     rig.look()
     assert rig.contexts() == before
@@ -164,7 +164,7 @@ async def test_bad_files_at_the_start_leave_the_others_serving(rig: Rig) -> None
 async def test_rates_and_bans_of_addresses(rig: Rig) -> None:
     settings = rig.open("address_connection_rate=2")
     (listener,) = rig.listeners.all
-    assert [listener.refuses("10.0.0.1") for _ in range(3)] == ["", "", "too many connections from there"]
+    assert [listener.refuses("10.0.0.1") for _ in range(3)] == ["", "", "too many connections from this address"]
     assert listener.refuses("10.0.0.2") == ""
     assert listener.refuses("10.0.0.9") == "banned"
     assert listener.bucket is None
@@ -192,7 +192,7 @@ async def test_sockets_that_were_handed_over_are_taken_by_address_and_by_name(ri
     rig.listeners.bind(settings, Handed(list(zip(names, given, strict=True))))
     rig.listeners.open(rig.turn, lambda host: False)
     assert [str(one) for one in rig.listeners.all] == [f"127.0.0.1:{ports[0]}", path, f"127.0.0.1:{ports[1]} (TLS)"]
-    assert f"127.0.0.1:{ports[2]} was opened by systemd and nobody serves it" in rig.text.getvalue()
+    assert f"127.0.0.1:{ports[2]} was opened by systemd but is unused" in rig.text.getvalue()
     rig.listeners.apply(settings, False, rig.listeners.read(settings))
     assert rig.contexts()["tls"] is not None, "a listener that no setting names has no certificate"
     rig.listeners.start()

@@ -270,6 +270,6 @@ async def test_what_cannot_be_done_is_said(rig: Rig, asker: Asker) -> None:
         await asker.do("explode")
     other = Asker(*await asyncio.open_unix_connection(rig.path))
     for command in ({"node": "g/other"}, {"node": "g/e"}):  # the same node, and another name of the same client
-        with pytest.raises(CommandError, match="is being probed already"):
+        with pytest.raises(CommandError, match="is already being probed"):
             await other.ask(cmd="probe", **command)
     other.writer.close()

@@ -288,7 +288,7 @@ async def test_who_says_nothing_is_not_waited_for(listening: Listening, monkeypa
     monkeypatch.setattr(websocket, "HANDSHAKE_TIMEOUT_S", 0.05)
     raw = await Raw.connect(listening.port)
     assert await raw.end() == b""
-    assert listening.refused == ["no handshake in time"]
+    assert listening.refused == ["timed out"]
 
 
 async def answering(answer: bytes) -> tuple[asyncio.Server, int]:

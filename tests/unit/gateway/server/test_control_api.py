@@ -31,7 +31,7 @@ def test_a_session_is_named_by_its_client_id(broker: Broker, cmd: str) -> None:
     for wrong in (5, None, ["a"]):
         with pytest.raises(RefusedError, match=f"{cmd} needs a client_id"):
             asked(broker, cmd, client_id=wrong)
-    with pytest.raises(RefusedError, match="no session of nobody"):
+    with pytest.raises(RefusedError, match="no session for nobody"):
         asked(broker, cmd, client_id="nobody")
 
 
@@ -65,7 +65,7 @@ def test_users_are_read_anew(broker: Broker) -> None:
 
 def test_a_bridge_that_is_switched_off_is_not_asked(broker: Broker) -> None:
     for cmd in ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write"):
-        with pytest.raises(RefusedError, match="switched off"):
+        with pytest.raises(RefusedError, match="is disabled"):
             asked(broker, cmd, node="g/n")
 
 

@@ -81,7 +81,7 @@ def test_where_it_cannot_be_left_it_goes_on_as_long_again(machine: Machine) -> N
     machine.now += 600_000
     assert safe.lasted()
     safe.stays("unknown key")
-    assert "safe mode goes on: unknown key" in machine.text.getvalue()
+    assert "staying in safe mode: unknown key" in machine.text.getvalue()
     assert safe.safe and not safe.lasted()
     machine.now += 600_000
     assert safe.lasted()

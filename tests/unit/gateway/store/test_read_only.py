@@ -45,7 +45,7 @@ def test_what_can_be_read_is_known(tmp_path: Path) -> None:
     snapshot = store.open()
     assert [row[1] for row in snapshot.sessions] == ["historian"]
     assert list(snapshot.bridge) == [("g/n", b"birth")]
-    assert "nothing can be kept" in snapshot.damage[0]
+    assert "nothing can be stored" in snapshot.damage[0]
     store.close()
     assert {path.name for path in tmp_path.iterdir()} >= before
 
@@ -59,7 +59,7 @@ def test_for_what_cannot_be_read_one_session_wants_everything(tmp_path: Path, da
     snapshot = store.open()
     assert [row[1] for row in snapshot.sessions] == [UNREADABLE]
     assert [row[1] for row in snapshot.subscriptions] == ["#"]
-    assert "no message is taken at QoS 1 or 2" in snapshot.damage[1]
+    assert "QoS 1 and 2 messages are refused" in snapshot.damage[1]
     assert store.read_now([7]) == [(7, None)]
     store.close()
 

@@ -160,7 +160,10 @@ async def test_who_acknowledges_and_does_not_forward_is_left_for_the_next() -> N
         here.begin(addresses, heartbeat="200ms")
         await here.until(lambda: second.links, "the other address")
         await here.is_in(course.FORWARDING)
-        assert f"WARNING uplink u: {addresses[0]} takes but does not forward: heartbeat 1" in here.text.getvalue()
+        assert (
+            f"WARNING uplink u: {addresses[0]} accepts messages but does not forward them: heartbeat 1"
+            in here.text.getvalue()
+        )
 
 
 async def test_a_stall_of_the_only_address_ends_when_it_forwards_again() -> None:
@@ -230,7 +233,7 @@ async def test_a_renewed_certificate_is_used_at_once(
         await here.is_in(course.FORWARDING)
         dials = remote.dials
         (tmp_path / "cert.pem").write_text("half of it")
-        await here.until(lambda: "cannot take over" in here.text.getvalue(), "what is wrong with the file")
+        await here.until(lambda: "cannot open a new connection" in here.text.getvalue(), "what is wrong with the file")
         assert (here.state(), remote.dials) == (course.FORWARDING, dials)
 
 

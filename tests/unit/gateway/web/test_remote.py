@@ -41,7 +41,7 @@ async def test_questions_are_for_every_token_and_changes_for_an_operators(tmp_pa
                 if who == reader and name in CHANGES:
                     assert said.status == 403
                     assert json.loads(said.text) == {
-                        "error": f"the token read-only is read-only: {name} needs one of an operator"
+                        "error": f"the token read-only is read-only: {name} requires the operator role"
                     }
                 else:
                     assert (said.status, json.loads(said.text)) == (200, {"result": {"answer": name}})
@@ -95,7 +95,7 @@ async def test_who_is_no_holder_is_told_nothing_and_soon_not_heard(tmp_path: Pat
         assert int(said.headers["retry-after"]) > 0
         assert rig.asked == []
         assert (await ask(rig, good, {"cmd": "status"}, client="10.0.0.9")).status == 200
-        assert "10.0.0.5 came for the control without a valid token" in rig.text.getvalue()
+        assert "10.0.0.5 requested remote control without a valid token" in rig.text.getvalue()
         assert good[:-1] not in rig.text.getvalue()
 
 

@@ -68,7 +68,7 @@ def test_a_flipped_byte_is_found(data: Path, tmp_path: Path) -> None:
     content = bytearray(target.read_bytes())
     content[-20_000] ^= 1
     target.write_bytes(content)
-    with pytest.raises(BackupError, match=r"damaged: forebay\.db is not what was backed up"):
+    with pytest.raises(BackupError, match=r"damaged: forebay\.db does not match the manifest"):
         check(target)
 
 
@@ -93,7 +93,7 @@ def test_it_takes_the_place_of_nothing_but_a_backup(data: Path, tmp_path: Path, 
         return {path: (at.st_ino, at.st_mode, at.st_size, at.st_mtime_ns) for path, at in found.items()}
 
     before = seen()
-    with pytest.raises(BackupError, match=f"{target.name}: is there already and no backup"):
+    with pytest.raises(BackupError, match=f"{target.name}: exists and is not a backup"):
         taken(data, target)
     assert seen() == before
 
@@ -102,7 +102,7 @@ def test_it_takes_the_place_of_one_of_another_version_even_if_that_is_cut(data: 
     target = tmp_path / "backup"
     taken(data, target)
     with_manifest(target, lambda text: text.replace('"format": 2', '"format": 1'))
-    with pytest.raises(VersionError, match="of another kind"):
+    with pytest.raises(VersionError, match="unsupported backup format"):
         check(target)
     target.write_bytes(target.read_bytes()[:5000])
     assert taken(data, target) == check(target)
@@ -113,7 +113,7 @@ def test_a_manifest_that_was_tampered_with(data: Path, tmp_path: Path, path: str
     taken(data, tmp_path / "backup")
     changes = {"deep": lambda _: "[" * 100_000, "endless": lambda text: text.replace('"format": 2', '"format": 1e999')}
     with_manifest(tmp_path / "backup", changes.get(path, lambda text: text.replace(str(data / "passwd"), path)))
-    with pytest.raises(BackupError, match=r"backup: no backup: its manifest cannot be read$"):
+    with pytest.raises(BackupError, match=r"backup: not a backup: its manifest cannot be read$"):
         check(tmp_path / "backup")
 
 
@@ -147,14 +147,14 @@ def test_a_member_larger_than_any_file(data: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"hello", b"SQLite format 3\0" + bytes(4080)])
 def test_another_file_is_none(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "other").write_bytes(content)
-    with pytest.raises(BackupError, match="other: no backup"):
+    with pytest.raises(BackupError, match="other: not a backup"):
         check(tmp_path / "other")
 
 
 def test_another_tar_is_none(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "other", "w") as tar:
         tar.add(__file__, "x.py")
-    with pytest.raises(BackupError, match="no backup: it does not begin with a manifest"):
+    with pytest.raises(BackupError, match="not a backup: it does not begin with a manifest"):
         check(tmp_path / "other")
 
 

@@ -31,7 +31,7 @@ def test_restored_to_where_it_came_from(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with_meta(data / DATABASE, "later", 1)
     (data / "passwd").write_text("later\n")
-    with pytest.raises(BackupError, match=r"forebay\.db: is there already"):
+    with pytest.raises(BackupError, match=r"forebay\.db: already exists"):
         restore(tmp_path / "backup", data, "old", False)
     assert (data / "passwd").read_text() == "later\n"
     done = restore(tmp_path / "backup", data, "old", True)
@@ -98,7 +98,7 @@ def test_a_cut_file_is_refused_and_changes_nothing(data: Path, tmp_path: Path, l
     assert len(whole) > 20_000
     target.write_bytes(whole[:left])
     before = {path.name: path.read_bytes() for path in data.iterdir() if path.is_file()}
-    with pytest.raises(BackupError, match=r"backup: (no backup|cut short|damaged)"):
+    with pytest.raises(BackupError, match=r"backup: (not a backup|truncated|damaged)"):
         restore(target, data, "old", True)
     assert {path.name: path.read_bytes() for path in data.iterdir() if path.name != "forebay.lock"} == {
         name: content for name, content in before.items() if name != "forebay.lock"
@@ -247,7 +247,7 @@ def test_two_files_that_would_be_one_are_refused(data: Path, tmp_path: Path) -> 
     shutil.rmtree(other.parent)
     other.parent.symlink_to(data)
     before = contents(data)
-    with pytest.raises(BackupError, match="two files in it, and one here"):
+    with pytest.raises(BackupError, match="separate files in the backup but the same file here"):
         restore(tmp_path / "backup", None, "old", True)
     assert contents(data) == before
 

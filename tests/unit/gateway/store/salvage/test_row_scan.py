@@ -59,6 +59,6 @@ def test_what_the_new_database_says_of_its_schema_stands() -> None:
     assert dict(target.execute("SELECT key, value FROM meta"))["store.schema"] == SCHEMA
     assert dict(target.execute("SELECT key, value FROM meta"))["next"] == 7
     assert harvest.summary() == "1 meta, 2 counter"
-    assert harvest.losses() == ["table meta: 1 row(s) made no sense and are lost"]
+    assert harvest.losses() == ["table meta: 1 row(s) were invalid and are lost"]
     for connection in (source, target):
         connection.close()
