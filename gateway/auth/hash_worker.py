@@ -16,7 +16,7 @@ IDLE_S: Final = 60  # an idle worker exits after this
 
 
 @final
-class Hashing:
+class HashWorkers:
     """A thread-safe pool with one worker process per concurrent caller."""
 
     def __init__(self) -> None:

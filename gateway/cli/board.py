@@ -104,7 +104,7 @@ def _other(name: str) -> dict[str, Any]:
 
 
 def _lines(told: dict[str, Any]) -> list[tuple[str, str]]:
-    rows = [("board", "not recognized: standard defaults apply")]
+    rows = [("board", "none: standard defaults apply")]
     if told["profile"] is not None:
         rows = [("board", f"{told['profile']['title']} ({told['board']})")]
         if "found" in told and told["found"] != told["board"]:

@@ -14,7 +14,7 @@ HERE: Final = "sqlite"
 
 
 @final
-class LateEngine:
+class LazyEngine:
     """A proxy for an optional ``Driver``. With ``held``, messages queue locally until ``release()``."""
 
     def __init__(self, turn: Turn, log: Log, settings: Settings, held: bool = False) -> None:

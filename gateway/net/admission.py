@@ -58,7 +58,7 @@ class Admission:
                 link.abort()
             else:
                 self._decide(client, link)
-        self._go_on()
+        self._next_login()
 
     def forget(self) -> None:
         """Clear the login cache after users have changed."""
@@ -90,14 +90,14 @@ class Admission:
             self._answer(client, True)
         elif connect.username is None or self.verify is None:
             self._answer(client, link.anonymous)
-        elif self._settled(client, connect):
+        elif self._answer_without_hash(client, connect):
             pass
         elif len(self._waiting) >= WAITING_MAX:
             link.abort()  # no reason code fits; the client may reconnect
         else:
             self._waiting.append(client)
 
-    def _settled(self, client: Client, connect: Connect) -> bool:
+    def _answer_without_hash(self, client: Client, connect: Connect) -> bool:
         """Answer the logins that need no hash: cached or throttled ones."""
         if self._digest(connect) in self._known:
             client.proof = PASSWORD
@@ -108,7 +108,7 @@ class Admission:
             return True
         return False
 
-    def _go_on(self) -> None:
+    def _next_login(self) -> None:
         """Handle one waiting login per loop iteration, since a thousand may become answerable at once."""
         if self._waiting and self._working < THREADS and not self._is_due:
             self._is_due = True
@@ -118,7 +118,7 @@ class Admission:
         self._is_due = False
         if self._waiting:
             self._begin(self._waiting.popleft())
-        self._go_on()
+        self._next_login()
 
     def _begin(self, client: Client) -> None:
         connect, verify = client.connect, self.verify
@@ -128,7 +128,7 @@ class Admission:
         if verify is None:  # the password file was deleted meanwhile
             self._answer(client, False)
             return
-        if self._settled(client, connect):
+        if self._answer_without_hash(client, connect):
             return  # cached or throttled while it waited
         self._working += 1
         self._pool.submit(
@@ -154,7 +154,7 @@ class Admission:
         elif generation != self._generation:  # the user may be gone, or have another password
             if not self._closed:
                 self._waiting.appendleft(client)
-            self._go_on()
+            self._next_login()
             return
         else:
             client.proof = PASSWORD
@@ -162,7 +162,7 @@ class Admission:
                 del self._known[next(iter(self._known))]
             self._known[self._digest(connect)] = None
         self._answer(client, ok)
-        self._go_on()
+        self._next_login()
 
     def _digest(self, connect: Connect) -> bytes:
         made = hashlib.blake2b(
@@ -177,12 +177,12 @@ class Admission:
 
     def _answer(self, client: Client, ok: bool) -> None:
         if ok and self.flapping is not None and not client.closed and not client.closing:
-            if self._keep_out(self.flapping, client):
+            if self._ban_if_flapping(self.flapping, client):
                 return
         self._turn.router.on_authenticated(client, ok, self._turn.now())
         self._turn.touch()
 
-    def _keep_out(self, flapping: Flapping, client: Client) -> bool:
+    def _ban_if_flapping(self, flapping: Flapping, client: Client) -> bool:
         """Return whether this connection triggers a flapping ban.
 
         Only authenticated connections count; otherwise anyone could get another client banned.

@@ -105,7 +105,7 @@ class ControlProtocol(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._buffer += data
-        self._go_on()
+        self._process_requests()
 
     def become(self, protocol: asyncio.Protocol) -> bool:
         """Switch to another protocol after this command's response."""
@@ -121,7 +121,7 @@ class ControlProtocol(asyncio.Protocol):
         self._full = False
         self._continue()
 
-    def _go_on(self) -> None:
+    def _process_requests(self) -> None:
         """Process requests until the write buffer is full."""
         start = 0
         while (
@@ -180,7 +180,7 @@ class ControlProtocol(asyncio.Protocol):
             raise
         if self._answering is None and not self._full:
             self._transport.resume_reading()
-            self._go_on()
+            self._process_requests()
 
     def _hand_over(self, transport: asyncio.Transport, protocol: asyncio.Protocol) -> None:
         self._transport = None

@@ -16,7 +16,7 @@ from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import ShortPath
 from gateway.net.tls import HANDSHAKE_TIMEOUT_S
-from gateway.system.sd_daemon import Handed
+from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
 BACKLOG: Final = 4096  # the kernel cuts it to net.core.somaxconn
@@ -59,7 +59,7 @@ def address_text(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def bind(host: str, port: int, handed: Handed | None = None) -> list[socket.socket]:
+def bind(host: str, port: int, handed: InheritedSockets | None = None) -> list[socket.socket]:
     """Bind every address of ``host`` ("" = all interfaces), reusing inherited sockets. Raises ListenError."""
     name = address_text(host or "*", port)
     bound: list[socket.socket] = []
@@ -95,7 +95,7 @@ def bind_unix(path: Path, mode: str) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     sock.setblocking(False)
     try:
-        _take_away(path)
+        _remove_stale(path)
         with ShortPath(path) as short:
             sock.bind(short)
         path.chmod(int(mode, 8))
@@ -105,7 +105,7 @@ def bind_unix(path: Path, mode: str) -> socket.socket:
     return sock
 
 
-def _take_away(path: Path) -> None:
+def _remove_stale(path: Path) -> None:
     """Remove a stale socket. Raises OSError if it is in use or is not a socket."""
     if not path.is_socket():
         return  # bind reports the error
@@ -200,7 +200,7 @@ class Listener:
             if self.bucket is not None:
                 self.bucket.spend()
             if self.kind == UNIX:
-                self._admit(sock, "unix", _who(sock))
+                self._admit(sock, "unix", _peer_process(sock))
             else:
                 self._admit(sock, address[0], address_text(address[0], address[1]))
 
@@ -260,7 +260,7 @@ def _welcome(host: str) -> str:
     return ""
 
 
-def _who(sock: socket.socket) -> str:
+def _peer_process(sock: socket.socket) -> str:
     """Identify the peer process of a Unix socket."""
     pid, uid, _ = struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))
     return f"unix:pid={pid},uid={uid}"

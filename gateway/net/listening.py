@@ -12,7 +12,7 @@ from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, addre
 from gateway.net.throttle import Throttle, network_of
 from gateway.net.tls import Files, Stamp, TlsError
 from gateway.settings.table import Settings
-from gateway.system.sd_daemon import Handed
+from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
 POLL_MS: Final = 1000  # for certificate file changes
@@ -37,7 +37,7 @@ class Listeners:
         self._banned: Callable[[str], bool]
         self._turn: Turn
 
-    def bind(self, settings: Settings, handed: Handed) -> None:
+    def bind(self, settings: Settings, handed: InheritedSockets) -> None:
         """Bind the addresses without accepting yet. Raises ListenError.
 
         Inherited sockets are matched by address, or else by a name that is a listener kind, regardless of the settings.

@@ -56,17 +56,17 @@ class Stream(asyncio.Transport):
 
     def write_eof(self) -> None:
         """Send the close frame, and keep reading until the peer responds."""
-        self.say_close(CloseReason.NORMAL_CLOSURE)
+        self.send_close(CloseReason.NORMAL_CLOSURE)
 
     def close(self) -> None:
         """Send the close frame, flush and close."""
-        self.say_close(CloseReason.NORMAL_CLOSURE)
+        self.send_close(CloseReason.NORMAL_CLOSURE)
         self._socket.close()
 
     def abort(self) -> None:
         self._socket.abort()
 
-    def say_close(self, code: int) -> None:
+    def send_close(self, code: int) -> None:
         """Send the close frame at most once."""
         if self._said_close or self._socket.is_closing():
             return
@@ -169,7 +169,7 @@ class WebSocket(asyncio.Protocol, ABC):
 
     def _end(self, stream: Stream, code: int) -> None:
         self._over = True
-        stream.say_close(code)
+        stream.send_close(code)
         if self._socket is not None:
             self._socket.close()
 

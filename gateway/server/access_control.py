@@ -2,7 +2,7 @@
 
 from typing import Any, final
 
-from gateway.auth.hash_worker import Hashing
+from gateway.auth.hash_worker import HashWorkers
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import HEALTH_ID, Access
 from gateway.core.base.identity import PASSWORD, Users
@@ -20,13 +20,13 @@ from gateway.util.log import Log
 
 
 @final
-class Entrance:
+class AccessControl:
     """Call ``read``, then ``open``. On reload, call ``prepare``, then ``apply``."""
 
     def __init__(self, log: Log) -> None:
         self.listeners = Listeners(log)
         self._log = log
-        self._hashing = Hashing()
+        self._hashing = HashWorkers()
         self._passwords: Passwords
         self._access: Access
         self._admission: Admission
@@ -99,10 +99,10 @@ class Entrance:
             self._admission.flapping = None
         elif flapping is None or flapping.rule != rule:
             self._admission.flapping = Flapping(*rule)
-        self.let_in(settings)
+        self.apply_users(settings)
         self.listeners.apply(settings, settings.passwords.exists(), contexts)
 
-    def let_in(self, settings: Settings) -> None:
+    def apply_users(self, settings: Settings) -> None:
         """Apply the current users, and disconnect banned clients."""
         self._admission.forget()
         self._admission.verify = self._passwords.verify if settings.passwords.exists() else None

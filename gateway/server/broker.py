@@ -21,21 +21,20 @@ from gateway.auth.policy import AccessError
 from gateway.bridge.bridge import Bridge
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
-from gateway.engine.late import LateEngine
+from gateway.engine.late import LazyEngine
 from gateway.net.connection import Clock, Turn
 from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
 from gateway.net.tls import TlsError
-from gateway.server.access_control import Entrance
+from gateway.server.access_control import AccessControl
 from gateway.server.control_api import Commands
-from gateway.server.safe_mode import Recovery
+from gateway.server.safe_mode import SafeMode
 from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
-from gateway.store.admin.backup import DATABASE
-from gateway.store.db.connection import StoreError
+from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.driver import StorePump
-from gateway.store.read_only import FrozenStore, why_frozen
+from gateway.store.read_only import FrozenStore, read_only_reason
 from gateway.store.sqlite import Store
 from gateway.system import process
 from gateway.system.boards import NONE
@@ -44,7 +43,7 @@ from gateway.system.clock import ntp_synchronised, read_clocks
 from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import Wear
 from gateway.system.sd_daemon import Systemd
-from gateway.uplink.late import LateUplinks
+from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log, LogHandler
 
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
@@ -52,7 +51,7 @@ STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
 CHORES_MS: Final = 100  # minimum interval of housekeeping
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
-NEXT_START: Final = (
+NEEDS_RESTART: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
     *("store_cache_bytes", "board", "safe_mode_crashes", "safe_mode_within"),
@@ -65,8 +64,8 @@ NEXT_START: Final = (
 )
 
 
-FROZEN_LOOK_MS: Final = 10_000  # interval of checks whether the disk is writable again
-AGAIN: Final = 75  # exit status that requests a restart
+DISK_CHECK_MS: Final = 10_000  # interval of checks whether the disk is writable again
+EXIT_RESTART: Final = 75  # exit status that requests a restart
 
 
 class StartError(Exception):
@@ -106,7 +105,7 @@ def main(told: str) -> int:
         print(f"forebay: {e}", file=sys.stderr)
         return 2
     status = run(settings)
-    if status == AGAIN and "LISTEN_FDS" not in os.environ:  # with socket activation, systemd restarts it
+    if status == EXIT_RESTART and "LISTEN_FDS" not in os.environ:  # with socket activation, systemd restarts it
         os.execv(sys.executable, sys.orig_argv)
     return status
 
@@ -116,21 +115,21 @@ class Broker:
     """One serving broker. Everything in it runs on the event loop."""
 
     def __init__(self, settings: Settings, log: Log, systemd: Systemd) -> None:
-        self._recovery = Recovery(settings, log)
-        settings = self._recovery.settings
+        self._safe_mode = SafeMode(settings, log)
+        settings = self._safe_mode.settings
         self._settings = settings
         self._log = log
         self._systemd = systemd
-        self._frozen = ""  # the reason, if the disk is not writable
-        self._frozen_at = 0  # gateway ms of the next check
-        self._thawed = False
-        self._entrance = Entrance(log)
+        self._read_only = ""  # the reason, if the disk is not writable
+        self._disk_check_at = 0  # gateway ms of the next check
+        self._writable_again = False
+        self._access = AccessControl(log)
         self._stopping = asyncio.Event()
         board = None if settings.on_board == NONE else board_of(settings.on_board)
         self._wear = Wear(disk_of(settings.data_dir), board)
         self._clock = Clock()
         self.now = self._clock.now
-        self._pump = StorePump(self.now, log, self._wear.rows)
+        self._driver = StorePump(self.now, log, self._wear.rows)
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next wall clock reading
@@ -146,8 +145,8 @@ class Broker:
         self._loop.set_exception_handler(self._on_loop_exception)
         control = await self._start()
         process.settle()
-        self._entrance.listeners.start()
-        listening = f"listening on {', '.join(map(str, self._entrance.listeners.all))}"
+        self._access.listeners.start()
+        listening = f"listening on {', '.join(map(str, self._access.listeners.all))}"
         kind = "compiled" if compiled() else "interpreted"
         self._log.info(f"forebay {__version__} {listening} ({kind}), data in {self._settings.data_dir}")
         self._systemd.ready(listening)
@@ -158,43 +157,43 @@ class Broker:
         await self._page.stop()
         control.close()
         self._close_store()
-        if self._thawed:
-            return AGAIN
-        if self._pump.fatal:
-            self._log.error(f"{self._pump.fatal}: the next start will recover the readable data")
+        if self._writable_again:
+            return EXIT_RESTART
+        if self._driver.fatal:
+            self._log.error(f"{self._driver.fatal}: the next start will recover the readable data")
             return 1
-        self._recovery.ended()
+        self._safe_mode.ended()
         return 0
 
     async def _start(self) -> ControlServer:
         """Prepare to accept. Permission and port errors surface before the slow load."""
         settings = self._settings
-        self._entrance.listeners.bind(settings, self._systemd.handed)
+        self._access.listeners.bind(settings, self._systemd.handed)
         try:
-            self._frozen = why_forgotten() or why_frozen(settings.data_dir)
+            self._read_only = why_forgotten() or read_only_reason(settings.data_dir)
         except OSError as e:
             raise StartError(f"data directory {settings.data_dir}: {e.strerror}") from e
-        self._entrance.read(settings)
-        self._recovery.begun()
+        self._access.read(settings)
+        self._safe_mode.begun()
         try:
             self._load()
         except StoreError:
-            self._recovery.withdrawn()
+            self._safe_mode.withdrawn()
             raise
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
-        self._pump.start(self._store, self._router, self._turn.touch)
-        quiet = self._recovery.safe or bool(self._frozen)
-        self._uplinks = LateUplinks(self._turn, self._log, settings.data_dir, quiet)
-        self._engine = LateEngine(self._turn, self._log, settings, quiet)
-        self._entrance.open(self._turn, settings)
+        self._driver.start(self._store, self._router, self._turn.touch)
+        quiet = self._safe_mode.safe or bool(self._read_only)
+        self._uplinks = LazyUplinks(self._turn, self._log, settings.data_dir, quiet)
+        self._engine = LazyEngine(self._turn, self._log, settings, quiet)
+        self._access.open(self._turn, settings)
         self._apply(settings)
         reporter = Reporter(
-            self._router, self._bridge, self._store, self._pump, self._log,
-            lambda: [str(listener) for listener in self._entrance.listeners.all], self._uplinks.rows, self._engine.view,
-            self._wear.report, self._recovery.report, settings.on_board, self._frozen, self.now(),
+            self._router, self._bridge, self._store, self._driver, self._log,
+            lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
+            self._wear.report, self._safe_mode.report, settings.on_board, self._read_only, self.now(),
         )  # fmt: skip
         self._commands = Commands(
-            self._turn, self._bridge, self._uplinks, reporter, self._entrance, self._log, settings,
+            self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
             self._reload, self._reload_users, self._leave_safe_mode,
         )  # fmt: skip
         try:
@@ -210,22 +209,28 @@ class Broker:
     def _load(self) -> None:
         """Open the store and build the router from its snapshot."""
         settings = self._settings
-        path, on_done, on_read = settings.data_dir / DATABASE, self._pump.on_done, self._pump.on_read
+        path, on_done, on_read = settings.data_dir / DATABASE, self._driver.on_done, self._driver.on_read
         self._store: Store | FrozenStore
-        if self._frozen:
-            self._store = FrozenStore(path, self._frozen, on_done, on_read)
+        if self._read_only:
+            self._store = FrozenStore(path, self._read_only, on_done, on_read)
         else:
             self._store = Store(
                 path, durability=settings.durability, cache_bytes=settings.store_cache_bytes,
                 min_free_bytes=settings.store_min_free_bytes, on_done=on_done, on_read=on_read,
             )  # fmt: skip
         snapshot = self._store.open()
-        self._pump.restore(snapshot.meta)
-        self._clock.offset_ms = self._pump.offset_ms
+        self._driver.restore(snapshot.meta)
+        self._clock.offset_ms = self._driver.offset_ms
         now, clocks = self.now(), read_clocks()
         self._wear.restore(snapshot.meta, clocks.boot_id, now)
         self._router = Router(
-            self._entrance.limits(settings), snapshot, now, process.chance(), __version__, clocks.wall_ms, clocks.synced
+            self._access.limits(settings),
+            snapshot,
+            now,
+            process.random_seed(),
+            __version__,
+            clocks.wall_ms,
+            clocks.synced,
         )
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         alive = snapshot.meta.get(ALIVE_KEY)
@@ -238,18 +243,18 @@ class Broker:
         self._settings = settings
         self._bridge.configure(settings, self.now())
         self._store.set_quota(settings.store_max_bytes)
-        self._pump.interval_ms = settings.store_commit_interval_ms
+        self._driver.interval_ms = settings.store_commit_interval_ms
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._uplinks.configure(settings.uplink, self.now())
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
-        self._pump.run(now)
-        self._entrance.run()
+        self._driver.run(now)
+        self._access.run()
         self._uplinks.run()
         self._engine.run()
-        if self._pump.fatal:
+        if self._driver.fatal:
             self._stopping.set()
         wake = self._router.wake_at()
         if wake and wake < self._due:
@@ -273,8 +278,8 @@ class Broker:
             self._chores_at = now + CHORES_MS
             self._turn.sweep(now)
             self._bridge.tick(now)
-            self._pump.tick(now)
-            self._entrance.look(now)
+            self._driver.tick(now)
+            self._access.look(now)
             self._log.sweep()
             self._recover(now)
         self._after_turn(now)
@@ -282,27 +287,27 @@ class Broker:
 
     def _recover(self, now: int) -> None:
         """Leave safe mode or read-only mode when its cause has passed."""
-        if self._recovery.lasted() and self._recovery.safe:
+        if self._safe_mode.lasted() and self._safe_mode.safe:
             with contextlib.suppress(CommandError):  # already logged
                 self._leave_safe_mode()
-        if self._frozen and now >= self._frozen_at:
-            self._frozen_at = now + FROZEN_LOOK_MS
+        if self._read_only and now >= self._disk_check_at:
+            self._disk_check_at = now + DISK_CHECK_MS
             with contextlib.suppress(OSError):
-                if not why_forgotten() and not why_frozen(self._settings.data_dir):
+                if not why_forgotten() and not read_only_reason(self._settings.data_dir):
                     self._log.info("the disk is writable again: restarting")
-                    self._thawed = True
+                    self._writable_again = True
                     self._stopping.set()
 
     def _leave_safe_mode(self) -> None:
         """Load the current settings and start the uplinks. Raises CommandError if the settings are invalid."""
-        if not self._recovery.safe:
+        if not self._safe_mode.safe:
             raise CommandError("the broker is not in safe mode")
         try:
             self._reload()
         except CommandError as e:
-            self._recovery.stays(str(e))
+            self._safe_mode.stays(str(e))
             raise
-        self._recovery.left()
+        self._safe_mode.left()
         self._uplinks.release()
         self._engine.release()
         self._turn.touch()
@@ -325,7 +330,7 @@ class Broker:
         self._systemd.reloading()
         try:
             new = old.reload()
-            contexts = self._entrance.prepare(new)
+            contexts = self._access.prepare(new)
         except (SettingsError, TlsError, AuthError, AccessError) as e:
             self._log.error(f"reload: {e}; the running configuration is unchanged")
             self._systemd.ready(f"not reloaded: {e}")
@@ -333,14 +338,14 @@ class Broker:
         later = []
         for entry in TABLE.values():
             name = entry.field
-            if name in NEXT_START and getattr(new, name) != getattr(old, name):
+            if name in NEEDS_RESTART and getattr(new, name) != getattr(old, name):
                 self._log.warning(f"reload: restart required to apply {entry.name}")
                 setattr(new, name, getattr(old, name))
                 later.append(entry.name)
-        self._router.reload(self._entrance.limits(new), self.now())
-        self._entrance.apply(new, contexts)
+        self._router.reload(self._access.limits(new), self.now())
+        self._access.apply(new, contexts)
         self._apply(new)
-        self._recovery.reloaded(new)
+        self._safe_mode.reloaded(new)
         self._commands.settings = new
         self._turn.touch()
         self._log.info("reloaded: settings, users, certificates")
@@ -350,11 +355,11 @@ class Broker:
 
     def _reload_users(self) -> None:
         try:
-            self._entrance.reread()
+            self._access.reread()
         except (AuthError, AccessError) as e:
             raise CommandError(f"{e}; the running configuration is unchanged") from e
-        self._router.reload(self._entrance.limits(self._settings), self.now())
-        self._entrance.let_in(self._settings)
+        self._router.reload(self._access.limits(self._settings), self.now())
+        self._access.apply_users(self._settings)
 
     def _on_stop(self) -> None:
         if self._stopping.is_set():
@@ -365,21 +370,21 @@ class Broker:
     async def _drain(self) -> None:
         """Disconnect clients and finish commits, waiting at most DRAIN_S."""
         self._log.info("stopping")
-        self._systemd.stopping(self._pump.fatal or "stopping")
+        self._systemd.stopping(self._driver.fatal or "stopping")
         end = self._loop.time() + DRAIN_S
-        self._entrance.close()
+        self._access.close()
         self._commands.close()
         self._uplinks.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
         self._bridge.leave(self.now())
         self._router.shutdown(self.now())
         await self._engine.stop()
-        if await self._until(lambda: self._pump.idle and not self._turn.open_connections, end):
+        if await self._until(lambda: self._driver.idle and not self._turn.open_connections, end):
             self._bridge.stop(self.now())
-            self._pump.finish()
-            await self._until(lambda: self._pump.idle, end)
-        if not self._pump.idle or self._turn.open_connections:
-            left = "" if self._pump.idle else ", the last commit not on disk"
+            self._driver.finish()
+            await self._until(lambda: self._driver.idle, end)
+        if not self._driver.idle or self._turn.open_connections:
+            left = "" if self._driver.idle else ", the last commit not on disk"
             self._log.warning(f"stopped with {self._turn.open_connections} connections open{left}")
         if self._timer is not None:
             self._timer.cancel()

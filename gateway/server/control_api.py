@@ -9,10 +9,10 @@ from gateway.core.session.purge import NO_QUEUE, PRESENT
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes
-from gateway.server.access_control import Entrance
+from gateway.server.access_control import AccessControl
 from gateway.server.status import Reporter
 from gateway.settings.table import Settings, as_toml
-from gateway.uplink.late import LateUplinks
+from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log
 
 
@@ -24,7 +24,7 @@ class Commands:
     """
 
     def __init__(
-        self, turn: Turn, bridge: Bridge, uplinks: LateUplinks, reporter: Reporter, entrance: Entrance, log: Log,
+        self, turn: Turn, bridge: Bridge, uplinks: LazyUplinks, reporter: Reporter, access: AccessControl, log: Log,
         settings: Settings, reload: Callable[[], list[str]], reload_users: Callable[[], None],
         leave_safe_mode: Callable[[], None],
     ) -> None:  # fmt: skip
@@ -34,7 +34,7 @@ class Commands:
         self._bridge = bridge
         self._uplinks = uplinks
         self._reporter = reporter
-        self._entrance = entrance
+        self._access = access
         self._log = log
         self._reload = reload
         self._reload_users = reload_users
@@ -54,7 +54,7 @@ class Commands:
             return peer.become(cast(asyncio.Protocol, Connection(self._turn, "control socket", True)))
         lists = {
             "status": self._reporter.status, "sessions": self._router.sessions, "uplinks": self._uplinks.rows,
-            "bans": self._entrance.bans,
+            "bans": self._access.bans,
         }  # fmt: skip
         if isinstance(name, str) and name in lists:
             return lists[name](now)
@@ -89,7 +89,7 @@ class Commands:
             if session is not None:
                 return session
         elif name == "unban":
-            return self._entrance.lift(client_id, now)
+            return self._access.lift(client_id, now)
         elif name == "reassign":
             return self._reassign(client_id, command.get("user"), now)
         elif name == "discard":

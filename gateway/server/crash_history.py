@@ -15,7 +15,7 @@ FILE: Final = "starts.json"
 
 
 @final
-class Crashes:
+class CrashHistory:
     """Times are CLOCK_BOOTTIME ms. Nothing is counted if the file cannot be read or written."""
 
     def __init__(self, folder: Path, boot_id: str, now: int, within_ms: int) -> None:

@@ -7,7 +7,7 @@ import dataclasses
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.server.crash_history import Crashes
+from gateway.server.crash_history import CrashHistory
 from gateway.settings.table import Settings, SettingsError, load
 from gateway.system.clock import boot_id, boottime_ms
 from gateway.util.files import replace
@@ -17,13 +17,13 @@ GOOD: Final = "settings.good.toml"  # in the data folder
 
 
 @final
-class Recovery:
+class SafeMode:
     """``settings`` are those to serve with; ``safe`` says whether this is safe mode. Times are ms of CLOCK_BOOTTIME."""
 
     def __init__(self, settings: Settings, log: Log) -> None:
         self._log = log
         self._within_ms = settings.safe_mode_within * 1000
-        self._crashes = Crashes(settings.data_dir, boot_id(), boottime_ms(), self._within_ms)
+        self._crashes = CrashHistory(settings.data_dir, boot_id(), boottime_ms(), self._within_ms)
         self._good = settings.data_dir / GOOD
         self._text = _text(settings.sources.config)
         self._since = 0

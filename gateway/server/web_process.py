@@ -10,7 +10,7 @@ from typing import Final, final
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 
-AGAIN_S: Final = 1.0  # initial restart delay; doubles each time
+RESTART_S: Final = 1.0  # initial restart delay; doubles each time
 AGAIN_S_MAX: Final = 60.0
 LASTED_S: Final = 60.0  # a run this long counts as a successful start
 STOP_S: Final = 2.0
@@ -22,7 +22,7 @@ OF_THE_PAGE: Final = (
 
 
 @final
-class Companion:
+class ChildProcess:
     """Runs ``command`` until stopped; all methods run on the event loop.
 
     The process should end when its standard input does: then it does not outlive a broker that was killed.
@@ -65,7 +65,7 @@ class Companion:
 
     async def _keep(self) -> None:
         loop = asyncio.get_running_loop()
-        again_s = AGAIN_S
+        again_s = RESTART_S
         while True:
             began = loop.time()
             try:
@@ -75,7 +75,7 @@ class Companion:
             except OSError as e:
                 why = f"cannot be started: {e.strerror or e}"
             if loop.time() - began >= LASTED_S:
-                again_s = AGAIN_S
+                again_s = RESTART_S
             self._log.noise(self.name, f"{self.name} {why}; restarting in {again_s:.0f} s", "warning")
             await asyncio.sleep(again_s)
             again_s = min(2 * again_s, AGAIN_S_MAX)
@@ -88,7 +88,7 @@ class StatusPage:
     def __init__(self, log: Log) -> None:
         self._log = log
         self._settings: Settings | None = None
-        self._companion: Companion | None = None
+        self._companion: ChildProcess | None = None
         self._changing: asyncio.Task[None] | None = None
 
     def configure(self, settings: Settings) -> None:
@@ -120,5 +120,5 @@ class StatusPage:
         told = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
         path = ["-P"] if sys.flags.safe_path else []
         line = [sys.executable, *path, "-m", "gateway.web.main", told]
-        self._companion = Companion("status page", line, self._log)
+        self._companion = ChildProcess("status page", line, self._log)
         self._companion.start()

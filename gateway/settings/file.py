@@ -15,7 +15,7 @@ from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
-from gateway.util.files import hand_over, stage
+from gateway.util.files import copy_owner, stage
 
 HISTORY_MAX: Final = 20
 
@@ -89,7 +89,7 @@ def _validated(path: Path, text: str) -> Iterator[tuple[Path, Settings]]:
     try:
         mode = path.stat().st_mode & 0o777 if path.exists() else 0o600  # it may hold passwords
         part = stage(path, text.encode(), mode)
-        hand_over(part, path if path.exists() else path.parent)
+        copy_owner(part, path if path.exists() else path.parent)
     except UnicodeEncodeError as error:
         raise SettingsError(f"{path}: {text[error.start : error.end]!r}: expected text in UTF-8") from None
     except OSError as error:
@@ -115,13 +115,13 @@ def _save_history(path: Path, stamp: str) -> None:
         return
     folder = _folder(path)
     folder.mkdir(mode=0o700, exist_ok=True)
-    hand_over(folder, path)
+    copy_owner(folder, path)
     number = 1
     while (kept := folder / f"{stamp}-{number:02}.toml").exists():  # several changes within one second
         number += 1
     kept.write_bytes(path.read_bytes())
     kept.chmod(path.stat().st_mode & 0o777)
-    hand_over(kept, path)
+    copy_owner(kept, path)
     for old in history(path)[:-HISTORY_MAX]:
         old.unlink()
 

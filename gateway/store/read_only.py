@@ -27,7 +27,7 @@ _QOS2: Final = 2  # as options of a subscription
 _DISK: Final = (errno.EROFS, errno.EIO, errno.EUCLEAN, errno.ENODEV, errno.ENXIO)
 
 
-def why_frozen(folder: Path) -> str:
+def read_only_reason(folder: Path) -> str:
     """Return why the directory is not writable (read-only or damaged file system), or "". Raises OSError."""
     probe = folder / ".probe"
     try:

@@ -17,7 +17,7 @@ def is_full(error: BaseException) -> bool:
 
 
 @final
-class Spare:
+class ReserveFile:
     """A file that is deleted when the disk is full and recreated when there is room."""
 
     def __init__(self, path: Path) -> None:

@@ -12,7 +12,7 @@ from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.store.db.connection import StoreError, connect, file_bytes, one_line
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.reader import OnRead, SegmentReader
-from gateway.store.reserve_file import Spare, is_full
+from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.salvage import rebuild
 from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
@@ -64,7 +64,7 @@ class Store:
         self._lock = DirectoryLock(self._path.parent / "forebay.lock")
         try:
             startup = Startup(self._path, self._connect)
-            spare = Spare(rebuild.beside(self._path, ".spare"))
+            spare = ReserveFile(rebuild.beside(self._path, ".spare"))
             try:
                 snapshot, connection = startup.open()
             except sqlite3.Error as error:

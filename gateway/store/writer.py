@@ -16,7 +16,7 @@ from gateway.store.db import write_batch
 from gateway.store.db.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
 from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
-from gateway.store.reserve_file import Spare, is_full
+from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
 from gateway.system.process import give_way
 from gateway.util.files import is_read_only
@@ -51,7 +51,7 @@ class Writer:
         connect: Connect,
         path: Path,
         min_free_bytes: int,
-        spare: Spare,
+        spare: ReserveFile,
         on_done: OnDone,
     ) -> None:
         """``connection`` is a fresh one; ``connect`` opens another. Raises sqlite3.Error."""
@@ -140,7 +140,7 @@ class Writer:
             try:
                 job = self._jobs.get(timeout=wait)
             except Empty:
-                wait = self._tidy()
+                wait = self._vacuum_when_idle()
                 continue
             if job is None:
                 break
@@ -170,7 +170,7 @@ class Writer:
             refusal = one_line(error)
             if not isinstance(error, (sqlite3.Error, OSError)):
                 _log.exception("a batch could not be written")
-            self._distrust(error)
+            self._drop_connection(error)
             if is_full(error) and not batch.segment_id and self._spare.spend():
                 self._checkpoint()
                 return self._commit(batch)
@@ -268,7 +268,7 @@ class Writer:
             return None
         return f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free"
 
-    def _distrust(self, error: Exception) -> None:
+    def _drop_connection(self, error: Exception) -> None:
         """Drop the connection after a failure: what a failed fsync left in its caches cannot be relied on."""
         if isinstance(error, ReadError):
             return  # its page cache lets commits continue
@@ -339,9 +339,9 @@ class Writer:
         if reason != self._upkeep_error:  # log once, not on every retry
             self._upkeep_error = reason
             _log.warning("%s", reason)
-        self._distrust(error)
+        self._drop_connection(error)
 
-    def _tidy(self) -> float | None:
+    def _vacuum_when_idle(self) -> float | None:
         """Vacuum while idle. Return the seconds until the next step, or None when done."""
         self._delete_deferred()
         free = self._gauge()

@@ -61,7 +61,7 @@ def give_way() -> None:
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
-def chance() -> int:
+def random_seed() -> int:
     return int.from_bytes(os.urandom(7), "big")
 
 

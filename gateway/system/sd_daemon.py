@@ -19,7 +19,7 @@ _OURS: Final = (
 
 
 @final
-class Handed:
+class InheritedSockets:
     """Listening sockets inherited from systemd, which stay open across restarts."""
 
     def __init__(self, sockets: list[tuple[str, socket.socket]]) -> None:
@@ -60,7 +60,7 @@ class Systemd:
             self._socket.setblocking(False)
         self.beat_s = _watchdog_s(told) / BEATS
         """Seconds between two beats; 0 where nobody waits for them."""
-        self.handed = Handed(_sockets(told))
+        self.handed = InheritedSockets(_sockets(told))
 
     def close(self) -> None:
         if self._socket is not None:
@@ -84,7 +84,7 @@ class Systemd:
         self.tell("STOPPING=1", f"STATUS={status}")
 
     def beat(self, through: Callable[[Callable[[], None]], None]) -> None:
-        """Feed the watchdog from the event loop via the thread behind ``through``, so that a hang in either trips it."""
+        """Feed the watchdog via the event loop and the thread behind ``through``: a hang in either trips it."""
         if self.beat_s:
             through(self._alive)
             asyncio.get_running_loop().call_later(self.beat_s, self.beat, through)

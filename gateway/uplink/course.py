@@ -39,7 +39,7 @@ def pause_ms(rounds: int, chance: float) -> int:
 
 
 @final
-class Course:
+class UplinkStateMachine:
     """``due`` is the gateway ms of the next ``tick``."""
 
     def __init__(self, addresses: int, hold_off_ms: int, heartbeat_ms: int, now: int) -> None:
@@ -100,7 +100,7 @@ class Course:
             if self._stalls < self._addresses or (
                 self._addresses > 1 and now - self._connected_at >= self._hold_off_ms
             ):
-                self._go_on(now)
+                self._next_address(now)
                 return LEAVE
         self.beat += 1
         self._beat_out = True
@@ -184,7 +184,7 @@ class Course:
             self.due = now
             self._failures = self._refusals = self._stalls = 0
 
-    def _go_on(self, now: int) -> None:
+    def _next_address(self, now: int) -> None:
         """Try the next address immediately."""
         self.address = (self.address + 1) % self._addresses
         self._enter(WAITING, now)

@@ -13,7 +13,7 @@ from gateway.settings.uplink_kinds import Remote
 
 STEP_TIMEOUT_S: Final = 10.0
 
-Told = Callable[[str, str], None]
+StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
 
 
@@ -26,7 +26,7 @@ class DialError(Exception):
 
 
 @final
-class Held(asyncio.Protocol):
+class OpenConnection(asyncio.Protocol):
     """An open connection that buffers input until a protocol takes it. ``error`` is the exception that closed it."""
 
     def __init__(self) -> None:
@@ -90,11 +90,11 @@ def why(error: BaseException) -> str:
     return " ".join(text.split()) or type(error).__name__
 
 
-async def dial(uplink: UplinkRow, remote: Remote, told: Told = lambda step, what: None) -> Held:
+async def dial(uplink: UplinkRow, remote: Remote, told: StepReporter = lambda step, what: None) -> OpenConnection:
     """Connect to one address. Raises DialError; the socket is closed then."""
     context = tls_context(uplink) if remote.tls else None
     sock = await _connected(uplink, remote, told)
-    held = Held()
+    held = OpenConnection()
     protocol: asyncio.Protocol = held
     if remote.websocket:
         from gateway.net.websocket import ClientWebSocket  # imported on demand
@@ -122,7 +122,7 @@ async def dial(uplink: UplinkRow, remote: Remote, told: Told = lambda step, what
     return held
 
 
-async def _upgraded(protocol: Any, transport: asyncio.BaseTransport, remote: Remote, told: Told) -> None:
+async def _upgraded(protocol: Any, transport: asyncio.BaseTransport, remote: Remote, told: StepReporter) -> None:
     try:
         async with asyncio.timeout(STEP_TIMEOUT_S):
             await protocol.opened
@@ -135,7 +135,7 @@ async def _upgraded(protocol: Any, transport: asyncio.BaseTransport, remote: Rem
     told("WebSocket", remote.path)
 
 
-async def _connected(uplink: UplinkRow, remote: Remote, told: Told) -> socket.socket:
+async def _connected(uplink: UplinkRow, remote: Remote, told: StepReporter) -> socket.socket:
     """A connected socket to the first of the host's addresses that answers."""
     loop = asyncio.get_running_loop()
     try:

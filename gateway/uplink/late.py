@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 @final
-class LateUplinks:
+class LazyUplinks:
     """A proxy for an optional ``Uplinks``. With ``held``, messages queue but nothing connects until ``release()``."""
 
     def __init__(self, turn: Turn, log: Log, folder: Path, held: bool = False) -> None:

@@ -12,7 +12,7 @@ _ID_BYTES: Final = 6
 
 
 @final
-class Remembered:
+class SavedState:
     """``note`` is a warning if the file could not be used; an unreadable file is moved aside.
 
     The gateway ID never changes, because it is part of remote client IDs and marks forwarded messages.

@@ -11,12 +11,12 @@ from gateway.net.connection import Turn
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.uplink import course
-from gateway.uplink.course import Course
-from gateway.uplink.dial import DialError, Held, dial, why
+from gateway.uplink.course import UplinkStateMachine
+from gateway.uplink.dial import DialError, OpenConnection, dial, why
 from gateway.uplink.files import Files
 from gateway.uplink.link import attach
 from gateway.uplink.login import client_id_of, login_of, refusal, status_topic_of
-from gateway.uplink.remembered import Remembered
+from gateway.uplink.remembered import SavedState
 from gateway.util.log import Log
 
 LOOK_MS: Final = 5_000  # poll interval for files and counters
@@ -27,7 +27,7 @@ class Site(NamedTuple):
 
     turn: Turn
     log: Log
-    remembered: Remembered
+    remembered: SavedState
 
 
 @final
@@ -40,21 +40,21 @@ class Supervisor:
         self.client_id = client_id_of(row, site.remembered.gateway_id)
         self.denied: dict[str, int] = {}  # refused filter -> reason code
         self._site = site
-        self._course = Course(len(row.addresses), row.hold_off_ms, row.heartbeat_ms, now)
+        self._course = UplinkStateMachine(len(row.addresses), row.hold_off_ms, row.heartbeat_ms, now)
         self._port = site.turn.router.uplinks
         self._files = Files((row.ca, row.cert, row.key))
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._held: Held | None = None  # the current connection
+        self._held: OpenConnection | None = None  # the current connection
         self._beat_topic = ""  # of this link
         self._remote = ""  # likewise: the broker's name
         self._wanted: set[str] = set()  # filters that it subscribes to
-        self._hung_up = 0  # local disconnects whose events are still to come and will be ignored
+        self._own_disconnects = 0  # local disconnects whose events are still to come and will be ignored
         self._nonce = secrets.token_hex(4)  # distinguishes our heartbeats from a previous process's
         self._look_at = now
         self._last_error = ""
-        self._said = ""  # the last error logged since it was connected
+        self._last_logged = ""  # the last error logged since it was connected
         self._shown = ""  # the state last published locally
         self._rate = (now, 0, 0.0)  # time, acknowledged by then, messages/s up to then
         if paused:
@@ -66,14 +66,14 @@ class Supervisor:
     def stop(self) -> None:
         """Disconnect. Queued messages are kept."""
         self._cancel()
-        self._hang_up(self._site.turn.now())
+        self._disconnect(self._site.turn.now())
         self._course.pause(self._site.turn.now())
         self._show()
 
     def pause(self) -> None:
         self._cancel()
         now = self._site.turn.now()
-        self._hang_up(now)
+        self._disconnect(now)
         self._course.pause(now)
         self._site.log.info(f"uplink {self.row.name}: paused")
         self._settle(now)
@@ -112,7 +112,7 @@ class Supervisor:
             return  # from a connection that we closed
         if event.kind == CONNECTED:
             self.denied.clear()
-            self._said = ""
+            self._last_logged = ""
             self._course.connected(now)
             kept = "" if event.present else ", new session (session present = 0)"
             self._site.log.info(f"uplink {self.row.name}: connected to {self.address}{kept}")
@@ -121,7 +121,7 @@ class Supervisor:
             self._ask(self._wanted)
         elif event.kind == REFUSED:
             if self._held is None:
-                self._hung_up = max(self._hung_up - 1, 0)
+                self._own_disconnects = max(self._own_disconnects - 1, 0)
                 return
             self._held = None
             text, lasting = refusal(event.code, self.row.version)
@@ -152,11 +152,11 @@ class Supervisor:
         try:
             self._site.remembered.ask(self.row.name, self._remote, filters)
         except OSError as e:
-            self._say(f"cannot save its subscriptions: {e.strerror}", True)
+            self._log_once(f"cannot save its subscriptions: {e.strerror}", True)
 
     def _on_lost(self, event: Event, now: int) -> None:
-        if self._hung_up:
-            self._hung_up -= 1
+        if self._own_disconnects:
+            self._own_disconnects -= 1
             return
         if self._held is None:
             return
@@ -167,7 +167,7 @@ class Supervisor:
         elif held is not None and held.error is not None:
             text = why(held.error)
         if self._course.linked:
-            self._say(f"{self.address}: {text}")
+            self._log_once(f"{self.address}: {text}")
             self._course.lost(self._last_error, now, random.random())
         else:
             self._failed(text, now, False)
@@ -204,16 +204,16 @@ class Supervisor:
         elif action == course.RETURN:
             self._dial(0)
         elif action == course.LEAVE:
-            self._hang_up(now)
+            self._disconnect(now)
         elif action == course.GIVE_UP:
-            self._hang_up(now)
+            self._disconnect(now)
             self._failed(f"CONNECT: no answer within {course.HANDSHAKE_MS // 1000} s", now, False)
         elif action == course.BEAT:
             self._port.beat(self.row.name, f"{self._nonce} {self._course.beat}".encode(), now)
         if self._course.linked and now >= self._look_at:
-            self._look(now)
+            self._poll(now)
 
-    def _look(self, now: int) -> None:
+    def _poll(self, now: int) -> None:
         """Reconnect after a certificate renewal, keeping the old connection until the new one is open."""
         self._look_at = now + LOOK_MS
         if self.address.tls and self._files.changed():
@@ -261,7 +261,7 @@ class Supervisor:
             self._dialling = None
             now = self._site.turn.now()
             if self._course.linked:
-                self._say(f"cannot open a new connection to {remote}: {e}")
+                self._log_once(f"cannot open a new connection to {remote}: {e}")
             else:
                 self._failed(str(e), now, e.refused)
             self._settle(now)
@@ -276,9 +276,9 @@ class Supervisor:
         self._dialling = None
         self._attach(held, login, address)
 
-    def _attach(self, held: Held, login: Login, address: int) -> None:
+    def _attach(self, held: OpenConnection, login: Login, address: int) -> None:
         now = self._site.turn.now()
-        self._hang_up(now)
+        self._disconnect(now)
         self._course.switched(address, now)
         self._held = held
         self._beat_topic = login.beat_topic
@@ -290,10 +290,10 @@ class Supervisor:
         held.take(cast(asyncio.Protocol, attach(self._site.turn, login, f"{remote.host}:{remote.port}")))
         self._settle(now)
 
-    def _hang_up(self, now: int) -> None:
+    def _disconnect(self, now: int) -> None:
         if self._held is not None:
             self._held = None
-            self._hung_up += 1
+            self._own_disconnects += 1
             self._port.close(self.row.name, now)
             self._site.turn.touch()
 
@@ -305,15 +305,15 @@ class Supervisor:
     def _failed(self, error: str, now: int, lasting: bool) -> None:
         """Handle a failed connection attempt."""
         text = f"{self.address}: {error}"
-        self._say(text, lasting)
+        self._log_once(text, lasting)
         self._course.failed(text, now, random.random(), lasting)
 
-    def _say(self, text: str, lasting: bool = False) -> None:
+    def _log_once(self, text: str, lasting: bool = False) -> None:
         """Log an error unless it repeats the previous one."""
         self._last_error = text
-        if text == self._said:
+        if text == self._last_logged:
             return
-        self._said = text
+        self._last_logged = text
         if lasting:
             self._site.log.warning(f"uplink {self.row.name}: {text}")
         else:

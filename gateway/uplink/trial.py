@@ -9,13 +9,13 @@ from gateway.mqtt.packets import V5, Connack, Connect, Disconnect, Properties, P
 from gateway.net.check_client import CheckClient, CheckError
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
-from gateway.uplink.dial import DialError, Told, dial
+from gateway.uplink.dial import DialError, StepReporter, dial
 from gateway.uplink.login import login_of, refusal
 
 WAIT_S: Final = 10.0
 
 
-async def trial(row: UplinkRow, remote: Remote, client_id: str, report: Told) -> None:
+async def trial(row: UplinkRow, remote: Remote, client_id: str, report: StepReporter) -> None:
     """Report each successful step, and raise DialError for the one that fails.
 
     Uses the uplink's heartbeat topic but a different client ID, since the uplink may be connected.
@@ -35,7 +35,7 @@ async def trial(row: UplinkRow, remote: Remote, client_id: str, report: Told) ->
         held.close()
 
 
-async def _log_in(client: CheckClient, login: Login, report: Told) -> None:
+async def _log_in(client: CheckClient, login: Login, report: StepReporter) -> None:
     connect = Connect(login.version, login.client_id, True, login.keep_alive_s, login.username, login.password)
     if login.version == V5:
         connect.properties = Properties()
@@ -53,7 +53,7 @@ async def _log_in(client: CheckClient, login: Login, report: Told) -> None:
     report("CONNECT", ", ".join(found))
 
 
-async def _round_trip(client: CheckClient, topic: str, report: Told) -> None:
+async def _round_trip(client: CheckClient, topic: str, report: StepReporter) -> None:
     await client.subscribe(topic, 0)
     report("SUBSCRIBE", topic)
     payload = secrets.token_hex(8).encode()

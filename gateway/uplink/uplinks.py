@@ -8,7 +8,7 @@ from gateway.net.connection import Turn
 from gateway.net.control import CommandError
 from gateway.settings.uplink import UplinkRow
 from gateway.uplink.login import uplink_of
-from gateway.uplink.remembered import Remembered
+from gateway.uplink.remembered import SavedState
 from gateway.uplink.supervisor import Site, Supervisor
 from gateway.util.log import Log
 
@@ -23,7 +23,7 @@ class Uplinks:
         self._turn = turn
         self._held = held  # do not connect yet
         self._log = log
-        self._remembered = Remembered(folder)
+        self._remembered = SavedState(folder)
         if self._remembered.note:
             log.warning(self._remembered.note)
         self._site = Site(turn, log, self._remembered)

@@ -14,7 +14,7 @@ def locked(path: Path) -> Iterator[None]:
     """Lock the file's directory, since the file itself gets replaced. Creates the directory and syncs it on exit."""
     if not path.parent.is_dir():
         path.parent.mkdir(parents=True, exist_ok=True)
-        hand_over(path.parent, path.parent.parent)
+        copy_owner(path.parent, path.parent.parent)
     folder = os.open(path.parent, os.O_RDONLY)
     try:
         fcntl.flock(folder, fcntl.LOCK_EX)
@@ -24,7 +24,7 @@ def locked(path: Path) -> Iterator[None]:
         os.close(folder)
 
 
-def hand_over(new: Path, like: Path) -> None:
+def copy_owner(new: Path, like: Path) -> None:
     """As root, give a file the owner of ``like``, so that the gateway's user can read it."""
     if os.geteuid() == 0:
         owner = like.stat()
@@ -37,7 +37,7 @@ def replace(path: Path, data: bytes, mode: int = stat.S_IRUSR | stat.S_IWUSR, la
     With ``lasting=False`` there is no fsync: a hung disk does not block, but a power cut may lose the content.
     """
     new = stage(path, data, mode, lasting)
-    hand_over(new, path if path.exists() else path.parent)
+    copy_owner(new, path if path.exists() else path.parent)
     os.replace(new, path)
 
 

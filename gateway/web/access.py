@@ -21,7 +21,7 @@ from starlette.responses import Response
 
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.net.listeners import is_loopback
-from gateway.web.guesses import BusyError, Guesses
+from gateway.web.guesses import BusyError, LoginLockout
 from gateway.web.roles import Roles
 
 COOKIE: Final = "forebay"
@@ -67,7 +67,7 @@ class Access:
         self._passwords = passwords
         self._roles = roles
         self._always = always
-        self._guesses = Guesses(clock)
+        self._lockout = LoginLockout(clock)
         self._cookies = URLSafeTimedSerializer(key, salt="visitor")
         self._forms = Signer(key, salt="form")
         self._pool = ThreadPoolExecutor(1, "login")
@@ -89,7 +89,7 @@ class Access:
         """Whether this visitor may use the page."""
         if visitor.user:
             return self._roles.operates(visitor.user)
-        return not self._always and is_near(request)
+        return not self._always and is_local(request)
 
     def remember(self, response: Response, visitor: Visitor, secure: bool) -> None:
         """Set the session cookie."""
@@ -107,16 +107,16 @@ class Access:
         """A visitor with that name, or None. Raises BusyError before anything is hashed."""
         if not await self.knows(address, user, password, self._roles.operates):
             return None
-        self._guesses.right(address, user)
+        self._lockout.right(address, user)
         return Visitor(user, secrets.token_urlsafe(16), True)
 
     async def knows(self, address: str, user: str, password: str, may: Callable[[str], bool]) -> bool:
         """Check the credentials and the permission ``may``. Raises BusyError before hashing."""
-        self._guesses.check(address)
+        self._lockout.check(address)
         if self._waiting >= HASHES_WAITING_MAX:
             raise BusyError(1)
         # count the attempt in advance, so that parallel guesses are throttled too
-        self._guesses.wrong(address, user)
+        self._lockout.wrong(address, user)
         self._waiting += 1
         try:
             mark = self._mark(user)
@@ -126,7 +126,7 @@ class Access:
             self._waiting -= 1
         if not (right and mark == self._mark(user) and may(user)):  # the user may have changed during the hash
             return False
-        self._guesses.undo(address, user)
+        self._lockout.undo(address, user)
         return True
 
     async def basic(self, request: Request) -> bool:
@@ -172,7 +172,7 @@ class Access:
                 self._passwords.reload()
 
 
-def is_near(request: Request) -> bool:
+def is_local(request: Request) -> bool:
     """Return whether the request comes directly from a local browser over a loopback listener.
 
     Excludes proxied requests, and DNS rebinding, which the Host header reveals.

@@ -24,7 +24,7 @@ class BusyError(Exception):
 
 
 @final
-class Guesses:
+class LoginLockout:
     """``clock`` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:

@@ -19,7 +19,7 @@ from gateway.settings.table import SettingsError
 from gateway.system.clock import read_clocks
 from gateway.web.access import address_of
 from gateway.web.control import NoBrokerError, RefusedError
-from gateway.web.guesses import BusyError, Guesses
+from gateway.web.guesses import BusyError, LoginLockout
 from gateway.web.site import Site
 from gateway.web.views.times import stamp_of
 
@@ -41,7 +41,7 @@ class Remote:
     def __init__(self, site: Site, tokens: Tokens, clock: Callable[[], float] = time.monotonic) -> None:
         self._site = site
         self._tokens = tokens
-        self._guesses = Guesses(clock)
+        self._lockout = LoginLockout(clock)
         for line in tokens.damage:
             site.log.warning(line)
 
@@ -51,12 +51,12 @@ class Remote:
             return _no(403, "HTTPS is required to protect the token")
         address = address_of(request)
         try:
-            self._guesses.check(address)
+            self._lockout.check(address)
         except BusyError as error:
             return _no(429, str(error), {"retry-after": str(error.wait_s)})
         holder = self._holder(request)
         if holder is None:
-            self._guesses.wrong(address)
+            self._lockout.wrong(address)
             self._site.log.noise(
                 "remote control", f"{address} requested remote control without a valid token", "warning"
             )

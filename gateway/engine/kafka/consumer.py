@@ -19,7 +19,7 @@ log: Final = logging.getLogger(__name__)
 
 
 @final
-class Given:
+class Uncommitted:
     """Uncommitted records in read order. Positions are local counters; offsets are Kafka's."""
 
     def __init__(self, base: int) -> None:
@@ -49,7 +49,7 @@ class Given:
 
 
 @final
-class Place:
+class ApplicationState:
     """An application's state, with or without an open cursor."""
 
     def __init__(self, application: str, lane: Lane) -> None:
@@ -66,14 +66,16 @@ class Place:
 
 @final
 class KafkaCursor:
-    def __init__(self, place: Place, options: KafkaOptions, narrowed: Callable[[Sequence[str]], None]) -> None:
+    def __init__(
+        self, place: ApplicationState, options: KafkaOptions, narrowed: Callable[[Sequence[str]], None]
+    ) -> None:
         """``narrowed`` is called when the filters change."""
         self._place = place
         self._options = options
         self._narrowed = narrowed
         self._partition = TopicPartition(place.lane.topic, 0)
         self._consumer: AIOKafkaConsumer | None = None
-        self._given = Given(place.position)
+        self._given = Uncommitted(place.position)
         self._committed = 0  # offset
         self._next = -1  # next offset to read, -1 = unknown
         self._told = asyncio.Event()  # set on each acknowledgement

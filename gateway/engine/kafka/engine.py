@@ -10,7 +10,7 @@ from typing import Any, Final, final
 
 from gateway.engine.base.protocol import Cursor, Record, wanted
 from gateway.engine.kafka import topics
-from gateway.engine.kafka.consumer import KafkaCursor, Place
+from gateway.engine.kafka.consumer import ApplicationState, KafkaCursor
 from gateway.engine.kafka.options import KafkaOptions
 from gateway.engine.kafka.producer import Numbered, Writer
 
@@ -30,8 +30,8 @@ class KafkaEngine:
         logging.getLogger("aiokafka").setLevel(logging.CRITICAL)  # it logs every retry; real failures raise
         self._options = options
         self._writer = Writer(options)
-        self._places: dict[str, Place] = {}
-        self._routes: dict[str, list[Place]] = {}
+        self._places: dict[str, ApplicationState] = {}
+        self._routes: dict[str, list[ApplicationState]] = {}
         self._making = asyncio.Lock()
         self.largest = 0
 
@@ -46,7 +46,7 @@ class KafkaEngine:
     async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
         done = 0
         while done < len(records):
-            lanes: dict[Place, list[Numbered]] = {}
+            lanes: dict[ApplicationState, list[Numbered]] = {}
             size, end = 0, min(done + CHUNK, len(records))
             while done < end and size < CHUNK_BYTES:
                 record = records[done]
@@ -59,14 +59,14 @@ class KafkaEngine:
                 await self._put(lanes)
             kept(done)
 
-    async def _put(self, lanes: dict[Place, list[Numbered]]) -> None:
+    async def _put(self, lanes: dict[ApplicationState, list[Numbered]]) -> None:
         """Write to the topics concurrently. On failure, all writes have ended before this raises."""
         puts = [self._writer.put(place.lane, numbered) for place, numbered in lanes.items()]
         failed = [e for e in await asyncio.gather(*puts, return_exceptions=True) if isinstance(e, BaseException)]
         if failed:
             raise failed[0]
 
-    def _readers(self, topic: str) -> list[Place]:
+    def _readers(self, topic: str) -> list[ApplicationState]:
         found = self._routes.get(topic)
         if found is None:
             if len(self._routes) >= ROUTES_MAX:
@@ -75,7 +75,7 @@ class KafkaEngine:
             self._routes[topic] = found
         return found
 
-    async def _prepare(self, places: Sequence[Place]) -> None:
+    async def _prepare(self, places: Sequence[ApplicationState]) -> None:
         """Create missing topics and initial group offsets. Raises EngineDown and EngineRefused."""
         if all(place.ready for place in places):
             return
@@ -103,15 +103,15 @@ class KafkaEngine:
         await cursor.open()
         return cursor
 
-    def _place(self, application: str, filters: Sequence[str]) -> Place:
+    def _place(self, application: str, filters: Sequence[str]) -> ApplicationState:
         place = self._places.get(application)
         if place is None:
-            place = Place(application, self._writer.lane(self._options.topic(application)))
+            place = ApplicationState(application, self._writer.lane(self._options.topic(application)))
             self._places[application] = place
         self._filters(place, filters)
         return place
 
-    def _filters(self, place: Place, filters: Sequence[str]) -> None:
+    def _filters(self, place: ApplicationState, filters: Sequence[str]) -> None:
         asked = tuple(filters)
         if asked != place.filters:
             place.filters = asked

@@ -22,7 +22,7 @@ from gateway.engine.base.protocol import EngineDown, EngineRefused, Record
 from gateway.engine.kafka.options import KafkaOptions
 from gateway.engine.kafka.record import pack
 
-ANEW: Final = 10  # failed checks before all bootstrap addresses are tried again
+REBOOTSTRAP_AFTER: Final = 10  # failed checks before all bootstrap addresses are tried again
 STOP_S: Final = 2.0
 
 Numbered = tuple[int, Record]
@@ -87,7 +87,7 @@ class Writer:
                         self._unanswered = 0
                         return
             self._unanswered += 1
-            if self._unanswered < ANEW:
+            if self._unanswered < REBOOTSTRAP_AFTER:
                 raise EngineDown(f"no answer from {', '.join(self._options.servers)}")
             await self._discard()
         await self._start()

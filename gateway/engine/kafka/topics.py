@@ -19,7 +19,7 @@ from aiokafka.errors import (
 )
 
 from gateway.engine.base.protocol import EngineDown, EngineRefused
-from gateway.engine.kafka.consumer import Place, consumer_of, stop
+from gateway.engine.kafka.consumer import ApplicationState, consumer_of, stop
 from gateway.engine.kafka.options import KafkaOptions
 
 _FOR_GOOD: Final = (
@@ -79,18 +79,18 @@ async def replicas(options: KafkaOptions, topics: Sequence[str]) -> tuple[int, l
     return min((len(part["replicas"]) for part in parts), default=0), [f"server {one}" for one in sorted(behind)]
 
 
-async def begin(options: KafkaOptions, place: Place) -> None:
+async def begin(options: KafkaOptions, place: ApplicationState) -> None:
     """Move the group to the end of its topic. Raises EngineDown."""
     await _commit(options, place, -1)
 
 
-async def remind(options: KafkaOptions, place: Place) -> None:
+async def remind(options: KafkaOptions, place: ApplicationState) -> None:
     """Commit the same offset again, so that Kafka does not expire it. Raises EngineDown."""
     if place.committed >= 0:
         await _commit(options, place, place.committed)
 
 
-async def _commit(options: KafkaOptions, place: Place, offset: int) -> None:
+async def _commit(options: KafkaOptions, place: ApplicationState, offset: int) -> None:
     """-1 = the end."""
     partition = TopicPartition(place.lane.topic, 0)
     consumer = await consumer_of(place.application, options)

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, final
 
 from gateway.store.admin.online_copy import Progress, copy_database
-from gateway.store.db.connection import connect_read_only, one_line
+from gateway.store.db.connection import DATABASE, connect_read_only, one_line
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import reading, retrying
-from gateway.store.salvage.rebuild import beside, sync_directory
+from gateway.store.salvage.rebuild import beside
+from gateway.util.files import sync_folder
 
-DATABASE: Final = "forebay.db"
 _MANIFEST: Final = "manifest.json"
 _FORMAT: Final = 2
 _CHUNK_BYTES: Final = 1 << 20
@@ -79,7 +79,7 @@ def take(
                 _write(part, manifest, sources)
             check(part)
             os.replace(part, target)
-            sync_directory(target.parent)
+            sync_folder(target.parent)
     except OSError as error:
         raise BackupError(f"{error.filename or target}: {error.strerror or error}") from error
     return manifest

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from gateway.store.admin.backup import DATABASE, BackupError, Manifest, chunks, opened, private, removed, verify
-from gateway.store.db.connection import is_damage
+from gateway.store.admin.backup import BackupError, Manifest, chunks, opened, private, removed, verify
+from gateway.store.db.connection import DATABASE, is_damage
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import READ_CODES, ReadError
-from gateway.store.salvage.rebuild import beside, set_aside_unreadable_log, sync_directory
-from gateway.util.files import hand_over
+from gateway.store.salvage.rebuild import beside, set_aside_unreadable_log
+from gateway.util.files import copy_owner, sync_folder
 
 
 def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files: bool = True) -> list[str]:
@@ -75,7 +75,7 @@ def _restore(
                 out.flush()
                 os.fsync(out.fileno())
             parts[name].chmod(tar.getmember(name).mode)  # some, such as CA bundles, must stay readable
-            hand_over(parts[name], place if place.exists() else data_dir)
+            copy_owner(parts[name], place if place.exists() else data_dir)
         verify(file, parts[DATABASE])
         done = _settle(places[DATABASE], asides[DATABASE], undo)
         for name, place in places.items():
@@ -88,7 +88,7 @@ def _make_folder(folder: Path, like: Path) -> None:
     if not folder.is_dir():
         _make_folder(folder.parent, like)
         folder.mkdir()
-        hand_over(folder, like)
+        copy_owner(folder, like)
 
 
 def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
@@ -110,7 +110,7 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
                 raise BackupError(f"{log}: still needed: another program has the database open, or the disk is full")
             os.replace(log, beside(aside, ending))
             undo.callback(os.replace, beside(aside, ending), log)
-    sync_directory(database.parent)
+    sync_folder(database.parent)
     return done
 
 
@@ -127,7 +127,7 @@ def _swap(part: Path, place: Path, aside: Path, undo: ExitStack) -> list[str]:
     else:
         undo.callback(place.unlink, missing_ok=True)
     os.replace(part, place)
-    sync_directory(place.parent)
+    sync_folder(place.parent)
     return [*done, f"{place}: restored"]
 
 

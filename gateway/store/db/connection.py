@@ -11,6 +11,7 @@ from gateway.store.db.read_errors import reading
 Connect = Callable[[], sqlite3.Connection]
 
 PAGE_BYTES: Final = 4096
+DATABASE: Final = "forebay.db"
 DAMAGED: Final = "database damaged"  # prefix of a failure reason
 LOST: Final = "database gone"  # likewise
 SUSPECT: Final = ".suspect"  # a file beside the database: the next start checks the whole database

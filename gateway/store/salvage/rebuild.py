@@ -19,7 +19,8 @@ from gateway.store.db.migrations import migrate
 from gateway.store.db.page_scan import each_leaf
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
 from gateway.store.db.sectors import BadSectors, copy_readable
-from gateway.store.salvage.row_scan import TABLES, Harvest, Table
+from gateway.store.salvage.row_scan import TABLES, RowCopier, Table
+from gateway.util.files import sync_folder
 
 _WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
 _WAL_HEADER_BYTES: Final = 32
@@ -92,7 +93,7 @@ def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
     try:
         migrate(target, fresh)
         target.execute("BEGIN")
-        harvest = Harvest(target)
+        harvest = RowCopier(target)
         with _readable(path, bad, harvest) as source, reading():
             _copy(source, harvest)
         kept = harvest.summary()
@@ -107,13 +108,13 @@ def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
         if beside(path, ending).exists():
             os.rename(beside(path, ending), beside(aside, ending))
     os.rename(fresh, path)
-    sync_directory(path.parent)
+    sync_folder(path.parent)
     line = f"{path.name}: {reason}; set aside as {aside.name}; kept {kept}"
     return [line] if kept == "nothing" else [line, *losses]
 
 
 @contextmanager
-def _readable(path: Path, bad: BadSectors, harvest: Harvest) -> Iterator[Path]:
+def _readable(path: Path, bad: BadSectors, harvest: RowCopier) -> Iterator[Path]:
     """Yield the database, or a temporary copy without its bad sectors."""
     copy = beside(path, ".readable")
     try:
@@ -129,7 +130,7 @@ def _readable(path: Path, bad: BadSectors, harvest: Harvest) -> Iterator[Path]:
             beside(copy, ending).unlink(missing_ok=True)
 
 
-def _copy(path: Path, harvest: Harvest) -> None:
+def _copy(path: Path, harvest: RowCopier) -> None:
     """Scan the tables, and recover unreachable leaf pages from a copy of the file.
 
     A destroyed first page is replaced in the copy, since all tables depend on it.
@@ -154,7 +155,7 @@ def _copy(path: Path, harvest: Harvest) -> None:
             beside(copy, ending).unlink(missing_ok=True)
 
 
-def _walk(path: Path, harvest: Harvest) -> dict[int, Table]:
+def _walk(path: Path, harvest: RowCopier) -> dict[int, Table]:
     """Scan the tables and return them by root page; none if the first page is invalid."""
     source = sqlite3.connect(path, isolation_level=None)
     source.text_factory = bytes
@@ -218,12 +219,3 @@ def _aside_name(path: Path) -> Path:
         number += 1
         name = beside(base, f"-{number}")
     return name
-
-
-def sync_directory(directory: Path) -> None:
-    """What was renamed in it stays so after a power cut."""
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)

@@ -46,7 +46,7 @@ TABLES: Final = (
 
 
 @final
-class Harvest:
+class RowCopier:
     """Copies the readable rows, counts them and records the losses."""
 
     def __init__(self, target: sqlite3.Connection) -> None:

@@ -11,7 +11,7 @@ import pytest
 from argon2 import PasswordHasher
 
 from gateway.auth import hash_worker
-from gateway.auth.hash_worker import NICENESS, Hashing, matches
+from gateway.auth.hash_worker import NICENESS, HashWorkers, matches
 from tests.harness import beside_env
 
 CHEAP = PasswordHasher(time_cost=1, memory_cost=8, parallelism=1)
@@ -19,13 +19,13 @@ RIGHT = CHEAP.hash(b"right")
 
 
 @pytest.fixture
-def made() -> Iterator[Hashing]:
-    hashing = Hashing()
+def made() -> Iterator[HashWorkers]:
+    hashing = HashWorkers()
     yield hashing
     hashing.close()
 
 
-def pids(made: Hashing) -> list[int]:
+def pids(made: HashWorkers) -> list[int]:
     return [process.pid for process in made._free]
 
 
@@ -41,7 +41,7 @@ assert hash_worker.Hashing().verify({RIGHT!r}, b"right")
     subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
 
 
-def test_right_and_wrong_in_one_process_that_gives_way(made: Hashing) -> None:
+def test_right_and_wrong_in_one_process_that_gives_way(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (pid,) = pids(made)
     for password in (b"wrong", b"", b"right\n", b"\xff\x00", bytes(60_000)):
@@ -54,7 +54,7 @@ def test_right_and_wrong_in_one_process_that_gives_way(made: Hashing) -> None:
     assert b"right" not in Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
-def test_each_thread_has_one_while_it_needs_it(made: Hashing) -> None:
+def test_each_thread_has_one_while_it_needs_it(made: HashWorkers) -> None:
     together, found = threading.Barrier(3), []
 
     def verify() -> None:
@@ -70,7 +70,7 @@ def test_each_thread_has_one_while_it_needs_it(made: Hashing) -> None:
     assert 1 <= len(pids(made)) <= 3
 
 
-def test_one_that_has_ended_is_replaced(made: Hashing) -> None:
+def test_one_that_has_ended_is_replaced(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (process,) = made._free
     process.kill()
@@ -79,14 +79,14 @@ def test_one_that_has_ended_is_replaced(made: Hashing) -> None:
     assert pids(made) != [process.pid]
 
 
-def test_where_no_process_is_to_be_had_it_is_done_here(made: Hashing, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_where_no_process_is_to_be_had_it_is_done_here(made: HashWorkers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "executable", "/nothing")
     assert made.verify(RIGHT, b"right")
     assert not made.verify(RIGHT, b"wrong")
     assert pids(made) == []
 
 
-def test_after_the_end_none_is_left(made: Hashing) -> None:
+def test_after_the_end_none_is_left(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (process,) = made._free
     made.close()

@@ -27,7 +27,7 @@ def test_a_board_that_is_set_gives_its_defaults_and_the_file_wins(forebay: Foreb
     assert told["settings"]["store.cache_bytes"] == {"default": "8MiB", "in_force": "1MiB"}
     out = forebay("board", "-c", str(file)).out
     assert "Raspberry Pi 3 B+ (pi-3)" in out
-    assert "8MiB, but 1MiB is set" in out
+    assert "8MiB, overridden with 1MiB" in out
     assert "bcm2835_wdt, 15 s at most" in out
 
 

@@ -11,7 +11,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.engine import driver
 from gateway.engine.base.protocol import EngineRefused
-from gateway.engine.late import LateEngine
+from gateway.engine.late import LazyEngine
 from gateway.net.connection import Turn
 from gateway.settings.table import Sources, load
 from gateway.util.log import Log
@@ -23,7 +23,7 @@ from tests.station import Station
 async def test_the_log_here_is_no_engine() -> None:
     router = Router(Limits(), None, 1, 1)
     turn = Turn(router, lambda: 1, lambda f: f(), lambda now: None, lambda peer, e: None)
-    engine = LateEngine(turn, Log(sys.stderr), load(Sources(), {}), False)
+    engine = LazyEngine(turn, Log(sys.stderr), load(Sources(), {}), False)
     engine.run()
     await engine.stop()
     assert engine.view(1) == {"name": "sqlite"}
@@ -36,7 +36,7 @@ async def test_one_that_is_held_is_not_dialled_and_all_waits_here(monkeypatch: p
     monkeypatch.setattr(driver, "make", lambda settings, lost: engine)
     broker = MemoryBroker({"client_type": "app-*=application"})
     turn = Turn(broker.router, lambda: broker.now, lambda run: None, lambda now: None, lambda peer, e: None)
-    late = LateEngine(turn, Log(sys.stderr), load(Sources(sets=("application_log.engine=kafka",)), {}), True)
+    late = LazyEngine(turn, Log(sys.stderr), load(Sources(sets=("application_log.engine=kafka",)), {}), True)
     Station(broker, "p", persistent=False).publish("plant/a", b"1")
     late.run()
     view = late.view(broker.now)
@@ -59,7 +59,7 @@ async def test_one_that_cannot_be_made_is_told_and_all_waits_here(monkeypatch: p
     monkeypatch.setattr(driver, "make", refused)
     broker, text = MemoryBroker({"client_type": "app-*=application"}), io.StringIO()
     turn = Turn(broker.router, lambda: broker.now, lambda run: None, lambda now: None, lambda peer, e: None)
-    late = LateEngine(turn, Log(text, "info"), load(Sources(sets=("application_log.engine=kafka",)), {}), held)
+    late = LazyEngine(turn, Log(text, "info"), load(Sources(sets=("application_log.engine=kafka",)), {}), held)
     late.release()
     assert "another package is needed" in text.getvalue()
     Station(broker, "p", persistent=False).publish("plant/a", b"1")

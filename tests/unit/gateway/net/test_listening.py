@@ -17,7 +17,7 @@ from gateway.net.connection import Turn
 from gateway.net.listening import POLL_MS, Listeners
 from gateway.net.tls import TlsError
 from gateway.settings.table import Settings, Sources, load
-from gateway.system.sd_daemon import Handed
+from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
 
@@ -45,7 +45,7 @@ class Rig:
 
     def open(self, *sets: str, users: bool = False) -> Settings:
         settings = self.settings(*sets)
-        self.listeners.bind(settings, Handed([]))
+        self.listeners.bind(settings, InheritedSockets([]))
         self.listeners.open(self.turn, lambda host: host == "10.0.0.9")
         self.listeners.apply(settings, users, self.listeners.read(settings))
         return settings
@@ -149,7 +149,7 @@ async def test_bad_files_are_told_once_and_those_of_before_stay(rig: Rig) -> Non
 async def test_bad_files_at_the_start_leave_the_others_serving(rig: Rig) -> None:
     (rig.folder / "key.pem").write_text("broken")
     settings = rig.settings(*ALL[:1])
-    rig.listeners.bind(settings, Handed([]))
+    rig.listeners.bind(settings, InheritedSockets([]))
     rig.listeners.open(rig.turn, lambda host: False)
     with pytest.raises(TlsError):
         rig.listeners.read(settings)
@@ -189,7 +189,7 @@ async def test_sockets_that_were_handed_over_are_taken_by_address_and_by_name(ri
     ports = [sock.getsockname()[1] for sock in given[:3]]
     settings = rig.settings(f"listen=127.0.0.1:{ports[0]}", f"listeners.unix={path}")
     names = ("forebay.socket", "tls", "other", "forebay.socket")
-    rig.listeners.bind(settings, Handed(list(zip(names, given, strict=True))))
+    rig.listeners.bind(settings, InheritedSockets(list(zip(names, given, strict=True))))
     rig.listeners.open(rig.turn, lambda host: False)
     assert [str(one) for one in rig.listeners.all] == [f"127.0.0.1:{ports[0]}", path, f"127.0.0.1:{ports[1]} (TLS)"]
     assert f"127.0.0.1:{ports[2]} was opened by systemd but is unused" in rig.text.getvalue()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from gateway.server import safe_mode
-from gateway.server.safe_mode import GOOD, Recovery
+from gateway.server.safe_mode import GOOD, SafeMode
 from gateway.settings.table import Settings, Sources, load
 from gateway.util.log import Log
 
@@ -28,9 +28,9 @@ class Machine:
         options = (("data_dir", str(self.data)),)
         return load(Sources(self.config, self.sets, options), {})
 
-    def start(self) -> Recovery:
+    def start(self) -> SafeMode:
         self.now += 1000
-        made = Recovery(self.settings(), Log(self.text))
+        made = SafeMode(self.settings(), Log(self.text))
         made.begun()
         return made
 

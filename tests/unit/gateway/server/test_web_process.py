@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.server import web_process
-from gateway.server.web_process import Companion, StatusPage
+from gateway.server.web_process import ChildProcess, StatusPage
 from gateway.settings.table import Sources, load
 from gateway.util.log import Log
 from tests.page import until
@@ -26,7 +26,7 @@ def alive(pid: int) -> bool:
 
 
 async def test_it_runs_until_it_is_stopped() -> None:
-    one = Companion("helper", [sys.executable, "-c", WAITS], Log(io.StringIO()))
+    one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(io.StringIO()))
     one.start()
     await until(lambda: one.pid, "no process")
     pid = one.pid
@@ -37,23 +37,23 @@ async def test_it_runs_until_it_is_stopped() -> None:
 
 
 async def test_one_that_is_killed_is_started_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web_process, "AGAIN_S", 0.01)
+    monkeypatch.setattr(web_process, "RESTART_S", 0.01)
     text = io.StringIO()
-    one = Companion("helper", [sys.executable, "-c", WAITS], Log(text))
+    one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(text))
     one.start()
     await until(lambda: one.pid, "no process")
     first = one.pid
     assert first is not None
     os.kill(first, signal.SIGKILL)
     await until(lambda: one.pid not in (None, first), "not started again")
-    assert "helper ended with -9" in text.getvalue()
+    assert "helper exited with status -9" in text.getvalue()
     await one.stop()
 
 
 async def test_one_that_cannot_be_started_is_told_and_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web_process, "AGAIN_S", 0.01)
+    monkeypatch.setattr(web_process, "RESTART_S", 0.01)
     text = io.StringIO()
-    one = Companion("helper", ["/nothing/there"], Log(text))
+    one = ChildProcess("helper", ["/nothing/there"], Log(text))
     one.start()
     await until(lambda: text.getvalue().count("cannot be started") > 1, "not tried again")
     await one.stop()
@@ -66,7 +66,7 @@ async def test_one_that_does_not_leave_is_killed(monkeypatch: pytest.MonkeyPatch
         "import pathlib, signal, sys, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); "
         "pathlib.Path(sys.argv[1]).touch(); time.sleep(60)"
     )
-    one = Companion("helper", [sys.executable, "-c", stubborn, str(ready)], Log(io.StringIO()))
+    one = ChildProcess("helper", [sys.executable, "-c", stubborn, str(ready)], Log(io.StringIO()))
     one.start()
     await until(ready.exists, "not ready")
     pid = one.pid

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from gateway.store.admin.backup import DATABASE
+from gateway.store.db.connection import DATABASE
 from tests.unit.gateway.store.opened import Opened
 
 

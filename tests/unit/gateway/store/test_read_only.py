@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import Batch
-from gateway.store.read_only import UNREADABLE, FrozenStore, why_frozen
+from gateway.store.read_only import UNREADABLE, FrozenStore, read_only_reason
 from gateway.store.sqlite import Store
 
 
@@ -90,12 +90,12 @@ def test_records_are_read_where_they_can_be(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_can_be_written_is_not_frozen(tmp_path: Path) -> None:
-    assert why_frozen(tmp_path / "data") == ""
+    assert read_only_reason(tmp_path / "data") == ""
     assert (tmp_path / "data").is_dir()
 
 
 def test_a_lack_of_rights_is_another_matter(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(OSError) as caught:  # noqa: PT011
-        why_frozen(tmp_path / "file")
+        read_only_reason(tmp_path / "file")
     assert caught.value.errno in (errno.EEXIST, errno.ENOTDIR)

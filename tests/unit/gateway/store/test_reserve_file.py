@@ -3,12 +3,12 @@
 import sqlite3
 from pathlib import Path
 
-from gateway.store.reserve_file import SPARE_BYTES, Spare, is_full
+from gateway.store.reserve_file import SPARE_BYTES, ReserveFile, is_full
 
 
 def test_it_is_made_where_room_is_left_and_takes_it_for_real(tmp_path: Path) -> None:
     path = tmp_path / "spare"
-    spare = Spare(path)
+    spare = ReserveFile(path)
     spare.restore(3 * SPARE_BYTES - 1, SPARE_BYTES)
     assert not path.exists()
     spare.restore(3 * SPARE_BYTES, SPARE_BYTES)
@@ -17,8 +17,8 @@ def test_it_is_made_where_room_is_left_and_takes_it_for_real(tmp_path: Path) -> 
 
 def test_it_is_given_up_once(tmp_path: Path) -> None:
     path = tmp_path / "spare"
-    Spare(path).restore(1 << 40, 0)
-    spare = Spare(path)  # of the run before
+    ReserveFile(path).restore(1 << 40, 0)
+    spare = ReserveFile(path)  # of the run before
     assert spare.spend()
     assert not path.exists()
     assert not spare.spend()
@@ -27,7 +27,7 @@ def test_it_is_given_up_once(tmp_path: Path) -> None:
 
 
 def test_where_it_cannot_be_made_there_is_none(tmp_path: Path) -> None:
-    spare = Spare(tmp_path / "missing" / "spare")
+    spare = ReserveFile(tmp_path / "missing" / "spare")
     spare.restore(1 << 40, 0)
     assert not spare.spend()
 

@@ -16,7 +16,7 @@ from gateway.store import deferred_deletes
 from gateway.store.db import write_batch
 from gateway.store.db.connection import connect
 from gateway.store.db.read_errors import ReadError
-from gateway.store.reserve_file import Spare
+from gateway.store.reserve_file import ReserveFile
 from gateway.store.writer import Writer
 from tests.forced import force_read_only, give_back, needs_root
 from tests.unit.gateway.store.opened import WAIT_S, Opened
@@ -95,7 +95,7 @@ def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(opened: Open, p
     connection = connect(path, "fsync", 1 << 20)
     answers: queue.Queue[tuple[int, str | None]] = queue.Queue()
     writer = Writer(
-        connection, lambda: connect(path, "fsync", 1 << 20), path, 0, Spare(path.with_name("spare")),
+        connection, lambda: connect(path, "fsync", 1 << 20), path, 0, ReserveFile(path.with_name("spare")),
         lambda number, reason: answers.put((number, reason)),
     )  # fmt: skip
     connection.set_trace_callback(force)

@@ -66,7 +66,7 @@ def test_settle_sets_switch_interval_and_collector() -> None:
 
 
 def test_chance_differs_and_fits_64_bits() -> None:
-    seeds = {process.chance() for _ in range(10)}
+    seeds = {process.random_seed() for _ in range(10)}
     assert len(seeds) == 10
     assert max(seeds) < 2**63
 

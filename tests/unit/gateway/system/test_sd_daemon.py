@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.system.sd_daemon import BEATS, Handed, Systemd
+from gateway.system.sd_daemon import BEATS, InheritedSockets, Systemd
 from tests.harness import beside_env
 from tests.waiting import until
 
@@ -117,7 +117,7 @@ def listening(family: int = socket.AF_INET, address: tuple[str, int] | str = ("1
 def test_a_socket_is_taken_once_by_its_address_or_by_its_name(tmp_path: Path) -> None:
     path = str(tmp_path / "sock")
     with listening() as one, listening() as two, listening(socket.AF_UNIX, path) as three, listening() as four:
-        handed = Handed([("a", one), ("wss", two), ("", three), ("wss", four)])
+        handed = InheritedSockets([("a", one), ("wss", two), ("", three), ("wss", four)])
         assert handed.take(socket.AF_INET, ("127.0.0.1", 1)) is None
         assert handed.take(socket.AF_INET6, one.getsockname()) is None
         assert handed.take(socket.AF_INET, one.getsockname()) is one
@@ -130,7 +130,7 @@ def test_a_socket_is_taken_once_by_its_address_or_by_its_name(tmp_path: Path) ->
 
 def test_an_ipv6_socket_goes_by_host_and_port() -> None:
     with listening(socket.AF_INET6, ("::1", 0)) as sock:
-        assert Handed([("", sock)]).take(socket.AF_INET6, ("::1", sock.getsockname()[1])) is sock
+        assert InheritedSockets([("", sock)]).take(socket.AF_INET6, ("::1", sock.getsockname()[1])) is sock
 
 
 TAKES = """

@@ -22,7 +22,7 @@ from gateway.uplink.course import (
     STALLED,
     STEADY_MS,
     WAITING,
-    Course,
+    UplinkStateMachine,
     pause_ms,
 )
 
@@ -30,20 +30,20 @@ HOLD_OFF = 60_000
 INTERVAL = 5_000
 
 
-def begun(addresses: int = 1, heartbeat_ms: int = INTERVAL, now: int = 0) -> Course:
+def begun(addresses: int = 1, heartbeat_ms: int = INTERVAL, now: int = 0) -> UplinkStateMachine:
     """A course that has asked for its first dial."""
-    made = Course(addresses, HOLD_OFF, heartbeat_ms, now)
+    made = UplinkStateMachine(addresses, HOLD_OFF, heartbeat_ms, now)
     assert made.tick(now) == DIAL
     return made
 
 
-def up(made: Course, now: int) -> None:
+def up(made: UplinkStateMachine, now: int) -> None:
     """The dial that was asked for works."""
     made.switched(made.address, now)
     made.connected(now)
 
 
-def down(made: Course, now: int, refused: bool = False) -> int:
+def down(made: UplinkStateMachine, now: int, refused: bool = False) -> int:
     """The dial fails; the pause until the next, which is asked for then."""
     made.failed("no", now, 1.0, refused)
     due = made.due

@@ -9,7 +9,7 @@ import pytest
 import trustme
 
 from gateway.settings.uplink import UplinkRow, parsed
-from gateway.uplink.dial import DialError, Held, dial, why
+from gateway.uplink.dial import DialError, OpenConnection, dial, why
 from tests.harness import free_port
 from tests.unit.gateway.uplink.conftest import Start, server_tls
 
@@ -44,7 +44,7 @@ class User(asyncio.Protocol):
         self.ended.set()
 
 
-async def opened(address: str, **keys: Any) -> tuple[Held, list[tuple[str, str]]]:
+async def opened(address: str, **keys: Any) -> tuple[OpenConnection, list[tuple[str, str]]]:
     made = row(address, **keys)
     steps: list[tuple[str, str]] = []
     held = await dial(made, made.addresses[0], lambda step, what: steps.append((step, what)))
@@ -58,7 +58,7 @@ async def failure(address: str, **keys: Any) -> DialError:
     return caught.value
 
 
-async def exchanged(held: Held) -> None:
+async def exchanged(held: OpenConnection) -> None:
     """What is written comes back."""
     user = User()
     held.take(user)

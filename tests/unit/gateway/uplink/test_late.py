@@ -8,14 +8,14 @@ import pytest
 
 from gateway.net.control import CommandError
 from gateway.settings.uplink import parsed
-from gateway.uplink.late import LateUplinks
+from gateway.uplink.late import LazyUplinks
 from tests.remote import FakeRemote
 from tests.unit.gateway.uplink.test_supervisor import Gateway
 
 
 async def test_without_one(tmp_path: Path) -> None:
     here = Gateway()
-    uplinks = LateUplinks(here.turn, here.log, tmp_path)
+    uplinks = LazyUplinks(here.turn, here.log, tmp_path)
     uplinks.configure([], here.now())
     uplinks.run()
     uplinks.stop()
@@ -28,7 +28,7 @@ async def test_without_one(tmp_path: Path) -> None:
 async def test_once_there_is_one(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Gateway()
-        uplinks = LateUplinks(here.turn, here.log, tmp_path)
+        uplinks = LazyUplinks(here.turn, here.log, tmp_path)
         rules = [{"direction": "out", "filter": "#"}]
         row = parsed({"name": "u", "addresses": [f"mqtt://127.0.0.1:{remote.port}"], "rules": rules}, "")
         uplinks.configure([row], here.now())

@@ -19,7 +19,7 @@ from gateway.net.connection import Turn
 from gateway.settings.uplink import parsed
 from gateway.uplink import course
 from gateway.uplink.login import uplink_of
-from gateway.uplink.remembered import FILE, Remembered
+from gateway.uplink.remembered import FILE, SavedState
 from gateway.uplink.supervisor import Site, Supervisor
 from gateway.util.log import Log
 from tests.harness import free_port
@@ -90,7 +90,7 @@ async def gateway() -> AsyncIterator[Gateway]:
     with tempfile.TemporaryDirectory() as folder:
         made = Gateway()
         (Path(folder) / FILE).write_text('{"id": "gw", "paused": []}')
-        made.site = Site(made.turn, made.log, Remembered(Path(folder)))
+        made.site = Site(made.turn, made.log, SavedState(Path(folder)))
         try:
             yield made
         finally:

@@ -8,7 +8,7 @@ import pytest
 from gateway.mqtt.packets import Unsubscribe
 from gateway.net.control import CommandError
 from gateway.settings.uplink import UplinkRow, parsed
-from gateway.uplink.remembered import Remembered
+from gateway.uplink.remembered import SavedState
 from gateway.uplink.uplinks import Uplinks
 from tests.remote import FakeRemote
 from tests.unit.gateway.uplink.test_supervisor import Gateway
@@ -114,7 +114,7 @@ async def test_what_no_rule_asks_for_any_more_is_unsubscribed_over_a_restart(tmp
         here = Site(tmp_path)
         here.uplinks.configure([row(remote, "one", **rules("c/#"))], here.now())
         await here.until(lambda: ended()[1:] == [["a/#", "b/#"]], "what was not answered is asked for again")
-        await here.until(lambda: Remembered(tmp_path).asked("one", f"127.0.0.1:{remote.port}") == {"c/#"}, "an answer")
+        await here.until(lambda: SavedState(tmp_path).asked("one", f"127.0.0.1:{remote.port}") == {"c/#"}, "an answer")
         here.uplinks.configure([row(remote, "one", **rules("c/#", "d/#"))], here.now())
         await here.until(lambda: remote.dials == 4 and remote.links[-1].filters == ["c/#", "d/#"], "a new rule")
         assert len(ended()) == 2
@@ -130,4 +130,4 @@ async def test_a_broker_that_knows_nothing_has_nothing_to_forget(tmp_path: Path)
             await here.until(lambda: remote.links and remote.links[0].filters, "the subscription")
             await here.stop()
         assert not any(isinstance(packet, Unsubscribe) for packet in remote.packets)
-        assert Remembered(tmp_path).asked("one", f"127.0.0.1:{remote.port}") == {"b/#"}
+        assert SavedState(tmp_path).asked("one", f"127.0.0.1:{remote.port}") == {"b/#"}

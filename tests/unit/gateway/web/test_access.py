@@ -16,7 +16,7 @@ from gateway.web.access import (
     Access,
     KeyFileError,
     Visitor,
-    is_near,
+    is_local,
     read_key,
 )
 from gateway.web.guesses import FAILURES_MAX, FAILURES_S, BusyError
@@ -73,7 +73,7 @@ def request(**more: object) -> Request:
 
 @pytest.mark.parametrize("host", ["127.0.0.1:8080", "localhost", "localhost:8080", "[::1]:8080"])
 def test_a_browser_on_this_machine_is_near(host: str) -> None:
-    assert is_near(request(headers={"host": host}))
+    assert is_local(request(headers={"host": host}))
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_a_browser_on_this_machine_is_near(host: str) -> None:
     ],
 )
 def test_others_are_far(more: dict[str, object]) -> None:
-    assert not is_near(request(**more))
+    assert not is_local(request(**more))
 
 
 def test_who_is_near_needs_no_login_unless_all_do(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.web.guesses import ADDRESSES_MAX, FAILURES_MAX, FAILURES_S, BusyError, Guesses
+from gateway.web.guesses import ADDRESSES_MAX, FAILURES_MAX, FAILURES_S, BusyError, LoginLockout
 
 
 class Clock:
@@ -18,11 +18,11 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def guesses(clock: Clock) -> Guesses:
-    return Guesses(clock)
+def guesses(clock: Clock) -> LoginLockout:
+    return LoginLockout(clock)
 
 
-def test_after_some_an_address_waits(guesses: Guesses, clock: Clock) -> None:
+def test_after_some_an_address_waits(guesses: LoginLockout, clock: Clock) -> None:
     for _ in range(FAILURES_MAX):
         guesses.check("10.0.0.5")
         guesses.wrong("10.0.0.5")
@@ -36,7 +36,7 @@ def test_after_some_an_address_waits(guesses: Guesses, clock: Clock) -> None:
     guesses.check("10.0.0.5")
 
 
-def test_who_is_right_begins_anew(guesses: Guesses) -> None:
+def test_who_is_right_begins_anew(guesses: LoginLockout) -> None:
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
             guesses.wrong("10.0.0.5")
@@ -44,7 +44,7 @@ def test_who_is_right_begins_anew(guesses: Guesses) -> None:
     guesses.check("10.0.0.5")
 
 
-def test_a_v6_host_is_its_network(guesses: Guesses) -> None:
+def test_a_v6_host_is_its_network(guesses: LoginLockout) -> None:
     for number in range(FAILURES_MAX):
         guesses.wrong(f"2001:db8::{number + 1}")
     with pytest.raises(BusyError):
@@ -53,7 +53,7 @@ def test_a_v6_host_is_its_network(guesses: Guesses) -> None:
     guesses.check("no address")
 
 
-def test_ipv4_mapped_addresses_are_counted_separately(guesses: Guesses) -> None:
+def test_ipv4_mapped_addresses_are_counted_separately(guesses: LoginLockout) -> None:
     for _ in range(FAILURES_MAX):
         guesses.wrong("::ffff:10.0.0.5")
     guesses.check("::ffff:10.0.0.6")
@@ -61,7 +61,7 @@ def test_ipv4_mapped_addresses_are_counted_separately(guesses: Guesses) -> None:
         guesses.check("10.0.0.5")
 
 
-def test_addresses_without_number_take_no_memory(guesses: Guesses) -> None:
+def test_addresses_without_number_take_no_memory(guesses: LoginLockout) -> None:
     for _ in range(FAILURES_MAX):
         guesses.wrong("first")
     for number in range(ADDRESSES_MAX - 1):

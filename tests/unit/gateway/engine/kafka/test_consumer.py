@@ -3,11 +3,11 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.engine.kafka.consumer import Given
+from gateway.engine.kafka.consumer import Uncommitted
 
 
 def test_the_offset_moves_only_over_what_is_settled_in_a_row() -> None:
-    given_ = Given(1)
+    given_ = Uncommitted(1)
     positions = [given_.add(offset) for offset in (10, 11, 15, 16)]
     assert positions == [1, 2, 3, 4]
     given_.settle(2)
@@ -21,7 +21,7 @@ def test_the_offset_moves_only_over_what_is_settled_in_a_row() -> None:
 
 
 def test_positions_of_another_cursor_settle_nothing() -> None:
-    given_ = Given(100)
+    given_ = Uncommitted(100)
     assert given_.add(5) == 100
     for position in (0, 1, 99, 101):
         given_.settle(position)
@@ -30,7 +30,7 @@ def test_positions_of_another_cursor_settle_nothing() -> None:
 
 @given(st.lists(st.integers(1, 5), min_size=1, max_size=30), st.randoms())
 def test_whatever_the_order_of_settling(steps: list[int], chance: object) -> None:
-    given_ = Given(7)
+    given_ = Uncommitted(7)
     offsets: list[int] = []
     at = 0
     for step in steps:

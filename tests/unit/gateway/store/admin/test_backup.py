@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from gateway.store.admin.backup import DATABASE, BackupError, VersionError, check, take
+from gateway.store.admin.backup import BackupError, VersionError, check, take
 from gateway.store.admin.restore import restore
+from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import KEY_MIN_READER, SCHEMA
 from tests.unit.gateway.store.backups import quiet, taken, with_manifest, with_meta
 
@@ -161,7 +162,7 @@ def test_another_tar_is_none(tmp_path: Path) -> None:
 def test_of_a_newer_version(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "good")
     with_meta(data / DATABASE, KEY_MIN_READER, SCHEMA + 1)
-    with pytest.raises(VersionError, match=f"newer version .*knows {SCHEMA}"):
+    with pytest.raises(VersionError, match=f"newer version .*supports {SCHEMA}"):
         taken(data, tmp_path / "backup")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data", "good"]
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from gateway.store.admin import backup
-from gateway.store.admin.backup import DATABASE, BackupError, VersionError, take
+from gateway.store.admin.backup import BackupError, VersionError, take
 from gateway.store.admin.restore import restore
-from gateway.store.db.connection import StoreError
+from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.migrations import KEY_SCHEMA, SCHEMA
 from tests.unit.gateway.store.backups import quiet, taken, with_meta
@@ -110,7 +110,7 @@ def test_a_version_too_old_for_it_restores_nothing(data: Path, tmp_path: Path, m
     monkeypatch.setattr(backup, "SCHEMA", SCHEMA - 1)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     for folder in (None, tmp_path / "new"):
-        with pytest.raises(VersionError, match=f"newer version .*knows {SCHEMA - 1}"):
+        with pytest.raises(VersionError, match=f"newer version .*supports {SCHEMA - 1}"):
             restore(tmp_path / "backup", folder, "old", True)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
     assert not (tmp_path / "new").exists()

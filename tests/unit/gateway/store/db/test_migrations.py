@@ -53,7 +53,7 @@ def test_a_newer_schema_that_shuts_us_out_is_one_line_and_stays_as_it_is(opened:
         opened()
     line = str(error.value)
     assert "\n" not in line
-    for part in (str(path), f"schema {SCHEMA + 5}", f"from schema {SCHEMA + 2}", f"knows {SCHEMA}"):
+    for part in (str(path), f"schema {SCHEMA + 5}", f"from schema {SCHEMA + 2}", f"supports {SCHEMA}"):
         assert part in line
     assert path.read_bytes() == before
     set_versions(path, SCHEMA + 5, SCHEMA)

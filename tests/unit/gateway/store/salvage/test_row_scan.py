@@ -4,7 +4,7 @@ import sqlite3
 from pathlib import Path
 
 from gateway.store.db.migrations import SCHEMA, migrate
-from gateway.store.salvage.row_scan import TABLES, Harvest, _checked, _compare, _leaps
+from gateway.store.salvage.row_scan import TABLES, RowCopier, _checked, _compare, _leaps
 
 
 def test_leaps_over_numbers_double() -> None:
@@ -53,7 +53,7 @@ def test_what_the_new_database_says_of_its_schema_stands() -> None:
     source.execute("INSERT INTO meta VALUES ('next', 7), (x'ff', 8)")
     source.execute("INSERT INTO counter VALUES (1, 'dropped', 2), (1, 3.5, 4)")
     source.text_factory = bytes
-    harvest = Harvest(target)
+    harvest = RowCopier(target)
     for table in TABLES:
         harvest.walk(source, table)
     assert dict(target.execute("SELECT key, value FROM meta"))["store.schema"] == SCHEMA
