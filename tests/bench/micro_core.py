@@ -59,7 +59,7 @@ def to_core(r: Rig, name: str, data: bytes) -> int:
 def acks_of(r: Rig, name: str) -> bytes:
     session = r.clients[name].session
     assert session is not None
-    return b"".join(encode_ack(PUBACK, packet_id, 0, V311) for packet_id in list(session.inflight))
+    return b"".join(encode_ack(PUBACK, packet_id, 0, V311) for packet_id in list(session.inflight.by_id))
 
 
 def publish0() -> float:

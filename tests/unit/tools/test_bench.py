@@ -52,7 +52,9 @@ def test_a_target_is_held_missed_or_not_measured() -> None:
     out = io.StringIO()
     assert not show(figures, out)
     assert "MISSED W1 rate / mosquitto: 10.00 (>= 20)" in out.getvalue()
-    assert "holds  W8 rate / mosquitto: 10.00 (>= 0.9)" in out.getvalue()
+    assert "info   W8 rate / mosquitto: 10.00\n" in out.getvalue()
+    assert show({**figures, "rows": {"W7": {MOSQUITTO: theirs, FOREBAY: ours}}}, out)
+    assert "holds  W7 rate / mosquitto: 10.00 (>= 1)" in out.getvalue()
     assert {target.least for target in TARGETS} == {True, False}
 
 

@@ -36,7 +36,7 @@ from gateway.auth import hash_worker
 from gateway.system import process
 process.raise_descriptor_limit()
 while os.dup(1) < 1100: pass
-assert hash_worker.Hashing().verify({RIGHT!r}, b"right")
+assert hash_worker.HashWorkers().verify({RIGHT!r}, b"right")
 """
     subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
 

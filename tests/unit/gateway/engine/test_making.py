@@ -37,7 +37,7 @@ def test_a_package_that_is_missing_is_named(
 ) -> None:
     for name in [name for name in sys.modules if name.partition(".")[0] == package]:
         monkeypatch.delitem(sys.modules, name)
-    for name in [name for name in sys.modules if name.startswith(f"gateway.store.{engine}")]:
+    for name in [name for name in sys.modules if name.startswith(f"gateway.engine.{engine}")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, package, None)
     with pytest.raises(EngineRefused, match=rf'pip install "forebay\[{engine}\]"'):

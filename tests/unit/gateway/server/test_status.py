@@ -29,7 +29,8 @@ def test_a_report_holds_the_status_and_what_was_before(tmp_path: Path) -> None:
         number, _, level, text = report["log"][0]
         assert (number, level) == (1, "info")
         assert "listening" in text
-        assert ask(path, {"cmd": "report", "log_after": number})["log"] == []
+        newer = ask(path, {"cmd": "report", "log_after": number})["log"]  # the client's connection events
+        assert [line[0] for line in newer] == list(range(2, len(newer) + 2))
         assert broker.sigterm() == 0
         broker.start()
         later = ask(path, {"cmd": "report"})
