@@ -1,4 +1,4 @@
-"""``forebay appliance``: what runs on a gateway that was flashed from an image, at its start and on its console."""
+"""``forebay appliance``: boot and console commands for a flashed gateway."""
 
 import getpass
 import subprocess
@@ -25,7 +25,7 @@ from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.clock import read_clocks
 
 app = typer.Typer(
-    help="The gateway as an appliance: first start, console, factory reset.",
+    help="Manage the appliance: provisioning, console and factory reset.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )
@@ -37,7 +37,7 @@ def _facts() -> Facts:
     except ValueError as error:
         found, why = None, str(error)
     else:
-        why = "this machine was not started from an image"
+        why = "this machine was not booted from a Forebay image"
     if found is None:
         typer.echo(f"forebay: {why}", err=True)
         raise typer.Exit(1)
@@ -46,7 +46,7 @@ def _facts() -> Facts:
 
 @app.command()
 def provision() -> None:
-    """Make the disk this machine's own and put in force what forebay.toml on the card says; run at each start."""
+    """Prepare the disk and apply forebay.toml from the boot partition. Runs at every boot."""
     outcome = start(_facts(), read_clocks().wall_ms, stamp(), lambda line: typer.echo(f"forebay: {line}", err=True))
     if outcome.applied:
         typer.echo(f"forebay: forebay.toml applied, {len(outcome.errors)} errors", err=True)
@@ -54,13 +54,13 @@ def provision() -> None:
 
 @app.command()
 def console() -> None:
-    """Show how to reach this gateway, and do what can be done without a network; runs on screens and serial ports."""
+    """Show the gateway's addresses and a local recovery menu. Runs on screens and serial ports."""
     actions = Actions(_shown, _add_user, reboot, _reset)
     typer.echo(_shown())
     while True:
         try:
             line = _line("> ")
-        except EOFError:  # nobody is there
+        except EOFError:  # no terminal attached
             time.sleep(10)
             continue
         except KeyboardInterrupt:
@@ -73,24 +73,24 @@ def console() -> None:
 
 @app.command()
 def reset(
-    yes: bool = typer.Option(False, "--yes", help="Do not ask."),
+    yes: bool = typer.Option(False, "--yes", help="Do not ask for confirmation."),
 ) -> None:
-    """Delete all messages, sessions, users and settings of this gateway, and start it again."""
+    """Factory reset: delete all messages, sessions, users and settings, then reboot."""
     _facts()
     if not yes:
-        confirm("All messages, sessions, users and settings are deleted. Go on?")
+        confirm("Delete all messages, sessions, users and settings?")
     _reset()
 
 
 @app.command()
 def emergency() -> None:
-    """Say on the consoles why this gateway does not start, and start it again; in place of a shell for root."""
+    """Show on the consoles why the boot failed, then reboot. Replaces the emergency root shell."""
     _facts()
     emergencies.stay(emergencies.show, _leave, reboot)
 
 
 def _leave(why: str) -> None:
-    # in a process of its own, since whatever it meets the machine is to start again
+    # a separate process, so that no failure in it can prevent the reboot
     subprocess.run([sys.executable, "-P", "-m", "gateway", "update", "confirm", "--failed", why], check=False)
 
 
@@ -104,7 +104,7 @@ def _ask(question: str, secret: bool) -> str:
 
 
 def _line(prompt: str) -> str:
-    """What is typed. Raises EOFError. ``input`` would write its prompt to stderr, which is the journal here."""
+    """Read a line or raise EOFError. ``input`` would write its prompt to stderr, which is the journal here."""
     typer.echo(prompt, nl=False)
     line = sys.stdin.readline()
     if not line:
@@ -124,7 +124,7 @@ def _shown() -> str:
     if not facts.is_writable:
         notes.append(f"data partition {facts.data_state}: {facts.data_reason}")
     if (FAT / ERRORS).exists():
-        notes.append(f"forebay.toml has errors: {ERRORS} beside it on the card says which")
+        notes.append(f"forebay.toml has errors: see {ERRORS} next to it on the card")
     code = setup_code.read(PLACES.code)
     board = str(about().get("board", ""))
     return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes))

@@ -28,12 +28,15 @@ def backup(
     file: FileArgument,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
-    verify: Annotated[bool, typer.Option("--verify", help="Only check a backup that is there.")] = False,
+    verify: Annotated[
+        bool, typer.Option("--verify", help="Verify an existing backup instead of creating one.")
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Copy database, settings, users and certificates into one file, while the gateway serves.
+    """Back up the database, settings, users and certificates to one file.
 
-    All that was acknowledged before is in it. It holds private keys: only its owner can read it.
+    The gateway can keep running. The backup includes everything acknowledged before it started. It contains private
+    keys, so only its owner can read it.
     """
     if verify:
         manifest = check(file)
@@ -54,7 +57,7 @@ def backup(
         typer.echo(json.dumps({"file": str(file), "taken": manifest.taken, "schema": manifest.schema, "members": rows}))
         return
     total = sum(member.bytes for member in manifest.members.values())
-    typer.echo(f"{file}: sound, {len(manifest.members)} files, {size(total)}, taken {shown(manifest.taken)}")
+    typer.echo(f"{file}: valid, {len(manifest.members)} files, {size(total)}, taken {shown(manifest.taken)}")
 
 
 def restore_backup(
@@ -62,14 +65,20 @@ def restore_backup(
     config: Annotated[
         Path | None,
         typer.Option(
-            "--config", "-c", envvar="FOREBAY_CONFIG", help="For --data-only: whose folder it is.", show_default=False
+            "--config",
+            "-c",
+            envvar="FOREBAY_CONFIG",
+            help="With --data-only: settings file that names the data folder.",
+            show_default=False,
         ),
     ] = None,
     data_dir: DataDirOption = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Put aside what is there already.")] = False,
-    data_only: Annotated[bool, typer.Option("--data-only", help="The database alone, no settings or users.")] = False,
+    replace: Annotated[bool, typer.Option("--replace", help="Move existing files aside.")] = False,
+    data_only: Annotated[
+        bool, typer.Option("--data-only", help="Restore only the database, not settings or users.")
+    ] = False,
 ) -> None:
-    """Put a backup in place, all of it or nothing; the gateway must not run."""
+    """Restore a backup, completely or not at all. Stop the gateway first."""
     folder = None if data_dir is None else Path(data_dir)  # None: the one that it came from
     if data_only and folder is None:
         folder = settings_from(config, None).data_dir
@@ -79,16 +88,16 @@ def restore_backup(
 
 
 def _files(settings: Settings) -> dict[Path, Path]:
-    """What belongs to the gateway besides its database, by where a restore is to put it; a line for what is missing."""
+    """Map the restore path of each non-database file to its source, and warn about missing files."""
     from gateway.engine.making import IDENTITY  # the broker has this module, too, and seldom an engine
 
     folder = settings.data_dir
     named = dict.fromkeys(path for path in _named(settings) if path not in (folder, settings.listeners_unix))
     for path in named:
         if not path.is_file():
-            seen_from = "" if path.is_absolute() else f" in {Path.cwd()}, from where relative paths count"
+            seen_from = "" if path.is_absolute() else f" relative to {Path.cwd()}"
             typer.echo(
-                f"forebay: {path}: left out: the settings name it, but there is no such file{seen_from}", err=True
+                f"forebay: {path}: skipped: the settings name it, but there is no such file{seen_from}", err=True
             )
     paths = [*named, settings.passwords, settings.access_file]
     paths += [folder / name for name in (TOKENS, UPLINKS, IDENTITY)]
@@ -97,7 +106,10 @@ def _files(settings: Settings) -> dict[Path, Path]:
 
 
 def _below(folder: Path) -> Iterator[Path]:
-    """All that a folder holds, if there is one. Raises OSError, where rglob would leave out what it cannot read."""
+    """Yield all files below a folder, if it exists.
+
+    Unlike rglob, raise OSError for unreadable folders. Raises OSError, where rglob would leave out what it cannot read.
+    """
     for path in folder.iterdir() if os.path.lexists(folder) else ():
         if path.is_dir() and not path.is_symlink():
             yield from _below(path)
@@ -106,7 +118,7 @@ def _below(folder: Path) -> Iterator[Path]:
 
 
 def _named(value: object) -> Iterator[Path]:
-    """Every path that the settings have, whatever its key: that of their file and those in rows as well."""
+    """Yield every path in the settings, including nested rows and the settings file itself."""
     if isinstance(value, Path):
         yield value
     elif dataclasses.is_dataclass(value):

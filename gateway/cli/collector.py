@@ -1,4 +1,4 @@
-"""``forebay collector``: let a collector in, with all that its flows need, and say what to type in over there."""
+"""``forebay collector``: set up a collector and print its configuration."""
 
 import contextlib
 import enum
@@ -23,36 +23,38 @@ from gateway.cli.status import JsonOption, say
 from gateway.core.base.acl import READ, Rule
 from gateway.core.base.topics import check_filter, split_share
 from gateway.core.outbound.client_policy import rule_of
-from gateway.doctor.presets import Wanted, is_ours, limits, rows, typed_in
+from gateway.doctor.presets import Wanted, client_config, is_ours, limits, rows
 from gateway.settings.collector import PRODUCTS
 from gateway.settings.file import check, planned, read, write
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import Settings
 
-app = typer.Typer(help="Collectors: their user, rights and session, and their own settings.", no_args_is_help=True)
+app = typer.Typer(
+    help="Set up collectors: subscribers such as Telegraf that must not miss messages.", no_args_is_help=True
+)
 
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
 
 
 @app.command()
 def add(
-    product: Annotated[Product, typer.Argument(help="What kind of program it is.")],
-    name: Annotated[str, typer.Argument(help="Its name: the user, and the client id unless --client-id says another.")],
-    topics: Annotated[list[str], typer.Option("--topic", "-t", help="A filter that it is to get; may be repeated.")],
+    product: Annotated[Product, typer.Argument(help="Collector software.")],
+    name: Annotated[str, typer.Argument(help="Collector name, used as the user name and default client id.")],
+    topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
     client_id: Annotated[
-        str, typer.Option("--client-id", help="Its client id; a pattern with * and ? where it makes up its own.")
+        str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the collector generates it.")
     ] = "",
-    host: Annotated[str, typer.Option("--host", help="How the collector reaches this gateway.")] = "",
+    host: Annotated[str, typer.Option("--host", help="Address at which the collector reaches this gateway.")] = "",
     outage: OutageOption = "8h",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Make a user with a password (shown once), write the rows of the settings file, print what to set over there."""
+    """Create a collector's user, ACL rules and settings, and print its configuration. The password is shown once."""
     path = _file(config)
     settings = settings_from(config, data_dir)
     if any(rule.name == name for rule in settings.collector):
-        raise UsageError(f"{name}: there is such a collector already; forebay collector remove {name} takes it out")
+        raise UsageError(f"{name}: collector already exists; remove it with forebay collector remove {name}")
     if product == "factry" and not client_id:
         raise UsageError("a Factry collector derives its client id from its UUID: expected --client-id '*UUID*'")
     for topic in topics:
@@ -79,20 +81,25 @@ def add(
         _forbid(settings, name)
         raise
     _check(config, data_dir, wanted)
-    _tell(settings)
+    _reload(settings)
     if as_json:
-        told = {"name": name, "client_id": wanted.client_id, "password": password, "set": typed_in(wanted, password)}
-        typer.echo(json.dumps(told, indent=2, ensure_ascii=False))
+        result = {
+            "name": name,
+            "client_id": wanted.client_id,
+            "password": password,
+            "set": client_config(wanted, password),
+        }
+        typer.echo(json.dumps(result, indent=2, ensure_ascii=False))
         return
-    typer.echo(f"{path}: rows for {name} added{''.join(f', {key} = {value}' for key, value in low.items())}")
-    typer.echo("The password is shown this once.\n")
-    for line in typed_in(wanted, password):
+    typer.echo(f"{path}: collector {name} added{''.join((f', {key} = {value}' for key, value in low.items()))}")
+    typer.echo("The password is shown only once.\n")
+    for line in client_config(wanted, password):
         typer.echo(line)
 
 
 @app.command()
 def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """Take a collector's user and rows out again; its session stays until forebay sessions remove."""
+    """Remove a collector's user and settings. Use forebay sessions remove to delete its session."""
     path = _file(config)
     settings = settings_from(config, data_dir)
     rule = next((rule for rule in settings.collector if rule.name == name), None)
@@ -103,7 +110,7 @@ def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = Non
     if name in passwords.names():
         passwords.remove(name)
     _forbid(settings, name)
-    _tell(settings)
+    _reload(settings)
     say(as_json, f"{name}: removed", name=name, removed=True)
 
 
@@ -136,7 +143,7 @@ def _file(config: Path | None) -> Path:
 
 
 def _allow(settings: Settings, wanted: Wanted) -> None:
-    """To read its topics, and nothing else: who has a rule of its own may do no more than rules say."""
+    """Grant read access to its topics. A user with its own rules is denied everything else."""
     access = Access(settings.access_file)
     with access.change():
         for topic in wanted.topics:
@@ -153,15 +160,15 @@ def _forbid(settings: Settings, name: str) -> None:
         access.rules = [rule for rule in access.rules if rule.username != name]
 
 
-def _tell(settings: Settings) -> None:
-    """A running broker takes all of it over. Raises RefusedError when it cannot."""
+def _reload(settings: Settings) -> None:
+    """Reload settings and users in a running broker. Raises RefusedError."""
     with contextlib.suppress(NoBrokerError):
         ask(settings.control_socket, {"cmd": "reload"})
     tell_broker(settings)
 
 
 def _address(settings: Settings) -> tuple[str, int]:
-    """How others reach the first listener, as far as this machine can know."""
+    """Guess the externally reachable address of the first listener."""
     host, port = (settings.listen or settings.listeners_tls)[0]
     return (socket.gethostname() if host in ("0.0.0.0", "::") else host), port
 
@@ -174,8 +181,8 @@ def _is_filter(topic: str) -> bool:
 
 
 def _check(config: Path | None, data_dir: str | None, wanted: Wanted) -> None:
-    """Rows count by the first match: one before ours may win."""
+    """Warn if an earlier client_type row shadows the new one."""
     found = settings_from(config, data_dir, tell=False)
     rule = rule_of(found.limits(), wanted.client_id, wanted.name)
     if rule is not None and not rule.application:
-        typer.echo(f"forebay: a [[client_type]] row before makes {wanted.name} a device: move it down", err=True)
+        typer.echo(f"forebay: an earlier [[client_type]] row makes {wanted.name} a device: move it down", err=True)

@@ -17,12 +17,12 @@ BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
 _SPAN: Final = Duration(1)
 
 OutageOption = Annotated[
-    str, typer.Option("--outage", metavar="TIME", help="The longest outage that is to be covered, such as 30m, 8h, 3d.")
+    str, typer.Option("--outage", metavar="TIME", help="Longest outage to plan for, such as 30m, 8h, 3d.")
 ]
 
 
 def seconds_of(option: str, text: str) -> int:
-    """A time span of the command line in seconds. Raises UsageError."""
+    """Parse a duration option into seconds. Raises UsageError."""
     try:
         return _SPAN.parse(int(text) if text.isdigit() else text)
     except ValueError:
@@ -32,18 +32,18 @@ def seconds_of(option: str, text: str) -> int:
 def doctor(
     outage: OutageOption = "8h",
     unacked: Annotated[
-        str, typer.Option("--unacked", metavar="TIME", help="A message unacknowledged for longer is a finding.")
+        str, typer.Option("--unacked", metavar="TIME", help="Warn about messages unacknowledged for longer than this.")
     ] = "60s",
     keep_alive: Annotated[
-        str, typer.Option("--keep-alive", metavar="TIME", help="A longer keep alive is a finding.")
+        str, typer.Option("--keep-alive", metavar="TIME", help="Warn about a keep alive longer than this.")
     ] = "2m",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Say of each flow whether it is buffered from publisher to collector, and what to set where it is not.
+    """Check that each flow is buffered from publisher to collector, and suggest fixes.
 
-    Exit code 0: nothing found (notes apart). 1: warnings. 4: messages are lost in such an outage.
+    Exit code 0: no problems, or only notes. 1: warnings. 4: errors, such as message loss during the outage.
     """
     from gateway.doctor.answer import report as report_of
 
@@ -71,16 +71,18 @@ def _print(report: dict[str, Any]) -> None:
         for flow in report["flows"]:
             table.add_row(*_flow(flow))
         console.print(table)
+    elif report["topics_seen"]:
+        console.print("No flows: messages were published, but no collector is subscribed to them.")
     else:
-        console.print("No flow was seen: nobody has published since the start of the broker.")
+        console.print("No flows: no publisher has been seen since the broker started.")
     for name in ("flows", "topics"):
         if report[f"{name}_left_out"]:
-            console.print(f"{report[f'{name}_left_out']} more {name} are left out.")
+            console.print(f"{report[f'{name}_left_out']} more {name} are not shown.")
     for finding in report["findings"]:
         console.print()
         console.print(f"{finding['severity']}: {shown(finding['what'])} [{finding['code']}]")
         console.print(f"  why: {shown(finding['why'])}")
-        console.print(f"  set: {shown(finding['setting'])}")
+        console.print(f"  fix: {shown(finding['setting'])}")
         console.print(f"  on:  {finding['where']}, {shown(finding['machine'])}")
     counts = ", ".join(f"{count} {severity}s" for severity, count in report["counts"].items())
     console.print()

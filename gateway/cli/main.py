@@ -1,4 +1,4 @@
-"""The command ``forebay``. What its exit codes mean stands in ``manual.py``."""
+"""The ``forebay`` command. Exit codes are listed in ``manual.py``."""
 
 import sys
 from pathlib import Path
@@ -19,9 +19,10 @@ from gateway.cli.clients.consume import consume
 from gateway.cli.common.control import NoBrokerError, RefusedError
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.remote import Remote, check_command, choose
-from gateway.cli.common.terminal import complain
+from gateway.cli.common.terminal import print_error
 from gateway.cli.config import commands as config
 from gateway.cli.doctor import doctor
+from gateway.cli.help import EXAMPLES, GROUPS
 from gateway.cli.image import commands as image
 from gateway.cli.image.bundle import bundle_command
 from gateway.cli.image.flash import flash_command
@@ -41,7 +42,19 @@ from gateway.store.db.connection import StoreError
 
 @final
 class Commands(TyperGroup):
-    """The root, which knows what goes over HTTPS."""
+    """The root group. Orders the help by task and rejects local-only commands with --url."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        commands: Any = self.commands
+        for title, names in GROUPS.items():
+            for name in names:
+                commands[name] = commands.pop(name)  # help lists commands in insertion order
+                commands[name].rich_help_panel = title
+        for path, arguments in EXAMPLES.items():
+            name, _, subcommand = path.partition(" ")
+            command = commands[name].commands[subcommand] if subcommand else commands[name]
+            command.help += f"\n\nExample: forebay {path} {arguments}"
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if ctx.params.get("url") and args:
@@ -53,7 +66,7 @@ class Commands(TyperGroup):
 
 app = typer.Typer(
     cls=Commands,
-    help="An MQTT 3.1.1 and 5.0 gateway broker that keeps what it acknowledges.",
+    help="A store-and-forward MQTT 3.1.1 and 5.0 broker for edge gateways.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )
@@ -103,16 +116,14 @@ def _options(
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
     ] = False,
-    url: Annotated[
-        str, typer.Option(metavar="https://HOST:PORT", help="Ask the gateway there, not the one of this machine.")
-    ] = "",
+    url: Annotated[str, typer.Option(metavar="https://HOST:PORT", help="Run the command on a remote gateway.")] = "",
     token_file: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="For --url: holds a token of that gateway.", show_default=False)
+        Path | None, typer.Option(metavar="FILE", help="With --url: file containing an API token.", show_default=False)
     ] = None,
     ca: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="For --url: only a certificate that this one signed is taken; PEM.", show_default=False
+            metavar="FILE", help="With --url: CA certificate (PEM) used to verify the gateway.", show_default=False
         ),
     ] = None,
 ) -> None:
@@ -126,15 +137,15 @@ def main() -> None:
     try:
         sys.exit(app(prog_name="forebay", standalone_mode=False) or 0)
     except typer.TyperException as error:
-        _leave(error.exit_code, error.format_message().replace("\n", " "))
+        _fail(error.exit_code, error.format_message().replace("\n", " "))
     except (SettingsError, UsageError, VersionError, UserError, HolderError, SubjectError) as error:
-        _leave(2, error)
+        _fail(2, error)
     except UnicodeEncodeError as error:  # an argument may be any bytes
-        _leave(2, f"{error.object[error.start : error.end]!r}: expected text in UTF-8")
+        _fail(2, f"{error.object[error.start : error.end]!r}: expected text in UTF-8")
     except typer.Abort:
-        _leave(1, "stopped")
+        _fail(1, "stopped")
     except NoBrokerError as error:
-        _leave(3, error)
+        _fail(3, error)
     except (
         RefusedError,
         AuthError,
@@ -146,11 +157,11 @@ def main() -> None:
         TokenError,
         ServiceError,
     ) as error:
-        _leave(1, error)
+        _fail(1, error)
     except OSError as error:
-        _leave(1, f"{error.filename}: {error.strerror}" if error.filename else error.strerror or error)
+        _fail(1, f"{error.filename}: {error.strerror}" if error.filename else error.strerror or error)
 
 
-def _leave(code: int, error: Exception | str) -> None:
-    complain(str(error))
+def _fail(code: int, error: Exception | str) -> None:
+    print_error(str(error))
     sys.exit(code)

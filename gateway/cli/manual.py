@@ -18,35 +18,33 @@ from gateway import __version__
 from gateway.cli.main import app
 
 EXIT: Final = (
-    ("0", "Done, or yes."),
-    ("1", "Refused, failed, or no: acl check, config diff, size and others that judge; doctor: warnings."),
-    ("2", "Bad usage or settings: one line names file, key, value and what is allowed."),
-    ("3", "No broker is running, or none answers; service status: the service is not active."),
-    ("4", "doctor: messages are lost in such an outage."),
+    ("0", "Success."),
+    ("1", "Failure, or a negative result of a check such as acl check, config diff or size; doctor: warnings."),
+    ("2", "Invalid usage or settings. The error names the file, key, value and allowed values."),
+    ("3", "The broker is not running or not responding; service status: the service is not active."),
+    ("4", "doctor: errors, such as message loss during the outage."),
 )
 _ENVIRONMENT: Final = (
-    ("FOREBAY_CONFIG", "The settings file, where --config is not given."),
+    ("FOREBAY_CONFIG", "The settings file, unless --config is given."),
     ("FOREBAY_PASSWORD", "A password, for commands that would ask for one."),
-    ("FOREBAY_KEY", "In place of the setting KEY, in capitals and with _ for each dot and hyphen."),
+    ("FOREBAY_KEY", "Overrides the setting KEY, written in upper case with _ for each dot and hyphen."),
 )
 _FILES: Final = (
-    ("/etc/forebay/forebay.toml", "The settings of the service; forebay config init writes one with all of them."),
+    ("/etc/forebay/forebay.toml", "Settings of the service; forebay config init creates a template."),
     ("/var/lib/forebay", "The data folder of the service: database, users, tokens, the control socket."),
 )
 
 
 def lines() -> Iterator[str]:
-    """The page, line by line, in the macros of man(7)."""
     root = get_command(app)
     yield f'.TH FOREBAY 1 "{_date()}" "Forebay {__version__}" "User Commands"'
     yield from (".SH NAME", rf"forebay \- {_text(_help(root)).rstrip('.')}")
     yield from (".SH SYNOPSIS", ".B forebay", r"[\fIOPTIONS\fR] \fICOMMAND\fR [\fIARGUMENTS\fR]")
     yield ".SH DESCRIPTION"
     yield from _paragraphs(
-        "forebay run serves. The other commands ask the broker that runs on this machine over the control socket in "
-        "its data folder, which only its owner can open, or change the files that it reads. Those that only ask go to "
-        "another machine too: forebay --url https://HOST:PORT --token-file FILE COMMAND.\n\n"
-        "Most commands print what programs can read with --json. Each has a --help."
+        "forebay run starts the broker. Other commands edit its files or use the control socket in its data folder, "
+        "which only the owner can open. Many also work remotely: forebay --url https://HOST:PORT --token-file FILE "
+        "COMMAND.\n\nMost commands support --json for machine-readable output. All support --help."
     )
     yield ".SH OPTIONS"
     yield from _parameters(root)
@@ -108,7 +106,7 @@ def _help(command: Any) -> str:
 
 
 def _paragraphs(text: str) -> Iterator[str]:
-    """Each on one line, an empty paragraph between two."""
+    """Yield one line per paragraph, with spacing between them."""
     for number, paragraph in enumerate(textwrap.dedent(text).strip().split("\n\n")):
         if number:
             yield ".sp"
@@ -117,13 +115,12 @@ def _paragraphs(text: str) -> Iterator[str]:
 
 
 def _text(text: str) -> str:
-    """Without anything that would be taken for a macro or an escape."""
+    """Escape text for roff."""
     text = text.replace("\\", r"\e").replace("-", r"\-").replace('"', r"\(dq")
     return "".join(char if char.isascii() else rf"\[u{ord(char):04X}]" for char in text)
 
 
 def main() -> None:
-    """Write the page to the output."""
     sys.stdout.writelines(line + "\n" for line in lines())
 
 

@@ -1,4 +1,4 @@
-"""``forebay queue``: what waits for one session, message by message."""
+"""``forebay queue``: inspect and manage a session's queued messages."""
 
 import asyncio
 import base64
@@ -28,10 +28,9 @@ from gateway.cli.common.mqtt_options import (
     tls_with,
     while_open,
 )
-from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, settings_from
 from gateway.cli.common.remote import broker_at
 from gateway.cli.common.terminal import bar, confirm, json_text, shown, stdout
-from gateway.cli.security.user import PasswordFileOption
 from gateway.cli.status import JsonOption, say, size
 from gateway.client import Client, RefusedError
 from gateway.core.base.ingest_properties import PREFIX
@@ -43,7 +42,7 @@ _OURS: Final = PREFIX.decode()
 
 
 class Exported(NamedTuple):
-    """A message of a line that ``export`` wrote."""
+    """A message parsed from an export."""
 
     topic: str
     payload: bytes
@@ -52,29 +51,29 @@ class Exported(NamedTuple):
     properties: Properties
 
 
-app = typer.Typer(help="The messages that wait for a session or a shared group.", no_args_is_help=True)
+app = typer.Typer(help="Inspect, export, drop and replay queued messages.", no_args_is_help=True)
 
 ClientArgument = Annotated[
     str,
     typer.Argument(
         metavar="CLIENT",
-        help="Its client id, or $share/GROUP/FILTER.",
+        help="Client id, or $share/GROUP/FILTER.",
         show_default=False,
         autocompletion=completion.sessions,
     ),
 ]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 @app.command()
 def peek(
     client_id: ClientArgument,
-    count: Annotated[int, typer.Option("--count", "-n", min=1, help="So many, the oldest first.")] = 20,
+    count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 20,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Show the oldest messages that wait; nothing is taken away."""
+    """Show the oldest queued messages without removing them."""
     rows = [_row(found) for found in islice(_found(config, data_dir, client_id), count)]
     if as_json:
         typer.echo(json_text(rows, indent=2))
@@ -93,12 +92,12 @@ def peek(
 @app.command()
 def export(
     client_id: ClientArgument,
-    file: Annotated[Path | None, typer.Argument(help="Absent: the output.", show_default=False)] = None,
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Write all messages that wait as JSON, one on a line; nothing is taken away."""
+    """Export queued messages as JSON lines without removing them."""
     try:
         with (
             bar("exported", file is not None or not sys.stdout.isatty()) as show,
@@ -106,7 +105,7 @@ def export(
         ):
             count = _write(_found(config, data_dir, client_id, lambda percent: show(percent, "")), out)
     except FileExistsError:
-        raise QueueError(f"{file}: is there already") from None
+        raise QueueError(f"{file}: already exists") from None
     except OSError as error:
         raise QueueError(f"{file or 'the output'}: cannot be written: {error.strerror}") from None
     if file is not None:
@@ -115,7 +114,7 @@ def export(
 
 @contextlib.contextmanager
 def _new(file: Path) -> Iterator[TextIO]:
-    """Gone again unless all of it was written: the next try would find it there."""
+    """Create a file, and delete it on failure so that a retry can create it again."""
     out = file.open("x", encoding="utf-8")
     try:
         with out:
@@ -133,19 +132,19 @@ def drop(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Drop all that waits for a session that is away; it stays, and so do its subscriptions."""
+    """Delete an offline session's queued messages. Keeps the session and its subscriptions."""
     broker = broker_at(config, data_dir)
     row = broker.ask({"cmd": "session", "client_id": client_id})
     if not yes:
-        confirm(f"Drop {row['queue_messages']} messages of {client_id} for good?")
+        confirm(f"Permanently drop {row['queue_messages']} messages of {client_id}?")
     dropped = broker.ask({"cmd": "discard", "client_id": client_id})
     say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
 
 
 @app.command()
 def replay(
-    file: Annotated[Path, typer.Argument(help="What export wrote.", show_default=False)],
-    prefix: Annotated[str, typer.Option("--prefix", help="Goes before each topic, such as replay/.")] = "",
+    file: Annotated[Path, typer.Argument(help="File written by forebay queue export.", show_default=False)],
+    prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
     yes: YesOption = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
@@ -155,7 +154,7 @@ def replay(
     retry: RetryOption = 60,
     as_json: JsonOption = False,
 ) -> None:
-    """Publish exported messages again, in their order, and end when the broker has all of them."""
+    """Publish exported messages in order and wait for their acknowledgements."""
     messages = list(_messages(file, prefix))
     if not yes:
         confirm(f"Publish {len(messages)} messages at {host}:{port}?")
@@ -179,12 +178,12 @@ async def _publish_all(link: Client, messages: list[Exported]) -> None:
         for one in bar.track(messages, description="published"):
             sent.append(await link.send(one.topic, one.payload, max(one.qos, 1), one.retain, one.properties))
             while sent and sent[0].done():
-                _judge(link, sent.popleft().result())
+                _check_reason_code(link, sent.popleft().result())
         for future in sent:
-            _judge(link, await future)
+            _check_reason_code(link, await future)
 
 
-def _judge(link: Client, code: int) -> None:
+def _check_reason_code(link: Client, code: int) -> None:
     if code >= 0x80:
         raise RefusedError(f"{link.where}: a message was refused (reason code 0x{code:02x})")
 
@@ -241,18 +240,18 @@ def _row(found: Waiting) -> dict[str, Any]:
 
 
 def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Properties) -> dict[str, Any]:
-    """What a line of JSON says of a message; payloads that are no text are in base64."""
+    """Convert a message to a JSON row. Binary payloads are base64-encoded."""
     row: dict[str, Any] = {"topic": topic, "qos": qos, "retain": retain, "bytes": len(payload)}
     try:
         row["payload"] = payload.decode()
     except UnicodeDecodeError:
         row["payload_base64"] = base64.b64encode(payload).decode()
-    if told := _told(properties):
-        row["properties"] = told
+    if fields := _property_row(properties):
+        row["properties"] = fields
     return row
 
 
-def _told(found: Properties) -> dict[str, Any]:
+def _property_row(found: Properties) -> dict[str, Any]:
     row: dict[str, Any] = {}
     if found.content_type is not None:
         row["content_type"] = found.content_type

@@ -10,16 +10,16 @@ _HEAD = """# Settings
 
 Generated from `gateway/settings` by `make docs`; do not edit.
 
-Every setting has a default, so no file is needed. Later sources win: what the board makes of the default
+Every setting has a default, so no file is needed. Later sources win: the board's defaults
 ([boards.md](boards.md)), the settings file (`--config FILE`, or `FOREBAY_CONFIG`), the environment, `--set KEY=VALUE`,
 then `--listen` and `--data-dir`. `forebay config init` writes a file with every setting at its default, `forebay config
-check` reads one, `forebay config show` prints what is in force.
+check` validates one, `forebay config show` prints the effective values.
 
-Times: a number counts seconds; `"500ms"`, `"30s"`, `"5m"`, `"2h"`, `"7d"` work too. Sizes: a number counts bytes;
-`"64KiB"`, `"512MiB"`, `"1GiB"` work too. In the environment and with `--set`, lists are separated by commas. A wrong
-value or an unknown key is one line that names where, which key, which value and what is allowed; exit code 2.
+Times: a number means seconds; `"500ms"`, `"30s"`, `"5m"`, `"2h"`, `"7d"` work too. Sizes: a number means bytes;
+`"64KiB"`, `"512MiB"`, `"1GiB"` work too. In the environment and with `--set`, lists are separated by commas. An invalid
+value or unknown key gives exit code 2 and an error that names the source, key, value and allowed values.
 
-| Key | Default | Allowed | Environment | What it does |
+| Key | Default | Allowed | Environment | Description |
 |---|---|---|---|---|
 """
 _TAIL = """
@@ -31,7 +31,7 @@ client_id = "collector-*"   # * any characters, ? one
 seconds = "7d"
 ```
 
-`client_type` in the file (the first match counts, who matches none is a device):
+`client_type` in the file (the first match applies; other clients are devices):
 
 ```toml
 [[client_type]]
@@ -39,9 +39,9 @@ client_id = "collector-*"
 type = "application"
 
 [[client_type]]
-username = "historian"      # with client_id beside it both must match
+username = "historian"      # if client_id is also set, both must match
 type = "application"
-start = "earliest"          # these four in place of application_log.start, max_bytes, max_age and drain_rate
+start = "earliest"          # these four override application_log.start, max_bytes, max_age and drain_rate
 max_bytes = "500MiB"
 max_age = "7d"
 drain_rate = 2000
@@ -59,24 +59,27 @@ topics = ["line/1/#"]
 
 ## Keys of an uplink
 
-What stands in an `[[uplink]]`; [uplinks.md](uplinks.md) says what they are for.
+Each `[[uplink]]` table accepts these keys; [uplinks.md](uplinks.md) explains their use.
 
-| Key | Default | Allowed | What it does |
+| Key | Default | Allowed | Description |
 |---|---|---|---|
 """
 
 
 def lines() -> Iterator[str]:
-    """The page, piece by piece."""
     yield _HEAD
     for entry in TABLE.values():
         default = entry.kind.show(entry.kind.parse(entry.default))
         env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
-        yield f"| `{entry.name}` | `{default}` | {entry.kind.allowed} | {env} | {entry.help} |\n"
+        yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, env, entry.help)
     yield _TAIL
     for key, field in FIELDS.items():
-        default = "must be there" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"
-        yield f"| `{key}` | {default} | {field.kind.allowed} | {field.help} |\n"
+        default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"
+        yield _row(f"`{key}`", default, field.kind.allowed, field.help)
+
+
+def _row(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |\n"
 
 
 if __name__ == "__main__":

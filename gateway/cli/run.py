@@ -17,12 +17,15 @@ GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_
 def run(
     config: ConfigOption = None, listen: ListenOption = None, data_dir: DataDirOption = None, sets: SetOption = None
 ) -> None:
-    """Run the broker in the foreground until SIGTERM or Ctrl-C; SIGHUP reads settings and users again."""
+    """Run the broker in the foreground.
+
+    SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
+    """
     settings = settings_from(config, data_dir, listen, sets, tell=False)
-    if not why_forgotten():  # else a new one would say that there are no sessions, of which the lost one is full
+    if not why_forgotten():  # a new database would hide the loss of the old one and its sessions
         create(settings.data_dir / DATABASE)
     sources = settings.sources
-    # the broker runs for months: it starts anew without what only a command line or a new database needs (16 MB)
+    # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)
     told = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it
     os.execve(

@@ -1,4 +1,4 @@
-"""``forebay service``: the gateway as a service of systemd."""
+"""``forebay service``: manage the systemd service."""
 
 import json
 import sys
@@ -24,16 +24,14 @@ from gateway.cli.status import JsonOption, say
 from gateway.settings.table import Sources, load
 
 app = typer.Typer(
-    help="Run the gateway as a service of systemd, from the environment that this is.", no_args_is_help=True
+    help="Install and manage the systemd service, using the current Python environment.", no_args_is_help=True
 )
 
 ConfigFile = Annotated[
     Path, typer.Option("--config", "-c", envvar="FOREBAY_CONFIG", help="Settings file of the service, TOML.")
 ]
-RootOption = Annotated[
-    Path, typer.Option("--root", metavar="DIR", help="Another system's root folder, which does not run now.")
-]
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Say what would be done, and do nothing.")]
+RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of an offline system to modify.")]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the steps without running them.")]
 
 SHOWN = {
     "ActiveState": "active",
@@ -55,29 +53,29 @@ def install_service(
     dry_run: DryRun = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Write units, user and folders where they are missing, enable the service and start it.
+    """Create any missing units, user and folders, then enable and start the service.
 
-    Run it again after listeners have changed in the settings: systemd holds their sockets.
+    Run it again after changing listeners, because systemd owns their sockets.
     """
     machine = Machine(root)
     machine.check()
-    _carry_out(install(machine, Path(sys.prefix), Path(sys.base_prefix), config.absolute()), dry_run, as_json)
+    _run_steps(install(machine, Path(sys.prefix), Path(sys.base_prefix), config.absolute()), dry_run, as_json)
 
 
 @app.command("uninstall")
 def uninstall_service(root: RootOption = Path("/"), dry_run: DryRun = False, as_json: JsonOption = False) -> None:
-    """Stop the service and remove its units; messages, settings and the user stay."""
+    """Stop the service and remove its units. Keeps messages, settings and the user."""
     machine = Machine(root)
     machine.check()
-    _carry_out(uninstall(machine), dry_run, as_json)
+    _run_steps(uninstall(machine), dry_run, as_json)
 
 
 @app.command("status")
 def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = False) -> None:
-    """What systemd says of the service, and which listeners outlive a restart; exit code 3 when it is not active."""
+    """Show the service state and which listeners stay open across a restart. Exit code 3 if it is not active."""
     machine = Machine()
     if not Path("/run/systemd/system").is_dir():
-        raise ServiceError("systemd does not run here")
+        raise ServiceError("systemd is not running")
     found = _shown(machine)
     found["listeners"] = _listeners(machine, config)
     if as_json:
@@ -91,7 +89,7 @@ def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = Fals
             if found["installed"] and found[name]:
                 typer.echo(f"  {name}: {found[name]}")
         for row in found["listeners"]:
-            typer.echo(f"  {row['address']}: " + ("held by systemd" if row["held"] else "the broker's own"))
+            typer.echo(f"  {row['address']}: " + ("held by systemd" if row["held"] else "opened by the broker"))
     if found["active"] != "active":
         raise typer.Exit(3)
 
@@ -107,7 +105,7 @@ def _shown(machine: Machine) -> dict[str, Any]:
 
 
 def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
-    """Those of the socket unit, then those that only the settings know."""
+    """List the socket unit's listeners, then those only in the settings."""
     kept = held(machine.asks("show", SOCKET, "-p", "Listen"))
     rows = [{"address": address, "held": True} for address in kept]
     if config.exists():
@@ -119,7 +117,7 @@ def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
     return rows
 
 
-def _carry_out(steps: Iterable[Step], dry_run: bool, as_json: bool) -> None:
+def _run_steps(steps: Iterable[Step], dry_run: bool, as_json: bool) -> None:
     done = []
     for step in steps:
         if not as_json:

@@ -1,4 +1,4 @@
-"""``forebay sessions``: who has what waiting."""
+"""``forebay sessions``: inspect and manage sessions."""
 
 from typing import Annotated, Any
 
@@ -6,14 +6,14 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common import completion
-from gateway.cli.common import watch as watching
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.remote import broker_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.common.watch import WatchOption
+from gateway.cli.common.watch import show as show_result
 from gateway.cli.status import JsonOption, say, size, span
 
-app = typer.Typer(help="Sessions and shared groups, and what waits for them.", no_args_is_help=True)
+app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.", no_args_is_help=True)
 
 SessionArgument = Annotated[
     str, typer.Argument(metavar="CLIENT_ID", show_default=False, autocompletion=completion.sessions)
@@ -26,7 +26,7 @@ def list_sessions(
 ) -> None:
     """List the sessions, the longest queue first."""
     broker = broker_at(config, data_dir)
-    watching.show(lambda: broker.ask({"cmd": "sessions"}), _table, as_json, watch)
+    show_result(lambda: broker.ask({"cmd": "sessions"}), _table, as_json, watch)
 
 
 @app.command("watch")
@@ -36,7 +36,7 @@ def watch_sessions(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """The list of sessions, again and again until Ctrl-C."""
+    """Refresh the session list until Ctrl-C."""
     list_sessions(config, data_dir, as_json, every)
 
 
@@ -77,13 +77,13 @@ def show(
     if row.get("user"):
         table.add_row("user", shown(row["user"]))
     if row.get("path"):
-        table.add_row("path", row["path"])
+        table.add_row("client type", row["path"])
     table.add_row("ends", _end(row))
     table.add_row(
         "queued", f"{row['queue_messages']} messages, {size(row['queue_bytes'])}, oldest {span(row['oldest_ms'])}"
     )
     if row.get("drained_s") is not None:
-        end = "no end in sight" if row["eta_s"] is None else f"empty in {span(row['eta_s'] * 1000)}"
+        end = "no estimate" if row["eta_s"] is None else f"empty in {span(row['eta_s'] * 1000)}"
         pace = f" (at most {row['drain_rate']})" if row["drain_rate"] else ""
         table.add_row("drains", f"{row['drained_s']} messages/s{pace}, {end}")
     table.add_row("in flight", f"{row['inflight']} of {row['window']}, {row['awaiting_rel']} incoming QoS 2 open")
@@ -103,7 +103,7 @@ def show(
 def remove(
     client_id: SessionArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """End a session: disconnect its client, drop its subscriptions and what waits for it."""
+    """Delete a session with its subscriptions and queue, and disconnect its client."""
     broker_at(config, data_dir).ask({"cmd": "remove", "client_id": client_id})
     say(as_json, f"{shown(client_id)}: removed", client_id=client_id, removed=True)
 
@@ -130,16 +130,16 @@ def reassign(
 def _state(row: dict[str, Any]) -> str:
     if row["kind"] == "group":
         return "shared group"
-    return f"connected from {row['peer']} ({row['version']})" if row["connected"] else "away"
+    return f"connected from {row['peer']} ({row['version']})" if row["connected"] else "offline"
 
 
 def _end(row: dict[str, Any]) -> str:
     if not row["persistent"]:
-        return "with the connection"
+        return "on disconnect"
     if row["expires_in_ms"] is None or row["expiry_s"] == 0xFFFFFFFF:
         return "never"
     return (
         f"in {span(row['expires_in_ms'])}"
         if not row["connected"]
-        else f"{span(row['expiry_s'] * 1000)} after it leaves"
+        else f"{span(row['expiry_s'] * 1000)} after disconnect"
     )

@@ -25,46 +25,49 @@ from gateway.system.boards import CLASSES, NONE, Board
 from gateway.system.boards import board as board_of
 from gateway.system.boards import names as board_names
 
-MEASURE_S: Final = 60
 _SIZE: Final = Size(1)
 
 
 def size_command(
-    rate: Annotated[float, typer.Option("--rate", min=0, help="Messages a second, all publishers together.")] = 0.0,
-    payload: Annotated[float, typer.Option("--payload", min=0, help="Bytes of a payload, on average.")] = 100.0,
-    topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Bytes of a topic.")] = 30.0,
-    burst: Annotated[
-        float, typer.Option("--burst", min=1, help="Messages that come at a time, as in a PLC cycle.")
-    ] = 1.0,
-    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Collectors that get all of them.")] = 1,
-    connections: Annotated[int, typer.Option("--connections", min=1, help="Clients connected at a time.")] = 20,
+    rate: Annotated[float, typer.Option("--rate", min=0, help="Total messages per second.")] = 0.0,
+    payload: Annotated[float, typer.Option("--payload", min=0, help="Average payload size in bytes.")] = 100.0,
+    topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,
+    burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
+    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Collectors that receive every message.")] = 1,
+    connections: Annotated[int, typer.Option("--connections", min=1, help="Concurrent connections.")] = 20,
     outage: OutageOption = "8h",
-    away: Annotated[float, typer.Option("--away", min=0, max=365, help="Days a year without collectors.")] = 5.0,
+    away: Annotated[
+        float, typer.Option("--away", min=0, max=365, help="Days per year that collectors are offline.")
+    ] = 5.0,
     batching: Annotated[
         bool, typer.Option("--batching", help="The collectors acknowledge in batches, later than the commit window.")
     ] = False,
-    drain: Annotated[float, typer.Option("--drain", min=1, help="Messages a second that a collector takes.")] = 5000.0,
+    drain: Annotated[
+        float, typer.Option("--drain", min=1, help="Messages per second that a collector can receive.")
+    ] = 5000.0,
     board: Annotated[
         str,
         typer.Option(
             "--board",
-            help=f"One of {', '.join(board_names())}; this one, or x86.",
+            help=f"One of {', '.join(board_names())} (default: this board, or x86).",
             show_default=False,
             autocompletion=board_names,
         ),
     ] = "",
-    endurance: Annotated[str, typer.Option("--endurance", help="Bytes that its storage bears, such as 40TiB.")] = "",
+    endurance: Annotated[str, typer.Option("--endurance", help="Write endurance of the storage, such as 40TiB.")] = "",
     measure: Annotated[
-        str, typer.Option("--measure", metavar="TIME", help="Take the rates of the running broker, over this time.")
+        str, typer.Option("--measure", metavar="TIME", help="Measure the running broker's load for this long.")
     ] = "",
-    do_write: Annotated[bool, typer.Option("--write", help="Put the settings into the settings file.")] = False,
+    do_write: Annotated[
+        bool, typer.Option("--write", help="Save the recommended settings to the settings file.")
+    ] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Say what an outage needs here: limits, disk, RAM, wear of the flash, time to drain.
+    """Estimate the limits, disk, RAM, flash wear and drain time for an outage.
 
-    Exit code 0: it fits on the board. 1: it does not.
+    Exit code 1 if the load does not fit on the board.
     """
     settings = settings_from(config, data_dir)
     where = _board(board or (settings.on_board if settings.on_board != NONE else "x86"), endurance)
@@ -102,7 +105,7 @@ def _board(name: str, endurance: str) -> Board:
 
 
 def _measured(load: Load, path: Path, seconds: int) -> Load:
-    """The load as it is now on the running broker."""
+    """Measure the running broker's load."""
     before, began = ask(path, {"cmd": "status"}), time.monotonic()
     with Progress(*Progress.get_default_columns()[:-1], TimeRemainingColumn(), transient=True) as progress:
         for _ in progress.track(range(seconds * 10), description="measuring"):
@@ -112,7 +115,7 @@ def _measured(load: Load, path: Path, seconds: int) -> Load:
 
 
 def measured(load: Load, before: Mapping[str, Any], after: Mapping[str, Any], seconds: float) -> Load:
-    """The load between two statuses. Raises UsageError when nothing came."""
+    """Compute the load between two status reports. Raises UsageError if nothing was published."""
 
     def grown(name: str) -> int:
         return int(after["counters"][name]) - int(before["counters"][name])
@@ -141,7 +144,9 @@ def _print(load: Load, board: Board, sized: Sized) -> None:
 
 
 def _lines(load: Load, board: Board, sized: Sized) -> list[tuple[str, str]]:
-    drain = "never: the collector takes less than comes" if sized.drain_s is None else span(sized.drain_s * 1000)
+    drain = (
+        "never: the collector is slower than the publishers" if sized.drain_s is None else span(sized.drain_s * 1000)
+    )
     room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
 
     def worn(year: float) -> str:
@@ -154,13 +159,13 @@ def _lines(load: Load, board: Board, sized: Sized) -> list[tuple[str, str]]:
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
         ("RAM", shown_size(round(sized.ram))),
-        ("written, away", f"{shown_size(round(sized.written_s_away))}/s, {sized.written_per_message:.0f} a message"),
-        ("written, online", f"{shown_size(round(sized.written_s_online))}/s"),
-        ("flash bears", f"{shown_size(board.endurance_bytes)}, writes {board.amplification:g} bytes for each it gets"),
-        ("  collectors there", worn(sized.flash_year_online)),
-        ("  collectors away", worn(sized.flash_year_away)),
-        (f"  away {load.away_days:g} days", worn(sized.flash_year)),
+        ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s, {sized.written_per_message:.0f} a message"),
+        ("writes, online", f"{shown_size(round(sized.written_s_online))}/s"),
+        ("flash endurance", f"{shown_size(board.endurance_bytes)}, write amplification {board.amplification:g}x"),
+        ("  collectors online", worn(sized.flash_year_online)),
+        ("  collectors offline", worn(sized.flash_year_away)),
+        (f"  offline {load.away_days:g} days", worn(sized.flash_year)),
         ("drained in", f"{drain}, at {load.drain:.4g} messages/s"),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
-        ("fits", "yes" if sized.fits else "no: a larger disk, a shorter outage or fewer messages"),
+        ("fits", "yes" if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),
     ]  # fmt: skip

@@ -17,14 +17,14 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JS
 
 
 def say(as_json: bool, line: str, /, **facts: object) -> None:
-    """What a command did: a line for people, or the facts in it as a JSON object."""
+    """Print a command's result as a line of text or a JSON object."""
     typer.echo(json_text(facts) if as_json else line)
 
 
 def status(
     config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False, watch: WatchOption = 0
 ) -> None:
-    """What the running broker holds: sessions, queues, store, drops by reason."""
+    """Show the running broker's sessions, queues, storage and dropped messages."""
     broker = broker_at(config, data_dir)
     show(lambda: broker.ask({"cmd": "status"}), _table, as_json, watch)
 
@@ -42,7 +42,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
     sessions, queue, store = answer["sessions"], answer["queue"], answer["store"]
     kind = "compiled" if answer["compiled"] else "interpreted"
     fill = f" ({100 * store['used_bytes'] / store['max_bytes']:.0f} %)" if store["max_bytes"] else ""
-    drops = ", ".join(f"{reason} {count}" for reason, count in sorted(answer["drops"].items()) if count) or "none"
+    drops = ", ".join(f"{reason} {count}" for reason, count in sorted(answer["drops"].items()) if count) or "0"
     return [
         ("broker", f"forebay {answer['version']} ({kind}), up {span(answer['uptime_s'] * 1000)}"),
         *_alarms(answer),
@@ -71,7 +71,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *(_engine(answer["engine"]) if answer["engine"]["name"] != "sqlite" else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
-        ("dropped", drops if answer["exact"] else f"{drops} (at least: the broker was not stopped cleanly)"),
+        ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
         *((f"  {name}", str(value)) for name, value in sorted(answer["counters"].items()) if value),
     ]
 
@@ -80,16 +80,16 @@ def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
     rows = []
     if answer["safe_mode"] is not None:
         found = answer["safe_mode"]
-        which = "the last good settings" if found["last_good"] else "the settings as they are"
+        which = "the last good settings" if found["last_good"] else "the current settings"
         ends = span(found["ends_in_s"] * 1000)
-        rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks held; ends in {ends}"))
+        rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {ends}"))
     if answer["read_only"]:
-        rows.append(("READ-ONLY", f"nothing can be kept: {answer['read_only']}"))
+        rows.append(("READ-ONLY", f"messages cannot be stored: {answer['read_only']}"))
     return rows + [(finding.severity.upper(), finding.what) for finding in store_findings(answer["store"])]
 
 
 def _wear(wear: dict[str, Any]) -> str:
-    where = " ".join(filter(None, (wear["disk"], wear["storage"]))) or "none of its own"
+    where = " ".join(filter(None, (wear["disk"], wear["storage"]))) or "unknown device"
     parts = [f"{where}: {size(wear['total_bytes'])} written"]
     if wear["day_bytes"] is not None:
         parts.append(f"{size(wear['day_bytes'])} a day")
@@ -107,7 +107,7 @@ def _delayed(delayed: dict[str, Any]) -> str:
 
 
 def _uplink(row: dict[str, Any]) -> str:
-    waits = f"{row['queue_messages'] + row['inflight']} messages wait"
+    waits = f"{row['queue_messages'] + row['inflight']} messages queued"
     error = f", {row['error']}" if row["error"] else ""
     return f"{row['state']}, {waits}{error}"
 
@@ -119,7 +119,7 @@ def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:
         holds = f"; holds {log['messages']} messages, {size(log['bytes'])}, synced: {log['sync']}"
     elif "topics" in log:
         holds = f"; {log['messages']} unread messages in {log['topics']} topics on {log['servers']} servers"
-    waits = f"{row['waiting'] + row['in_flight']} messages wait for it"
+    waits = f"{row['waiting'] + row['in_flight']} messages queued"
     error = f", {row['error']}" if row["error"] else ""
     readers = [
         (f"  {one['client_id']}", f"{'unknown' if one['lag'] is None else one['lag']} messages behind")
@@ -132,5 +132,5 @@ def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:
 def _drain(drain: dict[str, Any]) -> str:
     if not drain["sessions"]:
         return "none"
-    end = "no end in sight" if drain["eta_s"] is None else f"done in {span(drain['eta_s'] * 1000)}"
+    end = "no estimate" if drain["eta_s"] is None else f"done in {span(drain['eta_s'] * 1000)}"
     return f"{drain['sessions']} sessions, {drain['messages_s']} messages/s, {end}"

@@ -1,4 +1,4 @@
-"""``forebay update``: another version of the appliance, which is kept when it is healthy and left when it is not."""
+"""``forebay update``: A/B updates with automatic rollback."""
 
 import json
 import os
@@ -25,16 +25,16 @@ from gateway.cli.status import JsonOption, say
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
 from gateway.system.clock import read_clocks
 
-app = typer.Typer(help="Updates of the appliance, and the way back.", no_args_is_help=True)
+app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
 
 SourceArgument = Annotated[
-    str, typer.Argument(metavar="[SOURCE]", help="A bundle, a folder, or an address; else a USB stick.")
+    str, typer.Argument(metavar="[SOURCE]", help="Bundle, folder or URL (default: a USB stick).")
 ]
-RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Of the appliance, where it is not this one.")]
+RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of the appliance.")]
 NoRollbackOption = Annotated[
-    bool, typer.Option("--no-rollback", help="Also a version that changes the data so that there is no way back.")
+    bool, typer.Option("--no-rollback", help="Allow an update whose data migration prevents rollback.")
 ]
-RebootOption = Annotated[bool, typer.Option("--reboot", help="Start it at once.")]
+RebootOption = Annotated[bool, typer.Option("--reboot", help="Reboot immediately.")]
 ROOT = Path("/")
 
 
@@ -46,7 +46,7 @@ def check(
     as_json: JsonOption = False,
     root: RootOption = ROOT,
 ) -> None:
-    """Say what a source has, and whether it can be installed here; writes nothing (exit code 1: it cannot)."""
+    """Show the available update without installing it. Exit code 1 if it cannot be installed."""
     with _refusals():
         updates = _updates(root)
         reason = ""
@@ -65,7 +65,7 @@ def check(
         told = {"source": name, "version": version, "running": running, "same": version == running, "refused": reason}
         typer.echo(json.dumps(told))
     else:
-        note = "the version that runs" if version == running else f"this system runs {running}"
+        note = "already running" if version == running else f"this system runs {running}"
         typer.echo(reason or f"{shown(name)}: version {shown(version)}; {note}")
     if reason:
         raise typer.Exit(1)
@@ -81,10 +81,10 @@ def install(
     as_json: JsonOption = False,
     root: RootOption = ROOT,
 ) -> None:
-    """Write a bundle to the slot that does not run; the next boot tries it.
+    """Install a bundle in the inactive slot, to be tried at the next boot.
 
-    What is wrong with signature, payload or board is found before anything is written. It is kept when the gateway
-    proves healthy after the boot (``forebay update confirm``), else this version comes back by itself.
+    The signature, payload and board are verified before anything is written. The update is kept if the gateway is
+    healthy after the boot (forebay update confirm); otherwise it is rolled back automatically.
     """
     with _refusals():
         updates = _updates(root)
@@ -104,7 +104,7 @@ def install(
 
 @app.command()
 def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
-    """Which version runs, which one is beside it, and how the updates ended, with the reason."""
+    """Show the running version, the inactive slot and the update history."""
     with _refusals():
         updates = _updates(root)
         found = {**updates.status(), **plain(updates.journal)}
@@ -113,9 +113,9 @@ def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
         return
     beside = found["other"]
     typer.echo(f"board     {found['board']}, {found['disk']}")
-    typer.echo(f"runs      {found['version']} (slot {found['slot']}{', on trial' if found['on_trial'] else ''})")
-    name = beside["version"] or "unknown" if beside["can_boot"] else "nothing that boots"
-    typer.echo(f"beside    {name} (slot {beside['slot']})")
+    typer.echo(f"running   {found['version']} (slot {found['slot']}{', on trial' if found['on_trial'] else ''})")
+    name = beside["version"] or "unknown" if beside["can_boot"] else "not bootable"
+    typer.echo(f"inactive  {name} (slot {beside['slot']})")
     typer.echo(f"next      slot {found['boots_next']}")
     if found["pending"] is not None:
         typer.echo(f"pending   {found['pending']['version']} is tried at the next boot")
@@ -131,7 +131,7 @@ def rollback(
     as_json: JsonOption = False,
     root: RootOption = ROOT,
 ) -> None:
-    """Let the version in the other slot boot next; data stay as they are."""
+    """Boot the version in the other slot next. Data is not changed."""
     with _refusals():
         updates = _updates(root)
         version = updates.roll_back(_data_min_reader(root, config, data_dir))
@@ -143,18 +143,18 @@ def rollback(
 @app.command()
 def confirm(
     wait: Annotated[
-        float, typer.Option("--wait", min=0, help="Seconds that the gateway may take to be healthy.")
+        float, typer.Option("--wait", min=0, help="Seconds to wait for the gateway to become healthy.")
     ] = 300,
     failed: Annotated[
-        str, typer.Option("--failed", metavar="REASON", help="The system cannot serve: do not ask it.")
+        str, typer.Option("--failed", metavar="REASON", help="Skip the health check and fail with this reason.")
     ] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     root: RootOption = ROOT,
 ) -> None:
-    """Keep a version on trial when the gateway is healthy: a QoS 1 round trip through broker and disk.
+    """Confirm a trial version if a QoS 1 round trip through the broker and disk succeeds.
 
-    Else go back to the other one by a reboot, with the reason in ``forebay update status`` (exit code 1).
+    Otherwise reboot into the previous version (exit code 1). forebay update status shows the reason.
     """
     with _refusals():
         updates = _updates(root)
@@ -179,7 +179,7 @@ def backend(
     state: Annotated[str, typer.Argument()] = "",
     root: RootOption = ROOT,
 ) -> None:
-    """What RAUC asks of a boot loader that it does not know (``bootloader=custom``)."""
+    """Act as RAUC's custom boot loader backend (bootloader=custom)."""
     with _refusals():
         updates = _updates(root)
         if what == "get-primary":
@@ -191,12 +191,12 @@ def backend(
         elif what == "set-state" and state in ("good", "bad"):
             updates.mark(slot, state == "good")
         else:
-            raise RefusedError(f"{what} {slot} {state}: nothing that RAUC asks")
+            raise RefusedError(f"{what} {slot} {state}: unknown RAUC request")
 
 
 @contextmanager
 def _refusals() -> Iterator[None]:
-    """One line for all that an update may meet."""
+    """Convert update errors to RefusedError."""
     try:
         yield
     except (BundleError, LoaderError, NoApplianceError, SourceError) as error:
@@ -222,7 +222,7 @@ def _data_min_reader(root: Path, config: Path | None, data_dir: str | None) -> i
 
 @contextmanager
 def _bundle(updates: Updates, source: str) -> Iterator[Bundle]:
-    """A bundle whose signature and payload were found right, from wherever it comes."""
+    """Fetch a bundle and verify its signature and payload."""
     where = updates.where
     conf = rauc.write_conf(where)
     if sources.is_web(source):

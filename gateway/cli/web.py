@@ -1,4 +1,4 @@
-"""``forebay web``: the status page as a process of its own, beside a broker that runs."""
+"""``forebay web``: run the status page as a separate process."""
 
 import typer
 
@@ -6,7 +6,10 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, U
 
 
 def web(config: ConfigOption = None, data_dir: DataDirOption = None, sets: SetOption = None) -> None:
-    """Serve metrics and the status page of the running broker; forebay run does so itself when http.listen is set."""
+    """Serve the status page and metrics for a running broker.
+
+    forebay run does this automatically when http.listen is set.
+    """
     settings = settings_from(config, data_dir, None, sets)
     if not settings.http_listen and not settings.http_listen_tls:
         raise UsageError("http.listen = []: expected an address, such as --set http.listen=127.0.0.1:8080")

@@ -1,4 +1,4 @@
-"""What the broker told becomes the report: in the process of who asks, the command or the status page."""
+"""Build the doctor's report from the broker's diagnostics, in the CLI or web process."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -6,12 +6,12 @@ from typing import Any
 from gateway.bridge.facts import NodeFacts
 from gateway.bridge.standing import standing
 from gateway.doctor.doctor import examine
-from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, keepers_of, leads_of
+from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, routes_of, sessions_of
 from gateway.settings.collector import CollectorRule
 
 
 def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
-    """What the doctor makes of such an answer, once it was read from JSON."""
+    """Analyse a decoded response to the ``doctor`` control command."""
     gateway = dict(told["gateway"])
     gateway["collectors"] = tuple(
         CollectorRule(name, client_id, product, tuple(topics))
@@ -20,10 +20,11 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
     snapshot = Snapshot(
         gateway=Gateway(**gateway),
         clients=clients_of(told["clients"]),
-        keepers=keepers_of(told["keepers"]),
-        leads=leads_of(told["flows"]),
-        leads_left_out=told["flows_left_out"],
+        sessions=sessions_of(told["keepers"]),
+        routes=routes_of(told["flows"]),
+        routes_left_out=told["flows_left_out"],
         nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"]) for row in told["nodes"]),
+        revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
         store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
         engine=told.get("engine", {}),
@@ -32,7 +33,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
 
 
 def _node(facts: NodeFacts, host_id: str) -> dict[str, Any]:
-    """Its step of the ladder, by what was seen on the wire."""
+    """Derive a node's delivery guarantee from observed traffic."""
     _, stands = standing((), facts, host_id)
     return {
         "node": facts.node,

@@ -1,4 +1,4 @@
-"""What is wrong with a collector's session: whether it outlives an outage, and whether it is this collector's."""
+"""Check that each collector's session survives an outage and is resumed afterwards."""
 
 import shlex
 from collections.abc import Iterator
@@ -19,167 +19,182 @@ from gateway.doctor.finding import (
     Finding,
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
-from gateway.doctor.snapshot import Client, Keeper
+from gateway.doctor.snapshot import Client, Session
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
 
-QUARRELS: Final = 3
-SILENCES: Final = 3
+TAKEOVERS: Final = 3
+TIMEOUTS: Final = 3
 UNLIMITED_S: Final = 0xFFFFFFFF
 
 
 def check(case: Case) -> Iterator[Finding]:
-    """One collector after the other, then those that are expected and are not there."""
-    for keeper in case.collectors:
-        if keeper.kind == "group":
-            yield from _group(case, keeper)
+    """Check each collector, then look for declared collectors that are missing."""
+    for session in case.collectors:
+        if session.kind == "group":
+            yield from _group(case, session)
         else:
-            yield from _session(case, keeper, case.clients.get(keeper.client_id))
+            yield from _session(case, session, case.clients.get(session.client_id))
     for client in case.clients.values():
-        yield from _quarrel(case, client)
-        yield from _silence(case, client)
+        yield from _duplicate_id(case, client)
+        yield from _timeouts(case, client)
     yield from _expected(case)
+    for client_id, user in case.snapshot.revoked.items():
+        reassign = shlex.join(["forebay", "sessions", "reassign", *_word(client_id), "USER"])
+        yield Finding(
+            "session_user_removed",
+            ERROR,
+            f"the session {client_id} receives no new messages: its user {user} was removed",
+            "the session keeps its queue, but a removed user has no permission to read any topic",
+            f"{reassign}, or delete it and its queue: {_remove(client_id)}",
+            GATEWAY,
+            "this gateway",
+            collector=client_id,
+            loses=(ALWAYS,),
+        )
 
 
-def _session(case: Case, keeper: Keeper, client: Client | None) -> Iterator[Finding]:
-    yield from _held(case, keeper, client)
-    plain = [name for name in keeper.subscriptions if not split_share(name)[0]]
-    if not plain and keeper.subscriptions:
+def _session(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+    yield from _subscriptions(case, session, client)
+    plain = [name for name in session.subscriptions if not split_share(name)[0]]
+    if not plain and session.subscriptions:
         return  # a member of groups: their queue is the group's
-    if not keeper.persistent:
+    if not session.persistent:
         if client is not None and plain:
-            yield _ends(case, keeper, client)
+            yield _ends(case, session, client)
     else:
-        yield from _lasts(case, keeper, client)
-    low = [name for name in plain if keeper.subscriptions[name] == 0 and not name.startswith("$")]
-    if low and not case.gateway.upgrade_qos and not (case.gateway.store_qos0 and keeper.persistent):
+        yield from _persistent(case, session, client)
+    low = [name for name in plain if session.subscriptions[name] == 0 and not name.startswith("$")]
+    if low and not case.gateway.upgrade_qos and not (case.gateway.store_qos0 and session.persistent):
         yield Finding(
             "subscription_qos0", ERROR,
-            f"{keeper.client_id} subscribes to {_some(low)} at QoS 0",
-            "a message is delivered at the lower of both QoS, and QoS 0 is not kept for who is away",
-            case.product(keeper.client_id).word(QOS), COLLECTOR, case.machine(keeper.client_id),
-            collector=keeper.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+            f"{session.client_id} subscribes to {_some(low)} at QoS 0",
+            "delivery uses the lower of publish and subscription QoS, and QoS 0 is not queued for offline clients",
+            case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id),
+            collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
         )  # fmt: skip
-    yield from _answers(case, keeper)
+    yield from _acknowledgements(case, session)
 
 
-def _ends(case: Case, keeper: Keeper, client: Client) -> Finding:
-    """Its session ends with the connection."""
-    product = case.product(keeper.client_id)
+def _ends(case: Case, session: Session, client: Client) -> Finding:
+    """Report a session that ends on disconnect."""
+    product = case.product(session.client_id)
     if client.is_v5 and not client.clean:
         return Finding(
             "collector_no_expiry", ERROR,
-            f"{keeper.client_id} asks for no session expiry interval",
-            "with 5.0 a session without one ends with the connection, clean start = 0 or not; where the collector "
-            "cannot ask for it, a row of min_session_expiry on the gateway grants it",
-            f"{product.word(EXPIRY)} = {case.ask.outage_s} (s) or more", COLLECTOR, case.machine(keeper.client_id),
-            collector=keeper.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+            f"{session.client_id} sets no session expiry interval",
+            "without one, an MQTT 5.0 session ends on disconnect, even with clean start = 0; if the collector cannot "
+            "set it, use min_session_expiry on the gateway",
+            f"{product.word(EXPIRY)} = {case.ask.outage_s} (s) or more", COLLECTOR, case.machine(session.client_id),
+            collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
         )  # fmt: skip
     words = product.word(CLEAN)
     if client.is_v5 and CLEAN not in product.words:
         words = f"clean start = 0, with session expiry interval = {case.ask.outage_s} (s) or more"
     return Finding(
         "collector_clean_session", ERROR,
-        f"{keeper.client_id} connects with {'clean start' if client.is_v5 else 'clean session'}",
-        "its subscriptions and what waits for it are forgotten with the connection",
-        words, COLLECTOR, case.machine(keeper.client_id),
-        collector=keeper.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+        f"{session.client_id} connects with {'clean start' if client.is_v5 else 'clean session'}",
+        "its subscriptions and queued messages are deleted on disconnect",
+        words, COLLECTOR, case.machine(session.client_id),
+        collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
     )  # fmt: skip
 
 
-def _lasts(case: Case, keeper: Keeper, client: Client | None) -> Iterator[Finding]:
-    """Its session outlives the connection: for how long, and does it come back to it?"""
-    machine, product = case.machine(keeper.client_id), case.product(keeper.client_id)
-    if _is_orphan(case, keeper):
+def _persistent(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+    """Check a persistent session's expiry and whether its client can resume it."""
+    machine, product = case.machine(session.client_id), case.product(session.client_id)
+    if _is_orphan(case, session):
         yield Finding(
             "orphan_session", WARNING,
-            f"nobody comes back to the session {keeper.client_id}, {keeper.queued} messages wait in it",
-            "another session has the same subscriptions and is in use: what gathers here fills the disk",
-            _remove(keeper.client_id), GATEWAY, machine, collector=keeper.client_id,
+            f"the session {session.client_id} looks abandoned, with {session.queued} messages queued",
+            "an active session has the same subscriptions, so this queue only fills the disk",
+            _remove(session.client_id), GATEWAY, machine, collector=session.client_id,
         )  # fmt: skip
         return
     if client is not None and client.clean and client.is_v5:
         yield Finding(
             "collector_clean_start", ERROR,
-            f"{keeper.client_id} connects with clean start = 1",
-            "its session outlives the connection, but is thrown away when it comes back, whatever its expiry; no "
-            "setting of the gateway helps against that",
-            "clean start = 0", COLLECTOR, machine, collector=keeper.client_id, loses=(COLLECTOR_AWAY,),
+            f"{session.client_id} connects with clean start = 1",
+            "its session is discarded on reconnect, regardless of its expiry; no gateway setting can prevent that",
+            "clean start = 0", COLLECTOR, machine, collector=session.client_id, loses=(COLLECTOR_AWAY,),
         )  # fmt: skip
         return
-    if case.is_random(keeper.client_id):
+    if case.is_random(session.client_id):
         yield Finding(
             "collector_random_id", ERROR,
-            f"the client id {keeper.client_id} is another at each start",
-            "a session is found again by the client id alone; under another one its queue stays behind",
-            product.word(CLIENT_ID), COLLECTOR, machine, collector=keeper.client_id, loses=(COLLECTOR_AWAY,),
+            f"the client id {session.client_id} changes at every start",
+            "the client id identifies the session, so a new id abandons the old queue",
+            product.word(CLIENT_ID), COLLECTOR, machine, collector=session.client_id, loses=(COLLECTOR_AWAY,),
         )  # fmt: skip
-    if keeper.expiry_s is not None and keeper.expiry_s < case.ask.outage_s:
-        yield _expires(case, keeper, client, keeper.expiry_s)
+    if session.expiry_s is not None and session.expiry_s < case.ask.outage_s:
+        yield _expires(case, session, client, session.expiry_s)
 
 
-def _expires(case: Case, keeper: Keeper, client: Client | None, expiry_s: int) -> Finding:
-    machine, wanted = case.machine(keeper.client_id), setting_span(case.ask.outage_s)
+def _expires(case: Case, session: Session, client: Client | None, expiry_s: int) -> Finding:
+    machine, wanted = case.machine(session.client_id), setting_span(case.ask.outage_s)
     asked = client.expiry_s if client is not None else None
     capped = case.gateway.max_session_expiry_s
     common = {
-        "collector": keeper.client_id,
-        "only_while": f"the collector is away for less than {span(expiry_s)}",
+        "collector": session.client_id,
+        "only_while": f"the collector is offline for less than {span(expiry_s)}",
     }
-    why = f"its session ends {span(expiry_s)} after it left, before an outage of {span(case.ask.outage_s)} is over"
+    why = (
+        f"its session expires {span(expiry_s)} after disconnect, before an outage of {span(case.ask.outage_s)} is over"
+    )
     if client is not None and not client.is_v5:
         return Finding(
-            "session_expiry", ERROR, f"sessions of 3.1.1 clients such as {keeper.client_id} end too soon", why,
+            "session_expiry", ERROR, f"sessions of 3.1.1 clients such as {session.client_id} end too soon", why,
             f'mqtt.session_expiry_interval = "{wanted}"', GATEWAY, "this gateway", loses=(AWAY_TOO_LONG,), **common,
         )  # fmt: skip
     if asked is not None and asked > expiry_s and capped is not None and capped <= expiry_s:
         return Finding(
             "session_expiry_capped", ERROR,
-            f"{keeper.client_id} asks for {_asked(asked)} and is given {span(expiry_s)}", why,
+            f"{session.client_id} requests a session expiry of {_asked(asked)} and is granted {span(expiry_s)}", why,
             f'mqtt.max_session_expiry_interval = "{wanted}"', GATEWAY, "this gateway", loses=(AWAY_TOO_LONG,), **common,
         )  # fmt: skip
-    word = case.product(keeper.client_id).word(EXPIRY)
+    word = case.product(session.client_id).word(EXPIRY)
     return Finding(
-        "collector_expiry", ERROR, f"the session of {keeper.client_id} lasts {span(expiry_s)}", why,
+        "collector_expiry", ERROR, f"the session of {session.client_id} lasts {span(expiry_s)}", why,
         f"{word} = {case.ask.outage_s} (s) or more", COLLECTOR, machine, loses=(AWAY_TOO_LONG,), **common,
     )  # fmt: skip
 
 
-def _is_orphan(case: Case, keeper: Keeper) -> bool:
-    """It is away, another that is there holds the same filters, and the two ids look like one program's."""
-    if keeper.connected or not keeper.subscriptions or case.rule(keeper.client_id) is not None:
+def _is_orphan(case: Case, session: Session) -> bool:
+    """Check whether an offline session was replaced by an active one with the same filters."""
+    if session.connected or not session.subscriptions or case.rule(session.client_id) is not None:
         return False
-    return case.has_heir(keeper)
+    return case.has_successor(session)
 
 
-def _held(case: Case, keeper: Keeper, client: Client | None) -> Iterator[Finding]:
-    """The subscriptions that it asked for against those that it has."""
+def _subscriptions(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
+    """Compare the requested subscriptions with the actual ones."""
     if client is None:
         return
-    product, machine = case.product(keeper.client_id), case.machine(keeper.client_id)
+    product, machine = case.product(session.client_id), case.machine(session.client_id)
     refused = [name for name, code in client.asked.items() if code >= REFUSED]
     if refused:
         code = client.asked[refused[0]]
         setting, where = _grant(refused[0], code, client.user, product.word(TOPICS))
         yield Finding(
-            "subscription_refused", ERROR, f"{keeper.client_id} was refused {_some(refused)}",
-            f"the SUBACK said 0x{code:02X}: nothing comes of it, and many clients do not look",
-            setting, where, machine if where == COLLECTOR else "this gateway", collector=keeper.client_id,
+            "subscription_refused", ERROR, f"{session.client_id} was refused {_some(refused)}",
+            f"SUBACK returned 0x{code:02X}: no messages are delivered, and many clients ignore this code",
+            setting, where, machine if where == COLLECTOR else "this gateway", collector=session.client_id,
             loses=(ALWAYS,),
         )  # fmt: skip
-    stale = [name for name in keeper.subscriptions if name not in client.asked]
-    # who asks for a few beside many that it holds has come back to its session and wants more
-    asks_anew = len(client.asked) >= len(stale) and not client.asked_more
-    if stale and asks_anew and keeper.persistent and client.connected:
+    stale = [name for name in session.subscriptions if name not in client.asked]
+    # a client that requests few filters while holding many is adding to a resumed session
+    resubscribes = len(client.asked) >= len(stale) and not client.asked_more
+    if stale and resubscribes and session.persistent and client.connected:
         yield Finding(
-            "subscription_stale", WARNING, f"{keeper.client_id} still holds {_some(stale)}, but does not ask for it",
-            "a persistent session keeps a filter until it is unsubscribed: what matches it is queued and delivered",
-            f"{_remove(keeper.client_id)} while it is stopped", GATEWAY, machine,
-            collector=keeper.client_id,
+            "subscription_stale", WARNING,
+            f"{session.client_id} is still subscribed to {_some(stale)}, but no longer requests it",
+            "a persistent session keeps a filter until it unsubscribes, so matching messages are still delivered",
+            f"{_remove(session.client_id)} while it is stopped", GATEWAY, machine,
+            collector=session.client_id,
         )  # fmt: skip
 
 
 def _grant(name: str, code: int, user: str, topics: str) -> tuple[str, str]:
-    """What lets a refused filter through, and on which side."""
+    """Return the fix for a refused filter and where to apply it."""
     try:
         good = check_filter(split_share(name)[1], 0)
     except ValueError:
@@ -197,63 +212,65 @@ def _remove(client_id: str) -> str:
 
 
 def _word(text: str) -> list[str]:
-    """Something that a client has said, in a command that somebody may copy."""
+    """Keep client-supplied text from being parsed as an option in a suggested command."""
     return ["--", text] if text.startswith("-") else [text]
 
 
-def _answers(case: Case, keeper: Keeper) -> Iterator[Finding]:
-    """Whether it acknowledges, and fast enough."""
-    product, machine = case.product(keeper.client_id), case.machine(keeper.client_id)
-    if keeper.unacked_ms > case.ask.unacked_s * 1000:
+def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
+    """Check that the collector acknowledges promptly."""
+    product, machine = case.product(session.client_id), case.machine(session.client_id)
+    if session.unacked_ms > case.ask.unacked_s * 1000:
         yield Finding(
             "collector_stuck", WARNING,
-            f"{keeper.client_id} has not acknowledged a message for {span(keeper.unacked_ms / 1000)}",
-            f"{keeper.inflight} of {keeper.window} slots are taken; it gets these again only when it connects anew "
-            "(Telegraf holds a slot for a metric that its output has rejected)",
-            f"{product.word(WINDOW)}: restart it and look in its log", COLLECTOR, machine, collector=keeper.client_id,
+            f"{session.client_id} has not acknowledged a message for {span(session.unacked_ms / 1000)}",
+            f"{session.inflight} of {session.window} inflight slots are in use, "
+            "and these messages are redelivered only "
+            "on reconnect (Telegraf holds a slot for a metric that its output has rejected)",
+            f"{product.word(WINDOW)}: restart it and check its log", COLLECTOR, machine, collector=session.client_id,
         )  # fmt: skip
     elif (
-        keeper.window
-        and keeper.inflight >= keeper.window >= case.gateway.max_inflight
-        and keeper.queued > keeper.window
-        and keeper.unacked_ms >= 1000
+        session.window
+        and session.inflight >= session.window >= case.gateway.max_inflight
+        and session.queued > session.window
+        and session.unacked_ms >= 1000
     ):
         yield Finding(
             "window_small", WARNING,
-            f"{keeper.client_id} has its window of {keeper.window} full, {keeper.queued} messages wait behind it",
-            "it acknowledges in batches, later than the window lets in",
-            "mqtt.max_inflight = 1000", GATEWAY, "this gateway", collector=keeper.client_id,
+            f"{session.client_id} has filled its inflight window of {session.window}, with {session.queued} more "
+            "messages queued",
+            "it acknowledges in batches that are larger than the window",
+            "mqtt.max_inflight = 1000", GATEWAY, "this gateway", collector=session.client_id,
         )  # fmt: skip
 
 
-def _group(case: Case, keeper: Keeper) -> Iterator[Finding]:
-    if not keeper.persistent:
-        members = ", ".join(keeper.members)
+def _group(case: Case, session: Session) -> Iterator[Finding]:
+    if not session.persistent:
+        members = ", ".join(session.members)
         yield Finding(
-            "group_not_persistent", ERROR, f"no member of {keeper.client_id} has a session that lasts",
-            f"a shared subscription has a queue once one member's session outlives its connection ({members})",
+            "group_not_persistent", ERROR, f"no member of {session.client_id} has a persistent session",
+            f"a shared subscription queues messages only if a member has a persistent session ({members})",
             "clean session = false for a member, with a fixed client id", COLLECTOR, members,
-            collector=keeper.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+            collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
         )  # fmt: skip
 
 
-def _quarrel(case: Case, client: Client) -> Iterator[Finding]:
-    if client.quarrels >= QUARRELS:
+def _duplicate_id(case: Case, client: Client) -> Iterator[Finding]:
+    if client.quarrels >= TAKEOVERS:
         yield Finding(
             "duplicate_client_id", ERROR,
             f"two clients use the client id {client.client_id}, at {client.rival} and {client.peer}",
-            f"each CONNECT of one ends the other's connection, {client.quarrels} times so far; they share one session",
-            "a client id of its own for one of them", _role(case, client), f"{client.rival} or {client.peer}",
+            f"they share one session and disconnect each other (session takeover, {client.quarrels} times so far)",
+            "a unique client id for each", _role(case, client), f"{client.rival} or {client.peer}",
             loses=(ALWAYS,), **_side(case, client),
         )  # fmt: skip
 
 
-def _silence(case: Case, client: Client) -> Iterator[Finding]:
-    if client.silences >= SILENCES:
+def _timeouts(case: Case, client: Client) -> Iterator[Finding]:
+    if client.silences >= TIMEOUTS:
         yield Finding(
             "connection_silent", WARNING,
-            f"{client.client_id} fell silent {client.silences} times for longer than its keep alive allows",
-            "the link breaks without a word, or the client does not send its PINGREQs in time",
+            f"{client.client_id} exceeded its keep alive timeout {client.silences} times",
+            "the link fails silently, or the client does not send PINGREQ in time",
             case.product(client.client_id).word(KEEP_ALIVE), NETWORK, case.machine(client.client_id),
             **_side(case, client),
         )  # fmt: skip
@@ -268,24 +285,24 @@ def _side(case: Case, client: Client) -> dict[str, Any]:
 
 
 def _expected(case: Case) -> Iterator[Finding]:
-    """Collectors that the settings declare."""
+    """Check the collectors declared in the settings."""
     for rule in case.gateway.collectors:
-        mine = [keeper for keeper in case.collectors if case.rule(keeper.client_id) is rule]
+        mine = [session for session in case.collectors if case.rule(session.client_id) is rule]
         if not mine and not any(case.rule(name) is rule for name in case.clients):
             yield Finding(
-                "collector_missing", ERROR, f"the collector {rule.name} has no session here",
-                "nothing is kept for a collector before it has connected and subscribed once",
+                "collector_missing", ERROR, f"the collector {rule.name} has no session",
+                "messages are not queued for a collector until it has connected and subscribed once",
                 f"connect it as {rule.client_id}", COLLECTOR, rule.name, collector=rule.name, loses=(ALWAYS,),
             )  # fmt: skip
-        for keeper in mine:
-            held = [split_share(name)[1] for name in keeper.subscriptions]
+        for session in mine:
+            held = [split_share(name)[1] for name in session.subscriptions]
             missing = [name for name in rule.topics if not _covered(split_share(name)[1], held)]
-            if missing and keeper.subscriptions:
+            if missing and session.subscriptions:
                 yield Finding(
-                    "subscription_missing", ERROR, f"{keeper.client_id} does not hold {_some(missing)}",
-                    "the settings say that it is to get these; what it does not subscribe to is not kept for it",
-                    case.product(keeper.client_id).word(TOPICS), COLLECTOR, case.machine(keeper.client_id),
-                    collector=keeper.client_id, loses=(ALWAYS,),
+                    "subscription_missing", ERROR, f"{session.client_id} is not subscribed to {_some(missing)}",
+                    "the settings declare these topics for it, but only subscribed topics are queued",
+                    case.product(session.client_id).word(TOPICS), COLLECTOR, case.machine(session.client_id),
+                    collector=session.client_id, loses=(ALWAYS,),
                 )  # fmt: skip
 
 
@@ -296,7 +313,7 @@ def _covered(wanted: str, held: list[str]) -> bool:
 
 
 def _asked(seconds: int) -> str:
-    return "no end" if seconds >= UNLIMITED_S else span(seconds)
+    return '"never"' if seconds >= UNLIMITED_S else span(seconds)
 
 
 def _some(names: list[str]) -> str:

@@ -1,4 +1,4 @@
-"""From a snapshot to the report: all findings, and for each flow whether it is buffered, and why."""
+"""Run all checks on a snapshot and decide whether each flow is buffered."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, final
@@ -17,7 +17,7 @@ from gateway.doctor.finding import (
     Report,
     ranked,
 )
-from gateway.doctor.snapshot import Ask, Lead, Snapshot
+from gateway.doctor.snapshot import Ask, Route, Snapshot
 
 TOPICS_SHOWN: Final = 5  # of a flow
 FLOWS_MAX: Final = 1000  # in a report
@@ -25,30 +25,30 @@ WORST: Final = (NO, ONLY_WHILE, YES)
 
 
 def examine(snapshot: Snapshot, ask: Ask) -> Report:
-    """Judge all that was seen."""
     case = Case(snapshot, ask)
     findings = ranked([*collectors.check(case), *publishers.check(case), *limits.check(case)])
     flows = sorted(_flows(case, findings), key=lambda flow: WORST.index(flow.buffered))
     left_out = max(0, len(flows) - FLOWS_MAX)
-    return Report(ask.outage_s, flows[:FLOWS_MAX], findings, left_out, snapshot.leads_left_out)
+    return Report(ask.outage_s, flows[:FLOWS_MAX], findings, left_out, snapshot.routes_left_out, len(snapshot.routes))
 
 
 def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
-    """Topics with the same way and the same QoS are one flow."""
-    together: dict[tuple[str, str, tuple[int, ...], int, bool], list[Lead]] = {}
-    for lead, targets in case.leads:
+    """Group topics with the same publisher, collector and QoS into flows."""
+    together: dict[tuple[str, str, tuple[int, ...], int, bool], list[Route]] = {}
+    for route, targets in case.routes:
         for collector, qos in targets.items():
-            together.setdefault((lead.publisher, collector, lead.qos, qos, lead.sparkplug), []).append(lead)
+            together.setdefault((route.publisher, collector, route.qos, qos, route.sparkplug), []).append(route)
     known = Index(findings)
-    for (publisher, collector, published, subscribed, sparkplug), leads in together.items():
-        touching = [f for f in known.between(publisher, collector) if _speaks_of(f, published)]
+    for (publisher, collector, published, subscribed, sparkplug), routes in together.items():
+        touching = [f for f in known.between(publisher, collector) if _applies_to(f, published)]
         troubles = [f for f in touching if f.severity != NOTE or f.loses]
         raised = (sparkplug and case.gateway.bridge) or case.gateway.upgrade_qos
         lowest = min(published)
         qos = max(lowest, subscribed) if case.gateway.upgrade_qos else min(max(lowest, int(raised)), subscribed)
         buffered, because = _verdict(troubles)
         yield Flow(
-            publisher, tuple(lead.topic for lead in leads[:TOPICS_SHOWN]), len(leads), collector, published, subscribed,
+            publisher, tuple(route.topic for route in routes[:TOPICS_SHOWN]), len(routes),
+            collector, published, subscribed,
             qos, buffered, because, tuple(dict.fromkeys(loss for f in troubles for loss in f.loses)),
             tuple(dict.fromkeys(f.code for f in touching)),
         )  # fmt: skip
@@ -56,7 +56,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
 
 @final
 class Index:
-    """Findings by whom they touch, in their order."""
+    """Findings indexed by publisher and collector, in their original order."""
 
     def __init__(self, findings: list[Finding]) -> None:
         self._order = {finding: number for number, finding in enumerate(findings)}
@@ -65,13 +65,13 @@ class Index:
             self._by.setdefault((finding.publisher, finding.collector), []).append(finding)
 
     def between(self, publisher: str, collector: str) -> list[Finding]:
-        """Those that a flow between these two has."""
+        """Return the findings that affect this flow."""
         ways = ((publisher, collector), (publisher, ""), ("", collector), ("", ""))
         found = [finding for way in ways for finding in self._by.get(way, ())]
         return sorted(found, key=lambda finding: self._order[finding])
 
 
-def _speaks_of(finding: Finding, published: tuple[int, ...]) -> bool:
+def _applies_to(finding: Finding, published: tuple[int, ...]) -> bool:
     """A client may publish some topics at QoS 0 and others not."""
     return finding.code != "publish_qos0" or 0 in published
 
@@ -85,4 +85,4 @@ def _verdict(troubles: Iterable[Finding]) -> tuple[str, str]:
         return ONLY_WHILE, "only while " + ", and ".join(
             dict.fromkeys(f.only_while or f"not: {f.what}" for f in losing)
         )
-    return YES, "QoS, session, client id and limits agree; offline the publisher keeps what its own library keeps"
+    return YES, "QoS, session, client id and limits are sufficient; publisher-side buffering was not checked"

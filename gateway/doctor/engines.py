@@ -1,4 +1,4 @@
-"""Whether the engine that keeps the log of the applications takes messages, and keeps what it takes."""
+"""Check the availability and durability of an external log engine."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -12,30 +12,32 @@ def check(engine: Mapping[str, Any]) -> Iterator[Finding]:
     if "state" not in engine:
         return
     name, log = engine["name"], engine.get("log") or {}
-    machine = f"the servers of {name}"
+    machine = f"the {name} servers"
     if engine["state"] in ("down", "refused"):
         yield Finding(
-            "engine_down", WARNING, f"the engine {name} does not take messages: {engine.get('error')}",
-            f"{engine.get('waiting', 0)} messages wait in the store here; applications get nothing new of these topics",
+            "engine_down", WARNING, f"the engine {name} is not accepting messages: {engine.get('error')}",
+            f"{engine.get('waiting', 0)} messages are queued locally; applications receive no new messages on these "
+            "topics",
             "application_log, and the servers that it names", GATEWAY, HERE, loses=(AWAY_TOO_LONG,),
-            only_while="the store here has room",
+            only_while="the local store has space",
         )  # fmt: skip
     if log.get("sync") == "not always":
         yield Finding(
             "engine_sync", WARNING, f"{name} acknowledges messages before they are on a disk",
-            f"{log.get('replicas', 1)} servers have each message in memory: a power cut of all of them loses the last",
+            f"{log.get('replicas', 1)} servers have each message in memory: if all lose power, the newest messages "
+            "are lost",
             "sync_interval: always", GATEWAY, machine, loses=(POWER_CUT,), only_while="one of its machines has power",
         )  # fmt: skip
     elif log.get("sync") == "unknown":
         yield Finding(
             "engine_sync_unknown", NOTE, f"whether {name} syncs each message to the disk is not known",
-            "its servers say so at their monitoring addresses",
+            "the servers report this at their monitoring addresses",
             "application_log.nats.monitors, and sync_interval: always", GATEWAY, HERE,
         )  # fmt: skip
     if log.get("replicas_behind"):
         yield Finding(
-            "engine_replicas", WARNING, f"servers of {name} are away or behind: {', '.join(log['replicas_behind'])}",
-            "a message counts as kept while most of the servers have it: with one more away nothing is taken",
+            "engine_replicas", WARNING, f"{name} servers are offline or lagging: {', '.join(log['replicas_behind'])}",
+            "writes need a majority of the servers: if one more fails, no messages are accepted",
             "these servers", GATEWAY, machine,
         )  # fmt: skip
     if name == "kafka":
@@ -45,15 +47,15 @@ def check(engine: Mapping[str, Any]) -> Iterator[Finding]:
 def _kafka(log: Mapping[str, Any], machine: str) -> Iterator[Finding]:
     if log.get("replicas") == 1:
         yield Finding(
-            "engine_one_replica", WARNING, "one server alone keeps the topics of the applications",
-            "Kafka acknowledges a message before it is on a disk: when that server loses power, the last are lost",
-            "application_log.kafka.replication = 3, for topics made from then on", GATEWAY, machine,
+            "engine_one_replica", WARNING, "the application topics have only one replica",
+            "Kafka acknowledges messages before they are on disk: if that server loses power, the newest are lost",
+            "application_log.kafka.replication = 3, for new topics", GATEWAY, machine,
             loses=(POWER_CUT,), only_while="that machine has power",
         )  # fmt: skip
     if log.get("fallen_off"):
         yield Finding(
-            "engine_fallen_off", WARNING, f"{log['fallen_off']} messages fell off topics before they were read",
+            "engine_fallen_off", WARNING, f"{log['fallen_off']} messages were deleted unread by retention",
             "Kafka deletes the oldest by age and size, whether they were read or not",
-            "application_log.max_age and max_bytes, or retention.ms and retention.bytes of topics that are there",
-            GATEWAY, machine, loses=(AWAY_TOO_LONG,), only_while="its application comes before that",
+            "application_log.max_age and max_bytes, or retention.ms and retention.bytes of existing topics",
+            GATEWAY, machine, loses=(AWAY_TOO_LONG,), only_while="the application reads within the retention limits",
         )  # fmt: skip

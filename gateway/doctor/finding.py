@@ -1,12 +1,13 @@
-"""What the doctor says: findings, flows and the report that holds them. ``as_dict`` is the shape of ``--json`` and of
-the page; names may be added, none changes its meaning.
+"""Findings, flows and the report.
+
+``as_dict`` defines the ``--json`` output and the web page's input. Fields may be added but never change meaning.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
-ERROR: Final = "error"  # messages are lost in an outage that is to be covered
+ERROR: Final = "error"  # messages are lost in an outage to plan for
 WARNING: Final = "warning"  # lost in rarer cases, or late, twice, or at a cost
 NOTE: Final = "note"  # good to know; no finding for the exit code
 SEVERITIES: Final = (ERROR, WARNING, NOTE)  # the worst first
@@ -18,13 +19,12 @@ NETWORK: Final = "network"
 
 # when messages are lost
 ALWAYS: Final = "always"
-COLLECTOR_AWAY: Final = "collector_away"  # what comes while the collector is away
-AWAY_TOO_LONG: Final = "collector_away_too_long"  # the same, beyond a limit below the outage that is to be covered
-GATEWAY_DOWN: Final = "gateway_down"  # what the publisher makes while it cannot reach the gateway
-GATEWAY_KILLED: Final = "gateway_killed"  # what the gateway has taken before it was killed
+COLLECTOR_AWAY: Final = "collector_away"  # published while the collector is offline
+AWAY_TOO_LONG: Final = "collector_away_too_long"  # the same, beyond a limit below the outage to plan for
+GATEWAY_DOWN: Final = "gateway_down"  # produced while the publisher cannot reach the gateway
+GATEWAY_KILLED: Final = "gateway_killed"  # accepted before the gateway was killed
 POWER_CUT: Final = "power_cut"
-DEAD_LINK: Final = "dead_link"  # what is sent into a link that nobody knows is dead
-LOSSES: Final = (ALWAYS, COLLECTOR_AWAY, AWAY_TOO_LONG, GATEWAY_DOWN, GATEWAY_KILLED, POWER_CUT, DEAD_LINK)
+DEAD_LINK: Final = "dead_link"  # sent before a link failure is detected
 
 YES: Final = "yes"
 NO: Final = "no"
@@ -34,9 +34,9 @@ ONLY_WHILE: Final = "only_while"
 @final
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that is wrong, and the one setting that puts it right.
+    """A problem and its fix.
 
-    ``publisher``, ``topic`` and ``collector`` say whose flows it touches: "" = all.
+    ``publisher``, ``topic`` and ``collector`` select the affected flows; "" = all.
     """
 
     code: str
@@ -56,7 +56,7 @@ class Finding:
 @final
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Topics of one publisher that lead to one collector: is a message buffered from end to end?"""
+    """The topics from one publisher to one collector, and whether they are buffered end to end."""
 
     publisher: str
     topics: tuple[str, ...]  # some of them
@@ -74,14 +74,14 @@ class Flow:
 @final
 @dataclass(frozen=True, slots=True)
 class Report:
-    outage_s: int  # that is to be covered
+    outage_s: int  # to plan for
     flows: list[Flow] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
-    flows_left_out: int = 0  # of too many: those that are buffered, first
-    topics_left_out: int = 0  # that were not looked at
+    flows_left_out: int = 0  # beyond the limit; buffered flows are omitted first
+    topics_left_out: int = 0  # not analysed
+    topics_seen: int = 0  # published to, with or without a collector
 
     def counts(self) -> dict[str, int]:
-        """How many findings of each severity."""
         return {severity: sum(f.severity == severity for f in self.findings) for severity in SEVERITIES}
 
     def as_dict(self) -> dict[str, Any]:
@@ -91,16 +91,17 @@ class Report:
             "findings": [_plain(finding) for finding in self.findings],
             "flows_left_out": self.flows_left_out,
             "topics_left_out": self.topics_left_out,
+            "topics_seen": self.topics_seen,
             "counts": self.counts(),
         }
 
 
 def _plain(row: Finding | Flow) -> dict[str, Any]:
-    """By field; quicker than asdict(), which copies what cannot change."""
+    """Convert to a dict without the deep copy that asdict() makes."""
     return {name: getattr(row, name) for name in row.__slots__}
 
 
 def ranked(findings: Iterable[Finding]) -> list[Finding]:
-    """The worst first, then by machine; each once."""
+    """Deduplicate findings and sort them by severity, then machine."""
     unique = dict.fromkeys(findings)
     return sorted(unique, key=lambda f: (SEVERITIES.index(f.severity), f.where, f.machine, f.code))

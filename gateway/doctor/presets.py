@@ -1,4 +1,4 @@
-"""What a collector needs here, and what is to be typed in over there, for each kind of program."""
+"""Gateway settings and client configuration for each collector product."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ BATCHING: Final = ("telegraf", "redpanda")  # acknowledge when their output has 
 @final
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """``client_id`` is a pattern where the program makes up its own."""
+    """A collector to set up. ``client_id`` is a pattern if the product generates its own."""
 
     product: str
     name: str
@@ -44,7 +44,7 @@ def rows(wanted: Wanted) -> dict[str, list[Mapping[str, Any]]]:
 
 
 def is_ours(name: str, client_id: str) -> dict[str, Callable[[Mapping[str, Any]], bool]]:
-    """Which rows of each table are those of a collector that was added."""
+    """Return a predicate per table that selects this collector's rows."""
     return {
         "collector": lambda row: row.get("name") == name,
         "client_type": lambda row: row.get("username") == name and "client_id" not in row,
@@ -52,13 +52,13 @@ def is_ours(name: str, client_id: str) -> dict[str, Callable[[Mapping[str, Any]]
     }
 
 
-def typed_in(wanted: Wanted, password: str) -> list[str]:
-    """Lines of settings for the other machine."""
+def client_config(wanted: Wanted, password: str) -> list[str]:
+    """Return the configuration to enter on the collector."""
     return _LINES[wanted.product](wanted, password)
 
 
 def limits(product: str) -> dict[str, int]:
-    """Settings of the gateway that must be at least so large."""
+    """Return the minimum gateway settings for the product."""
     return {"mqtt.max_inflight": WINDOW} if product in BATCHING else {}
 
 
@@ -89,7 +89,8 @@ def _telegraf(wanted: Wanted, password: str) -> list[str]:
         f"  client_id = {quoted(wanted.client_id)}",
         f"  max_undelivered_messages = {WINDOW}",
         '  keepalive = "30s"',
-        "A topic that is taken out there stays subscribed here: then run forebay sessions remove " + wanted.client_id,
+        "# Removing a topic in Telegraf does not unsubscribe it. Resetting the session does, but deletes its queue: "
+        "forebay sessions remove " + wanted.client_id,
     ]
 
 
@@ -100,7 +101,7 @@ def _ignition(wanted: Wanted, password: str) -> list[str]:
         f"  server             tcp://{wanted.host}:{wanted.port}, user {wanted.name}, password {password}",
         f"  custom namespace   subscriptions {', '.join(wanted.topics)}; QoS1 ticked; Clean Session unticked",
         f"  Client ID          {wanted.client_id}",
-        "Sparkplug namespaces of MQTT Engine have no persistent session: they are served live, and by rebirths.",
+        "Sparkplug namespaces of MQTT Engine have no persistent session: they rely on live data and rebirths.",
     ]
 
 
@@ -113,7 +114,7 @@ def _node_red(wanted: Wanted, password: str) -> list[str]:
         f"session expiry {max(KEPT_LEAST_S, wanted.outage_s)})",
         "  Keep Alive         30",
         f"  Security           user {wanted.name}, password {password}",
-        "  Auto-unsubscribe   unticked: a redeploy would unsubscribe, and drop what waits",
+        "  Auto-unsubscribe   unticked: a redeploy would unsubscribe and drop queued messages",
         f"mqtt in nodes: topics {', '.join(wanted.topics)}; QoS 1",
     ]
 
@@ -137,7 +138,7 @@ def _redpanda(wanted: Wanted, password: str) -> list[str]:
 def _other(wanted: Wanted, password: str) -> list[str]:
     return [
         f"  address            {wanted.host}, port {wanted.port}",
-        f"  client id          {wanted.client_id}, and no other client with it",
+        f"  client id          {wanted.client_id} (must be unique)",
         "  clean session      false (5.0: clean start = 0 and session expiry interval = "
         f"{max(KEPT_LEAST_S, wanted.outage_s)})",
         f"  subscriptions      {', '.join(wanted.topics)} at QoS 1",

@@ -1,6 +1,6 @@
-"""Programs that publish and collect: what their settings are called, how a client id gives them away, what they keep.
+"""Known MQTT clients: their setting names, client id patterns and offline buffering.
 
-Facts of their documentation and of runs against them; what is not known is left out and said in MQTT's own words.
+Taken from their documentation and from test runs. Unknown settings fall back to MQTT terms.
 """
 
 import re
@@ -18,7 +18,7 @@ KEEP_ALIVE: Final = "keep_alive"
 WINDOW: Final = "window"  # messages that it may leave unacknowledged
 TOPICS: Final = "topics"
 
-# what becomes of what a publisher makes while it is not connected
+# what a publisher does with messages produced offline
 DROPS: Final = "drops"
 KEEPS: Final = "keeps"  # in its memory, whatever the session flags say
 BY_SESSION: Final = ""  # by the standard: what was not acknowledged goes with the session
@@ -30,13 +30,13 @@ class Product:
     name: str
     title: str
     words: Mapping[str, str] = field(default_factory=dict)
-    ids: str = ""  # client ids that it makes up
+    ids: str = ""  # client ids that it generates
     random: str = ""  # of these, those that are new at each start
     offline: str = BY_SESSION
-    tool: bool = False  # looks in now and then, and needs nothing kept
+    tool: bool = False  # interactive, needs no buffering
 
     def word(self, about: str) -> str:
-        """What to set, in its own words where they are known."""
+        """Return the product's name for a setting, or the MQTT term."""
         return self.words.get(about, _PLAIN[about])
 
 
@@ -67,7 +67,7 @@ PRODUCTS: Final = (
         {
             QOS: "qos = 1",
             CLEAN: 'persistent_session = true, with client_id = "..."',
-            CLIENT_ID: 'client_id = "..." of its own',
+            CLIENT_ID: 'a unique client_id = "..."',
             KEEP_ALIVE: 'keepalive = "30s"',
             WINDOW: "max_undelivered_messages",
             TOPICS: "topics = [...]",
@@ -135,7 +135,7 @@ _BY_NAME: Final = {product.name: product for product in PRODUCTS}
 
 
 def product_of(client_id: str, declared: str = "") -> Product:
-    """The program behind a client id: as declared, else by the ids that it makes up."""
+    """Identify the product from its declaration or its client id."""
     known = _BY_NAME.get(declared)
     if known is not None:
         return known
@@ -145,14 +145,14 @@ def product_of(client_id: str, declared: str = "") -> Product:
     return OTHER
 
 
-def is_made_up(client_id: str) -> bool:
-    """Whether a program makes this id anew at each start."""
+def is_generated(client_id: str) -> bool:
+    """Check whether the id matches a known randomly generated pattern."""
     return any(product.random and re.fullmatch(product.random, client_id) for product in PRODUCTS)
 
 
 def stem(client_id: str) -> str:
-    """The id without an end that looks drawn by lot; empty when it has none."""
-    root = client_id.rstrip(_DRAWN)  # no pattern: an id may have 65,535 characters, and many ways to be none
+    """Strip a random-looking suffix from the id; return "" if it has none."""
+    root = client_id.rstrip(_DRAWN)  # a regex would backtrack on ids of up to 65,535 characters
     end = client_id[len(root) :]
     if len(end) < 6 or end.isalpha():
         return ""

@@ -1,9 +1,7 @@
-"""How much disk, RAM and flash an outage takes: a model of the store, held against runs of the real one.
+"""Model the disk, RAM and flash wear of an outage. The model is tested against the real store.
 
-The store writes a segment for each commit (``core/model/record_format.py``) as one row of SQLite:
-what fits stays in a leaf of its
-b-tree, the rest goes to overflow pages. In WAL mode each page that a commit touches is written to the log at once, and
-once more to the file when the log is written back.
+The store writes one SQLite row per commit (``core/model/record_format.py``). What does not fit in a b-tree leaf goes to
+overflow pages. In WAL mode each modified page is written to the log at commit and to the database file at checkpoint.
 """
 
 import math
@@ -47,7 +45,7 @@ MIB: Final = 1 << 20
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """What comes, and for whom it is kept."""
+    """The workload to size for."""
 
     rate: float  # messages/s at QoS 1 and 2 (and Sparkplug), together
     payload: float  # bytes, on average
@@ -64,7 +62,7 @@ class Load:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sized:
-    """Bytes, seconds and messages."""
+    """The estimate, in bytes, seconds and messages."""
 
     messages: int
     per_commit: float
@@ -85,7 +83,6 @@ class Sized:
 
 
 def size(load: Load, board: Board) -> Sized:
-    """The figures for this load on this board."""
     together = max(load.burst, load.rate * max(board.commit_ms, board.commit_interval_ms) / 1000, 1.0)
     commits_s = load.rate / together
     leaf, pages = pages_of(row_bytes(load, together))
@@ -124,13 +121,13 @@ def size(load: Load, board: Board) -> Sized:
 
 
 def row_bytes(load: Load, together: float) -> float:
-    """A segment of so many messages, as a row."""
+    """Return the row size of a segment with ``together`` messages."""
     lengths = (1 if load.payload >= 128 else 0) + (1 if load.payload >= 16_384 else 0)
     return ROW + TARGET * load.collectors + together * (RECORD + lengths + load.topic + load.payload)
 
 
 def pages_of(row: float) -> tuple[float, int]:
-    """What a row takes of a leaf page in bytes, and its overflow pages."""
+    """Return a row's bytes in its leaf page and its number of overflow pages."""
     local, pages = row, 0
     if row > LOCAL_MAX:
         local = LOCAL_MIN + (row - LOCAL_MIN) % OVERFLOW
@@ -141,8 +138,10 @@ def pages_of(row: float) -> tuple[float, int]:
 
 
 def written_bytes(leaf: float, pages: int) -> float:
-    """By one commit: to the log its pages, and where it takes new ones the first of the file, their map and the leaf's
-    parent; later all new ones to the file.
+    """Return the bytes written per commit.
+
+    The WAL gets the commit's pages and, if it allocates any, the header page, pointer map and the leaf's parent. The
+    checkpoint then writes the new pages to the file.
     """
     new_leaf = leaf / PAGE
     takes_new = 1.0 if pages else new_leaf
@@ -150,7 +149,7 @@ def written_bytes(leaf: float, pages: int) -> float:
 
 
 def ids_bytes_s(load: Load) -> float:
-    """By collectors that are there and prompt: their packet ids are on disk before they are used, a block at a time."""
+    """Return the write rate caused by reserving blocks of packet ids for connected, prompt collectors."""
     block = ID_BLOCK
     while block < ID_BLOCK_MAX and block < load.rate * ID_RUSH_S:
         block *= 2
@@ -158,7 +157,7 @@ def ids_bytes_s(load: Load) -> float:
 
 
 def ram_bytes(load: Load, together: float) -> float:
-    """Of the process, at the end of the outage and while it drains."""
+    """Return the process's RAM use at the end of the outage and during the drain."""
     bytes_s = load.rate * (row_bytes(load, together) / together)
     segments = load.outage_s / min(SEGMENT_S, SEGMENT_BYTES / bytes_s) if bytes_s else 0
     queues = 0.5 + 0.5 * load.collectors  # a segment is there once, its entries for each

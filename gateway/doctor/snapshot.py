@@ -1,5 +1,4 @@
-"""What the doctor looks at, typed: the rows of ``gateway.core.status.diagnostics`` and what the
-settings and the store say."""
+"""The doctor's typed input: rows of ``gateway.core.status.diagnostics``, settings and store state."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -18,7 +17,7 @@ class Client:
     user: str = ""
     version: str = "3.1.1"
     connected: bool = True
-    since_ms: int = 0  # it came, or left
+    since_ms: int = 0  # since it connected or disconnected
     assigned: bool = False
     clean: bool = False
     keep_alive_s: int = 60
@@ -45,14 +44,14 @@ class Client:
 
     @property
     def ends_with_connection(self) -> bool:
-        """Its session, by what it asked for."""
+        """Whether the client requested a non-persistent session."""
         return not self.expiry_s if self.is_v5 else self.clean
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Keeper:
-    """A session or a shared group: for whom messages may be kept."""
+class Session:
+    """A session or a shared subscription group."""
 
     client_id: str
     kind: str = "session"
@@ -76,13 +75,13 @@ class Keeper:
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Lead:
-    """A topic that a client published on, and where it leads."""
+class Route:
+    """A topic that a client published to, and its subscribers."""
 
     publisher: str
     topic: str
     qos: tuple[int, ...]
-    targets: Mapping[str, int]  # keeper -> subscription QoS
+    targets: Mapping[str, int]  # subscriber -> subscription QoS
     sparkplug: bool = False
     closed: bool = False
 
@@ -128,9 +127,10 @@ class Gateway:
 class Snapshot:
     gateway: Gateway = field(default_factory=Gateway)
     clients: Mapping[str, Client] = field(default_factory=dict)
-    keepers: Mapping[str, Keeper] = field(default_factory=dict)
-    leads: tuple[Lead, ...] = ()
-    leads_left_out: int = 0
+    sessions: Mapping[str, Session] = field(default_factory=dict)
+    routes: tuple[Route, ...] = ()
+    routes_left_out: int = 0
+    revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
     nodes: tuple[Mapping[str, Any], ...] = ()  # of the Sparkplug bridge
     store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
@@ -140,7 +140,7 @@ class Snapshot:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ask:
-    """What is to be covered, and from where on something is too much."""
+    """The outage to plan for and the warning thresholds."""
 
     outage_s: int = 8 * 3600
     unacked_s: float = 60  # a message without its acknowledgement
@@ -148,19 +148,16 @@ class Ask:
 
 
 def clients_of(rows: Iterable[dict[str, Any]]) -> dict[str, Client]:
-    """Of ``facts()["clients"]``."""
     return {row["client_id"]: Client(**row) for row in rows}
 
 
-def keepers_of(rows: Iterable[dict[str, Any]]) -> dict[str, Keeper]:
-    """Of ``facts()["keepers"]``."""
-    return {row["client_id"]: Keeper(**{**row, "members": tuple(row["members"])}) for row in rows}
+def sessions_of(rows: Iterable[dict[str, Any]]) -> dict[str, Session]:
+    return {row["client_id"]: Session(**{**row, "members": tuple(row["members"])}) for row in rows}
 
 
-def leads_of(rows: Iterable[dict[str, Any]]) -> tuple[Lead, ...]:
-    """Of ``facts()["flows"]``."""
+def routes_of(rows: Iterable[dict[str, Any]]) -> tuple[Route, ...]:
     return tuple(
-        Lead(
+        Route(
             publisher=row["publisher"],
             topic=row["topic"],
             qos=tuple(row["qos"]),

@@ -33,7 +33,7 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
         skipped = store["unreadable_messages"]
         what = "the disk returns read errors" + (f": {skipped} messages cannot be read" if skipped else "")
         why = "the messages are kept and retried, and delivered when they can be read"
-        yield Finding("store_read_errors", ERROR, what, why, "the disk: replace it", GATEWAY, HERE)
+        yield Finding("store_read_errors", ERROR, what, why, "replace the disk", GATEWAY, HERE)
 
 
 def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:

@@ -1,6 +1,6 @@
-"""What the broker tells the doctor, whoever that is: cheap, and without the modules that judge.
+"""The broker's side of the ``doctor`` control command.
 
-Control command: ``{"cmd": "doctor"}``. Judging thousands of flows takes long, and the broker has a single event loop.
+It only gathers data: analysing thousands of flows would block the event loop.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,7 +15,7 @@ from gateway.settings.table import Settings
 def told(
     facts: Mapping[str, Any], status: Mapping[str, Any], settings: Settings, nodes: Iterable[dict[str, Any]]
 ) -> dict[str, Any]:
-    """What the broker answers. Lists are iterators, good for use over many turns of its loop."""
+    """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""
     gateway = gateway_of(settings, status, facts)
     return {
         "gateway": {field.name: getattr(gateway, field.name) for field in fields(gateway)},
@@ -23,6 +23,7 @@ def told(
         "keepers": facts["keepers"],
         "flows": facts["flows"],
         "flows_left_out": facts["flows_left_out"],
+        "revoked": facts.get("revoked", ()),
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,
         "store": status["store"],
@@ -72,7 +73,7 @@ def gateway_of(settings: Settings, status: Mapping[str, Any], facts: Mapping[str
 def _safe_mode(found: Mapping[str, Any] | None) -> str:
     if found is None:
         return ""
-    return f"after {found['crashes']} crashes" + (", with settings of before" if found["last_good"] else "")
+    return f"after {found['crashes']} crashes" + (", with the last good settings" if found["last_good"] else "")
 
 
 def _ends(seconds: int) -> int | None:

@@ -9,47 +9,45 @@ from gateway.settings.uplink import UplinkSettings
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class ApplicationSettings(UplinkSettings):
-    """Part of ``Settings``."""
-
     application_log_start: str = setting(
         "application_log.start",
         Choice("end", "earliest"),
         "end",
-        "Where a new APPLICATION session begins: with what comes, or with the earliest that the log still has for it.",
+        "Where a new APPLICATION session starts: with new messages, or with the earliest still in the log.",
         "app_start",
     )
     application_log_max_bytes: int = setting(
         "application_log.max_bytes",
         Size(words={"unlimited": 0}),
         "unlimited",
-        "Unread bytes of one APPLICATION session; the oldest above it fall off, counted as retention.",
+        "Maximum backlog of an APPLICATION session. Beyond it the oldest messages are dropped (reason: retention).",
         "app_max_bytes",
     )
     application_log_max_age: int = setting(
         "application_log.max_age",
         Duration(words={"never": 0}),
         "never",
-        "Age at which unread messages of an APPLICATION session fall off, counted as retention.",
+        "Maximum age of an APPLICATION session's unread messages. Older ones are dropped (reason: retention).",
         "app_max_age_s",
     )
     application_log_drain_rate: int = setting(
         "application_log.drain_rate",
         Integer(0, 1_000_000, {"unlimited": 0}),
         "unlimited",
-        "Messages per second that one APPLICATION gets from its queue.",
+        "Maximum messages per second delivered from an APPLICATION session's queue.",
         "app_drain_rate",
     )
     application_log_keep_bytes: int = setting(
         "application_log.keep_bytes",
         Size(),
         0,
-        "Log that stays after everybody has it, for sessions that start at the earliest; then nothing is elided.",
+        'Bytes of delivered messages to keep for replay from "earliest". When set, no disk write is skipped.',
         "log_keep_bytes",
     )
     application_log_keep_age: int = setting(
         "application_log.keep_age",
         Duration(words={"unlimited": 0}),
         "unlimited",
-        "How long that log stays at most.",
+        "Maximum age of the messages kept for replay.",
         "log_keep_age_s",
     )

@@ -14,40 +14,38 @@ from gateway.system.disk_info import compatible, disk_of
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class BoardSettings:
-    """Part of ``Settings``."""
-
     board: str = setting(
         "board",
         Choice(AUTO, NONE, *names()),
         AUTO,
-        'What this runs on, which has defaults of other settings (forebay board shows them): "auto" = as it is found.',
+        'Hardware board, which sets the defaults of other settings (see forebay board); "auto" = detect it.',
     )
     store_cache_bytes: int = setting(
-        "store.cache_bytes", Size(65_536, 1 << 32), "4MiB", "RAM in which the database keeps pages that it has read."
+        "store.cache_bytes", Size(65_536, 1 << 32), "4MiB", "Size of the database page cache."
     )
     store_commit_interval_ms: int = setting(
         "store.commit_interval_ms",
         Integer(0, 1000),
         0,
-        "Least time from commit to commit, in ms: more messages in each spare the flash, and are acknowledged so much "
-        "later; 0 = as fast as the disk is.",
+        "Minimum time between group commits, in ms. Higher values reduce flash wear but delay acknowledgements; 0 = "
+        "no minimum.",
     )
     safe_mode_crashes: int = setting(
         "safe_mode.crashes",
         Integer(0, 1000, {"never": 0}),
         5,
-        "So many crashes in safe_mode.within, and the gateway starts with the last good settings and without uplinks.",
+        "Number of crashes in safe_mode.within that triggers safe mode: last good settings and no uplinks.",
     )
     safe_mode_within: int = setting(
         "safe_mode.within",
         Duration(1, 86_400),
         "10m",
-        "The time for that; a run that lasts so long was no crash, and safe mode ends after it.",
+        "Time window for counting crashes. A run this long does not count as a crash, and ends safe mode.",
     )
 
 
 def board_of(given: Iterable[tuple[str, str, object]]) -> str:
-    """The name of the board for settings given as (where, name, value), the last counts; "none" when it has none."""
+    """Resolve the board from (source, name, value) settings, where the last wins; "none" if unknown."""
     said: dict[str, object] = {name: value for _, name, value in given if name in ("board", "data_dir")}
     wanted, folder = said.get("board", AUTO), said.get("data_dir", "var")
     if wanted == AUTO:
@@ -56,7 +54,7 @@ def board_of(given: Iterable[tuple[str, str, object]]) -> str:
 
 
 def found(data_dir: Path) -> str:
-    """What this machine is, with its data there: a board's name or "none"."""
+    """Detect the board from the machine and its data disk; "none" if unknown."""
     disk = disk_of(data_dir)
     return detect(compatible(), os.uname().machine, disk.storage() if disk is not None else "") or NONE
 

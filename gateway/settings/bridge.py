@@ -31,57 +31,56 @@ class TopicLevel:
 
 
 def state_topics(host_id: str) -> list[str]:
-    """Where a host says whether it is online: as in 3.0 and as in 2.2; none without an id."""
+    """Return a host's STATE topics for Sparkplug 3.0 and 2.2, or none without an id."""
     return [build_state(host_id), build_state(host_id, legacy=True)] if host_id else []
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class BridgeSettings(OutboundSettings):
-    """Part of ``Settings``."""
-
     bridge_enabled: bool = setting(
         "bridge.enabled",
         Boolean(),
         True,
-        "Sparkplug: what nodes say is kept on disk and given to persistent sessions at QoS 1, whatever its own QoS.",
+        "Store Sparkplug messages on disk and deliver them to persistent sessions at QoS 1, whatever their publish "
+        "QoS.",
         "bridge",
     )
     bridge_elide: bool = setting(
         "bridge.elide",
         Boolean(),
         False,
-        "QoS 0 raised to 1 may be acknowledged before it is on disk; a crash then loses what was on its way.",
+        "Allow messages upgraded from QoS 0 to be acknowledged before they are on disk. A crash loses those in flight.",
         "bridge_elide",
     )
     bridge_death_timestamp: bool = setting(
         "bridge.death_timestamp",
         Boolean(),
         False,
-        "An NDEATH that is a will gets the time of its publication (UTC) in place of the one it was made with.",
+        "Replace the timestamp of an NDEATH will with the time of its publication (UTC).",
         "bridge_death_time",
     )
     bridge_command_expiry: int = setting(
         "bridge.command_expiry",
         Duration(0, 86400, ms=True),
         "30s",
-        "How long an NCMD or DCMD waits for a node that is away; 0 = as any other message.",
+        "Expiry of an NCMD or DCMD queued for an offline node; 0 = same as other messages.",
         "command_expiry_ms",
     )
     bridge_reorder_timeout: int = setting(
         "bridge.reorder_timeout",
         Duration(0.1, 600, ms=True),
         "2s",
-        "How long a message of a node may be missing in its sequence before a rebirth is asked for.",
+        "How long to wait for a missing sequence number before requesting a rebirth.",
     )
     bridge_rebirths_per_minute: int = setting(
         "bridge.rebirths_per_minute",
         Integer(0, 6000),
         60,
-        "Rebirths that the gateway asks for by itself, of all nodes together; 0 = none.",
+        "Maximum automatic rebirth requests per minute, across all nodes; 0 = none.",
     )
     bridge_host_id: str = setting(
         "bridge.host_id",
         TopicLevel(),
         "",
-        "Host id under which the gateway says in STATE whether its disk takes data; empty = none.",
+        "Host id for the gateway's STATE messages, which report whether it can store data; empty = none.",
     )

@@ -74,12 +74,9 @@ class Collectors:
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class CollectorSettings(HttpSettings):
-    """Part of ``Settings``."""
-
     collector: list[CollectorRule] = setting(
         "collector",
         Collectors(),
         [],
-        "Collectors that are expected, with what they are to get; forebay doctor looks for them, forebay collector add "
-        "writes such a row.",
+        "Expected collectors and their topics. Written by forebay collector add and checked by forebay doctor.",
     )

@@ -18,7 +18,7 @@ from gateway.util.hostname import is_host
 class Filters:
     """A list of topic filters, none of them shared."""
 
-    allowed = 'a list of topic filters such as ["plant/#"], none of $share'
+    allowed = 'a list of topic filters such as ["plant/#"], without $share'
 
     def parse(self, value: object) -> list[str]:
         if not isinstance(value, list) or not value:
@@ -65,55 +65,53 @@ class Servers:
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class EngineSettings(ApplicationSettings):
-    """Part of ``Settings``."""
-
     application_log_engine: str = setting(
         "application_log.engine",
         Choice("sqlite", "nats", "kafka"),
         "sqlite",
-        "What keeps the log of the APPLICATIONs: the store here, NATS JetStream or Kafka.",
+        "Storage engine of the APPLICATION log: the local store, NATS JetStream or Kafka.",
     )
     application_log_capture: list[str] = setting(
         "application_log.capture",
         Filters(),
         ["#"],
-        "Topics that APPLICATIONs get from that engine; all others from the store.",
+        "Topics that APPLICATION sessions read from the external engine. Other topics use the local store.",
     )
     application_log_engine_timeout: int = setting(
         "application_log.engine_timeout",
         Duration(1),
         "5s",
-        "The engine counts as down when it has not answered for so long; the store here takes its place until it does.",
+        "Response timeout of the engine. While it is down, messages are queued in the local store.",
     )
     application_log_engine_user: str = setting(
         "application_log.engine_user",
         Text("a user name, or none", re.compile(r"[^\s]*")),
         "",
-        "User name at the engine's servers.",
+        "User name for authentication to the engine.",
     )
     application_log_engine_password_file: Path | None = setting(
         "application_log.engine_password_file",
         FilePath(),
         "",
-        "File with the password of that user; like those of TLS it is read at each connection.",
+        "File with the engine user's password. Like the TLS files, it is read on every connect.",
     )
     application_log_engine_ca: Path | None = setting(
         "application_log.engine_ca",
         FilePath(),
         "",
-        "Certificates (PEM) that the servers' must come from; empty = those of the system.",
+        "CA certificates (PEM) used to verify the engine's servers; empty = system CAs.",
     )
     application_log_engine_cert: Path | None = setting(
         "application_log.engine_cert",
         FilePath(),
         "",
-        "Certificate (PEM) of this gateway.",
+        "Client certificate (PEM) presented to the engine.",
     )
     application_log_engine_key: Path | None = setting(
         "application_log.engine_key",
         FilePath(),
         "",
-        "Its key (PEM).",
+        "Private key (PEM) of application_log.engine_cert.",
     )
     application_log_nats_servers: list[str] = setting(
         "application_log.nats.servers",
@@ -131,19 +129,19 @@ class EngineSettings(ApplicationSettings):
         "application_log.nats.replicas",
         Integer(1, 5),
         3,
-        "Servers that keep each message of the stream.",
+        "Number of stream replicas.",
     )
     application_log_nats_max_bytes: int = setting(
         "application_log.nats.max_bytes",
         Size(words={"unlimited": 0}),
         "unlimited",
-        "Size of the stream; a full one takes nothing new, which then waits in the store here.",
+        "Maximum size of the stream. When it is full, new messages are queued in the local store.",
     )
     application_log_nats_monitors: list[str] = setting(
         "application_log.nats.monitors",
         Servers("http://127.0.0.1:8222", ("http", "https"), 0),
         [],
-        "Monitoring addresses of the servers: there it is looked up whether they sync each message to the disk.",
+        "NATS monitoring URLs, used to check that the servers sync each message to disk.",
     )
     application_log_nats_creds: Path | None = setting(
         "application_log.nats.creds",

@@ -1,4 +1,4 @@
-"""One row of the settings table, and the line that a wrong value gets."""
+"""Entries of the settings table, and errors for invalid values."""
 
 import dataclasses
 import json
@@ -20,7 +20,7 @@ class RowError(ValueError):
         self._found = (path, value, expected)
 
     def inside(self, path: str) -> "RowError":
-        """The same, seen from further out."""
+        """Return this error with ``path`` prepended."""
         inner, value, expected = self._found
         return RowError(path + inner, value, expected)
 
@@ -32,7 +32,7 @@ def shown(value: object) -> str:
 
 
 def discreet(text: str) -> str:
-    """Without what stands behind the key ``password`` or before the @ of an address."""
+    """Mask passwords and URL credentials."""
     return re.sub(r"(://)[^/@\s]*@", r"\1***@", re.sub(r"(password\b).*", r"\1 ***", text))
 
 

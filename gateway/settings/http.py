@@ -9,32 +9,34 @@ from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Integer
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class HttpSettings(KafkaSettings):
-    """Part of ``Settings``."""
-
     http_listen: list[Address] = setting(
         "http.listen",
-        Addresses(),
+        Addresses(8080),
         [],
-        "HTTP listeners: status page, /metrics, /healthz, /readyz; none = no such process.",
+        "HTTP listeners for the status page, /metrics, /healthz and /readyz. The web process runs only with a "
+        "listener.",
     )
     http_listen_tls: list[Address] = setting(
-        "http.listen_tls", Addresses(), [], "The same over HTTPS, with tls.cert and tls.key."
+        "http.listen_tls",
+        Addresses(8443),
+        [],
+        "HTTPS listeners for the same endpoints; they need tls.cert and tls.key.",
     )
     http_login: str = setting(
         "http.login",
         Choice("auto", "always"),
         "auto",
-        'Who must log in to the status page: "auto" = all but browsers on this machine that use a loopback listener.',
+        'When the status page requires a login: "auto" exempts local browsers on a loopback listener.',
     )
     http_metrics_open: bool = setting(
         "http.metrics_open",
         Boolean(),
         False,
-        "GET /metrics for anybody; false = where the status page needs a login, so do metrics (HTTP Basic).",
+        "Serve /metrics without authentication; false = require HTTP Basic wherever the status page requires a login.",
     )
     http_session_metrics: int = setting(
         "http.session_metrics",
         Integer(0, 1000),
         100,
-        "Sessions that have gauges of their own in /metrics, those with the longest queues.",
+        "Number of sessions with per-session gauges in /metrics, longest queues first.",
     )

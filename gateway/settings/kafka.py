@@ -11,43 +11,41 @@ from gateway.settings.uplink_kinds import Text
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class KafkaSettings(EngineSettings):
-    """Part of ``Settings``."""
-
     application_log_kafka_servers: list[str] = setting(
         "application_log.kafka.servers",
         Servers("kafka-1:9092"),
         ["127.0.0.1:9092"],
-        "Servers of the Kafka cluster to ask first, or of what speaks its protocol.",
+        "Bootstrap servers of the Kafka or Kafka-compatible cluster.",
         foreign_env="TB_KAFKA_SERVERS",
     )
     application_log_kafka_prefix: str = setting(
         "application_log.kafka.prefix",
         Text("at most 172 letters, digits, -, _ and .", re.compile(r"[A-Za-z0-9._-]{0,172}")),
         "",
-        "What stands before the names of topics and groups; one gateway alone uses it.",
+        "Prefix of Kafka topic and consumer group names. Must be unique to this gateway.",
         foreign_env="TB_KAFKA_PREFIX",
     )
     application_log_kafka_pack: int = setting(
         "application_log.kafka.pack",
         Integer(1, 10_000),
         200,
-        "Messages that an APPLICATION may have before its offset is committed: so many may come again after a crash.",
+        "Maximum messages delivered to an APPLICATION per offset commit. This many may be redelivered after a crash.",
     )
     application_log_kafka_replication: int = setting(
         "application_log.kafka.replication",
         Integer(1, 32_767, {"cluster": 0}),
         "cluster",
-        "Servers that keep each topic that is made; cluster = as many as the cluster's own default says.",
+        'Replication factor of new topics; "cluster" = the cluster\'s default.',
     )
     application_log_kafka_tls: bool = setting(
         "application_log.kafka.tls",
         Boolean(),
         False,
-        "Whether the servers are reached by TLS.",
+        "Connect to Kafka over TLS.",
     )
     application_log_kafka_mechanism: str = setting(
         "application_log.kafka.mechanism",
         Choice("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"),
         "PLAIN",
-        "How application_log.engine_user is proved (SASL); without a user there is no SASL.",
+        "SASL mechanism for application_log.engine_user. Without a user, SASL is off.",
     )

@@ -36,7 +36,6 @@ class EntryError(ValueError):
 
 
 def one_of(words: Iterable[str]) -> str:
-    """What is allowed, for a message."""
     return "one of " + ", ".join(f'"{word}"' for word in words)
 
 
@@ -51,7 +50,7 @@ class Kind(Protocol):
         """The value in the program's own unit. Raises ValueError without text when it is not allowed."""
 
     def from_text(self, text: str) -> object:
-        """The TOML value that an environment variable or --set means; unreadable text stays text."""
+        """Convert an environment or --set value to its TOML value. Unparsable text is returned unchanged."""
 
     def show(self, value: object) -> str:
         """The parsed value as TOML."""
@@ -213,8 +212,6 @@ class Duration:
 
 @final
 class Boolean:
-    """true or false."""
-
     allowed = "true or false"
     _WORDS: dict[str, bool] = {"true": True, "yes": True, "on": True, "1": True} | {
         "false": False,
@@ -259,7 +256,7 @@ class Choice:
 
 @final
 class FilePath:
-    """A path; a relative one counts from the working directory. Empty = none, unless one is required."""
+    """A path; a relative one starts at the working directory. Empty = none, unless one is required."""
 
     def __init__(self, required: bool = False) -> None:
         self.required = required
@@ -278,7 +275,7 @@ class FilePath:
 
 
 def _own_copy(path: Path) -> Path:
-    """Where a file of the folder KEYS is for a process that systemd has given a copy of its own."""
+    """Resolve a file in KEYS to this process's systemd credential copy, if any."""
     folder = os.environ.get("CREDENTIALS_DIRECTORY")
     if folder is None or path.parent != KEYS:
         return path
@@ -287,7 +284,7 @@ def _own_copy(path: Path) -> Path:
 
 
 def lasting(path: Path) -> Path:
-    """Where systemd took such a copy from; the copy itself is gone with its process."""
+    """Map a temporary systemd credential copy back to its source."""
     folder = os.environ.get("CREDENTIALS_DIRECTORY")
     return KEYS / path.name.removeprefix(KEY_PREFIX) if folder and path.parent == Path(folder) else path
 
@@ -296,7 +293,8 @@ def lasting(path: Path) -> Path:
 class Addresses:
     """A list of HOST:PORT; an IPv6 host stands in brackets; port 0 lets the system choose."""
 
-    allowed = 'a list of "HOST:PORT" such as ["127.0.0.1:1883", "[::1]:1883"]'
+    def __init__(self, example_port: int = 1883) -> None:
+        self.allowed = f'a list of "HOST:PORT" such as ["127.0.0.1:{example_port}", "[::1]:{example_port}"]'
 
     def parse(self, value: object) -> list[Address]:
         if not isinstance(value, list | tuple):

@@ -11,13 +11,11 @@ from gateway.settings.security import SecuritySettings
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class OutboundSettings(SecuritySettings):
-    """Part of ``Settings``."""
-
     mqtt_write_and_flush: bool = setting(
         "mqtt.write-and-flush",
         Boolean(),
         True,
-        "Direct path: each message leaves at once; false = messages gather.",
+        "Direct path: flush each message immediately; false = coalesce writes.",
         "write_and_flush",
         "MQTT_MSG_WRITE_AND_FLUSH",
     )
@@ -25,7 +23,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.buffered-msg-count",
         Integer(0, 2**31 - 1),
         5,
-        "Direct path: so many messages gather; 0 and 1 = none waits.",
+        "Direct path: messages to buffer per flush; 0 or 1 = no buffering.",
         "buffered_msg_count",
         "MQTT_BUFFERED_MSG_COUNT",
     )
@@ -33,7 +31,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.device.persisted-messages.write-and-flush",
         Boolean(),
         True,
-        "The same for persistent sessions of type DEVICE.",
+        "Persistent DEVICE sessions: flush each message immediately; false = coalesce writes.",
         "device_write_and_flush",
         "MQTT_PERSISTENT_MSG_WRITE_AND_FLUSH",
     )
@@ -41,7 +39,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.device.persisted-messages.buffered-msg-count",
         Integer(0, 2**31 - 1),
         5,
-        "The same for persistent sessions of type DEVICE.",
+        "Persistent DEVICE sessions: messages to buffer per flush; 0 or 1 = no buffering.",
         "device_buffered_msg_count",
         "MQTT_PERSISTENT_BUFFERED_MSG_COUNT",
     )
@@ -49,7 +47,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.device.persisted-messages.limit",
         Integer(0, 2**31 - 1, {"unlimited": 0}),
         "unlimited",
-        "Messages queued for a DEVICE that it still gets, the newest; the rest is dropped when its turn comes.",
+        "Deliver only this many of the newest messages queued for a DEVICE. Older ones are dropped at delivery time.",
         "device_limit",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT",
     )
@@ -57,7 +55,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.device.persisted-messages.ttl",
         Duration(0, words={"never": 0}),
         "never",
-        "Age at which messages queued for a DEVICE are dropped that bring no expiry of their own.",
+        "Expiry of messages queued for a DEVICE, unless they have their own.",
         "device_ttl_s",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_TTL",
     )
@@ -65,7 +63,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.app.persisted-messages.write-and-flush",
         Boolean(),
         False,
-        "Persistent sessions of type APPLICATION: false = messages gather within a batch.",
+        "No effect; accepted for TBMQ compatibility. APPLICATION sessions are flushed once per batch.",
         "app_write_and_flush",
         "MQTT_APP_MSG_WRITE_AND_FLUSH",
     )
@@ -73,7 +71,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.persistent-session.app.persisted-messages.buffered-msg-count",
         Integer(0, 2**31 - 1),
         10,
-        "Persistent sessions of type APPLICATION: so many gather within a batch; its end always flushes.",
+        "No effect; accepted for TBMQ compatibility.",
         "app_buffered_msg_count",
         "MQTT_APP_BUFFERED_MSG_COUNT",
     )
@@ -81,7 +79,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.buffered-delivery.session-cache-max-size",
         Integer(0, 2**31 - 1),
         10_000,
-        "Connections for which messages may gather; above it those written to longest ago are flushed.",
+        "Maximum connections with buffered writes. Beyond it the least recently written ones are flushed.",
         "flush_cache_max",
         "MQTT_BUFFERED_CACHE_MAX_SIZE",
     )
@@ -89,7 +87,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.buffered-delivery.session-cache-expiration-ms",
         Integer(1, 2**31 - 1),
         300_000,
-        "Time without a message after which a connection is no longer one of these and what waits is flushed.",
+        "Idle time in ms after which a connection is flushed and leaves the buffered delivery cache.",
         "flush_cache_expiration_ms",
         "MQTT_BUFFERED_CACHE_EXPIRY_MS",
     )
@@ -97,7 +95,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.buffered-delivery.scheduler-execution-interval-ms",
         Integer(1, 2**31 - 1),
         100,
-        "Time between two looks at the connections for which messages wait.",
+        "Interval in ms between checks for buffered messages to flush.",
         "flush_interval_ms",
         "MQTT_BUFFERED_SCHEDULER_INTERVAL_MS",
     )
@@ -105,7 +103,7 @@ class OutboundSettings(SecuritySettings):
         "mqtt.buffered-delivery.idle-session-flush-timeout-ms",
         Integer(0, 2**31 - 1),
         200,
-        "Such a look flushes what waits when the last flush is longer ago than this.",
+        "The periodic check flushes a connection whose last flush is older than this, in ms.",
         "flush_idle_ms",
         "MQTT_BUFFERED_IDLE_FLUSH_MS",
     )
@@ -113,15 +111,15 @@ class OutboundSettings(SecuritySettings):
         "mqtt.mqueue_priorities",
         Priorities(),
         {},
-        "Topics or filters whose messages have queues of their own, the highest number first; a topic itself wins over "
-        "filters, of these the first that matches.",
+        "Priority queues by topic or filter, highest number first. An exact topic takes precedence, then the first "
+        "matching filter.",
         "mqueue_priorities",
     )
     mqtt_mqueue_default_priority: str = setting(
         "mqtt.mqueue_default_priority",
         Choice("lowest", "highest"),
         "lowest",
-        "Where all other topics stand when there are priorities.",
+        "Priority of topics that are not in mqtt.mqueue_priorities.",
         "mqueue_default_priority",
     )
     mqtt_max_waiting_bytes: int = setting(
@@ -143,34 +141,34 @@ class OutboundSettings(SecuritySettings):
         "mqtt.max_subscriptions",
         Integer(1, 2**31 - 1),
         50_000,
-        "Subscriptions of one client; one more is refused in the SUBACK.",
+        "Maximum subscriptions per client. Further ones are refused in the SUBACK.",
         "max_subscriptions",
     )
     delayed_max_messages: int = setting(
         "delayed.max_messages",
         Integer(1, 2**31 - 1, {"unlimited": 0}),
         100_000,
-        "Messages that may wait under $delayed/ (docs/delayed.md); one more is refused.",
+        "Maximum pending $delayed/ messages. Further ones are refused.",
         "delayed_messages_max",
     )
     delayed_max_bytes: int = setting(
         "delayed.max_bytes",
         Size(1, words={"unlimited": 0}),
         "64MiB",
-        "The same in bytes, on disk and in RAM.",
+        "Maximum size of pending $delayed/ messages, on disk and in RAM.",
         "delayed_bytes_max",
     )
     mqtt_retry_interval: int = setting(
         "mqtt.retry_interval",
         Duration(1, 86400, {"never": 0}, ms=True),
         "never",
-        "A 3.1 or 3.1.1 client is sent again what it has not acknowledged for so long; 5.0 forbids it.",
+        "Retransmission interval for unacknowledged messages to 3.1 and 3.1.1 clients. MQTT 5.0 forbids this.",
         "retry_ms",
     )
     mqtt_await_rel_timeout: int = setting(
         "mqtt.await_rel_timeout",
         Duration(1, 86400, {"never": 0}, ms=True),
         "never",
-        "After so long without a PUBREL an incoming QoS 2 id is free again, and the message may come twice.",
+        "Time to wait for a PUBREL before freeing an incoming QoS 2 packet id. The message may then be duplicated.",
         "await_rel_ms",
     )

@@ -1,4 +1,4 @@
-"""Rows of tables (``[[client_type]]``) put into a settings file and taken out; all else in it stays as it stands."""
+"""Add and remove rows such as ``[[client_type]]``, preserving the rest of the settings file."""
 
 import tomllib
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ Row = Mapping[str, Any]
 
 
 def with_rows(path: Path, text: str, rows: Mapping[str, list[Row]]) -> str:
-    """The text with these rows behind those that each table has. Raises SettingsError."""
+    """Return the text with these rows appended to their tables. Raises SettingsError."""
     wanted = parse(text.encode(), str(path))
     for name, added in rows.items():
         wanted[name] = [*wanted.get(name, []), *added]
@@ -61,5 +61,5 @@ def _changed(path: Path, text: str, wanted: dict[str, Any], change: Callable[[An
     except (tomlkit.exceptions.TOMLKitError, TypeError, AttributeError, ValueError, RecursionError):
         good = False
     if not good:
-        raise SettingsError(f"{path}: its rows cannot be changed in place: expected an edit by hand")
+        raise SettingsError(f"{path}: its rows cannot be changed in place: edit the file manually")
     return changed

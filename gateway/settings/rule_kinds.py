@@ -1,4 +1,4 @@
-"""Kinds of settings that are lists of rules: who may do what, which pages may connect, how fast messages may come."""
+"""Setting types for ACL rules, WebSocket origins and rate limits."""
 
 import re
 from typing import Final, final
@@ -60,7 +60,6 @@ class AclRules:
         return rows
 
     def row(self, rule: Rule) -> dict[str, str]:
-        """The rule as its table."""
         made = {"allow" if rule.allow else "deny": _NAMES[rule.access], "topic": rule.topic}
         who = {"username": rule.username, "client_id": rule.client_id, "role": rule.role}
         return made | {name: said for name, said in who.items() if said}

@@ -10,7 +10,7 @@ from gateway.settings.entry import discreet
 
 
 class SettingsError(Exception):
-    """One line: where, which key, which value, what is allowed."""
+    """An invalid setting. The message names the source, key, value and allowed values."""
 
 
 @final
@@ -32,7 +32,7 @@ def read(path: Path) -> dict[str, Any]:
 
 
 def parse(data: bytes, where: str) -> dict[str, Any]:
-    """The tables of what is TOML, with the name that it has for people. Raises SettingsError."""
+    """Parse TOML; ``where`` names the source in errors. Raises SettingsError."""
     try:
         text = data.decode("utf-8-sig")  # editors of Windows begin with a mark
     except UnicodeDecodeError as error:

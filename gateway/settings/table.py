@@ -71,11 +71,11 @@ _OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD")  # variables that are no s
 @final
 @dataclasses.dataclass(kw_only=True, slots=True)
 class Settings(CollectorSettings):
-    """The values in force; a field is its dotted name with dots and hyphens as underscores."""
+    """The effective values; a field is its dotted name with dots and hyphens as underscores."""
 
     listen: list[Address] = setting("listen", Addresses(), ["127.0.0.1:1883"], "Plain TCP listeners.")
     listeners_tls: list[Address] = setting(
-        "listeners.tls", Addresses(), [], "TLS listeners; they need tls.cert and tls.key."
+        "listeners.tls", Addresses(8883), [], "TLS listeners; they need tls.cert and tls.key."
     )
     tls_cert: Path | None = setting("tls.cert", FilePath(), "", "Certificate chain of the TLS listeners, PEM.")
     tls_key: Path | None = setting("tls.key", FilePath(), "", "Private key of tls.cert, PEM, without a passphrase.")
@@ -87,13 +87,13 @@ class Settings(CollectorSettings):
         "durability",
         Choice("fsync", "os"),
         "fsync",
-        'What an acknowledgement waits for: "fsync" outlives a power cut, "os" outlives only a crash of the broker.',
+        'Durability of acknowledged messages: "fsync" survives a power cut, "os" only a broker crash.',
     )
     allow_anonymous: str = setting(
         "allow_anonymous",
         Choice("auto", "true", "false"),
         "auto",
-        'Clients without a user name: "auto" takes them on loopback listeners only.',
+        'Accept clients without a user name; "auto" = on loopback listeners only.',
     )
     password_file: Path | None = setting(
         "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir."
@@ -103,14 +103,14 @@ class Settings(CollectorSettings):
         "mqtt.max_inflight",
         Integer(1, 65535),
         32,
-        "Outgoing QoS 1 and 2 messages of one client that wait for its acknowledgement; its Receive Maximum lowers it.",
+        "Maximum unacknowledged outgoing QoS 1 and 2 messages per client. The client's Receive Maximum can lower it.",
         "max_inflight",
     )
     mqtt_receive_maximum: int = setting(
         "mqtt.receive_maximum",
         Integer(1, 65535),
         1000,
-        "Incoming QoS 1 and 2 messages of one client at a time.",
+        "Maximum unacknowledged incoming QoS 1 and 2 messages per client.",
         "receive_maximum",
     )
     mqtt_max_packet_size: int = setting(
@@ -121,10 +121,14 @@ class Settings(CollectorSettings):
         "max_packet_bytes",
     )
     mqtt_max_topic_levels: int = setting(
-        "mqtt.max_topic_levels", Integer(1, 65535), 128, "Levels of a topic or filter.", "max_topic_levels"
+        "mqtt.max_topic_levels", Integer(1, 65535), 128, "Maximum levels in a topic or filter.", "max_topic_levels"
     )
     mqtt_max_clientid_len: int = setting(
-        "mqtt.max_clientid_len", Integer(23, 65535), 65535, "Characters of a client identifier.", "max_clientid_chars"
+        "mqtt.max_clientid_len",
+        Integer(23, 65535),
+        65535,
+        "Maximum length of a client id, in characters.",
+        "max_clientid_chars",
     )
     mqtt_max_topic_alias: int = setting(
         "mqtt.max_topic_alias",
@@ -137,17 +141,21 @@ class Settings(CollectorSettings):
         "mqtt.max_mqueue_len",
         Integer(0, 2**31, _UNLIMITED),
         1000,
-        "Messages queued for a client whose session ends with its connection; persistent sessions queue on disk.",
+        "Maximum messages queued for a non-persistent session. Persistent sessions queue on disk.",
         "max_mqueue_len",
     )
     mqtt_max_mqueue_bytes: int = setting(
-        "mqtt.max_mqueue_bytes", Size(words=_UNLIMITED), "64MiB", "Bytes of such a queue.", "max_mqueue_bytes"
+        "mqtt.max_mqueue_bytes",
+        Size(words=_UNLIMITED),
+        "64MiB",
+        "Maximum bytes queued for a non-persistent session.",
+        "max_mqueue_bytes",
     )
     mqtt_mqueue_store_qos0: bool = setting(
         "mqtt.mqueue_store_qos0",
         Boolean(),
         True,
-        "Queue QoS 0 messages for a slow client of such a session.",
+        "Queue QoS 0 messages for slow clients with non-persistent sessions.",
         "mqueue_store_qos0",
     )
     mqtt_mqueue_store_qos0_persistent: bool = setting(
@@ -161,7 +169,7 @@ class Settings(CollectorSettings):
         "mqtt.mqueue_policy",
         Choice(*POLICIES),
         "drop_oldest",
-        'What a full queue does: "drop_oldest" (QoS 0 first), "drop_newest", "push_back" (pause the publisher).',
+        'Policy for a full queue: "drop_oldest" (QoS 0 first), "drop_newest" or "push_back" (backpressure).',
         "mqueue_policy",
     )
     mqtt_upgrade_qos: bool = setting(
@@ -175,21 +183,21 @@ class Settings(CollectorSettings):
         "mqtt.session_expiry_interval",
         Duration(1, words=_FOREVER),
         "never",
-        "How long a persistent session of a 3.1 or 3.1.1 client outlives its connection.",
+        "Session expiry interval for persistent sessions of 3.1 and 3.1.1 clients.",
         "session_expiry_s",
     )
     mqtt_max_session_expiry_interval: int = setting(
         "mqtt.max_session_expiry_interval",
         Duration(1, words=_FOREVER),
         "never",
-        "Longest session expiry that a 5.0 client is given.",
+        "Maximum session expiry interval granted to 5.0 clients.",
         "max_session_expiry_s",
     )
     mqtt_message_expiry_interval: int = setting(
         "mqtt.message_expiry_interval",
         Duration(words={"never": 0}),
         "never",
-        "Expiry of messages that bring none of their own.",
+        "Default expiry for messages without their own.",
         "message_expiry_s",
     )
     mqtt_server_keepalive: int = setting(
@@ -203,24 +211,28 @@ class Settings(CollectorSettings):
         "mqtt.keepalive_multiplier",
         Ratio(1, 10),
         1.5,
-        "Silence that ends a connection, in keep alives.",
+        "Close a connection after this many keep alive intervals without a packet.",
         "keepalive_percent",
     )
     mqtt_connect_timeout: int = setting(
         "mqtt.connect_timeout",
         Duration(0.1, 3600, ms=True),
         "10s",
-        "Time from accept to CONNECT.",
+        "Time allowed for a new connection to send CONNECT.",
         "connect_timeout_ms",
     )
     mqtt_max_connections: int = setting(
-        "mqtt.max_connections", Integer(0, 2**31, _UNLIMITED), "unlimited", "Connections at a time.", "max_connections"
+        "mqtt.max_connections",
+        Integer(0, 2**31, _UNLIMITED),
+        "unlimited",
+        "Maximum concurrent connections.",
+        "max_connections",
     )
     min_session_expiry: list[tuple[str, int]] = setting(
         "min_session_expiry",
         Expiries(),
         [],
-        "Least session expiry by client-id pattern, for collectors that cannot ask; the first match counts.",
+        "Minimum session expiry by client id pattern, for collectors that cannot request one. The first match applies.",
         "min_session_expiry",
     )
 
@@ -228,8 +240,8 @@ class Settings(CollectorSettings):
         "mqtt.shared_subscription_strategy",
         Choice(*STRATEGIES),
         "round_robin",
-        "Who of a shared subscription gets a message: the next in turn, the one with the fewest in flight, one for "
-        "each topic, or the same one as long as it is connected.",
+        "How a shared subscription picks a member: in turn, fewest inflight messages, by topic hash, or the same one "
+        "while it is connected.",
         "shared_strategy",
     )
 
@@ -237,7 +249,8 @@ class Settings(CollectorSettings):
         "client_type",
         ClientTypes(),
         [],
-        "Which clients are of type APPLICATION, the others are DEVICE; the first match counts (docs/delivery.md).",
+        "Rules that assign clients the type APPLICATION or DEVICE (default). The first match applies "
+        "(docs/delivery.md).",
         "client_types",
     )
     store_max_bytes: int = setting(
@@ -251,12 +264,14 @@ class Settings(CollectorSettings):
         'the largest queues; "block" keeps applying backpressure and never evicts.',
         "when_full",
     )
-    store_min_free_bytes: int = setting("store.min_free_bytes", Size(), "64MiB", "Disk space left to others.")
+    store_min_free_bytes: int = setting(
+        "store.min_free_bytes", Size(), "64MiB", "Minimum free space to leave on the file system."
+    )
     store_commit_window_ms: int = setting(
         "store.commit_window_ms",
         Integer(0, 1000),
         20,
-        "How long an insert is held back while its receivers may acknowledge, in ms; 0 = everything is written.",
+        "How long a write is deferred, in ms. It is skipped if all subscribers acknowledge in time; 0 = always write.",
         "commit_window_ms",
     )
     store_error_hold_s: int = setting(
@@ -280,9 +295,12 @@ class Settings(CollectorSettings):
         "Time between $SYS publications; 0 = none.",
         "sys_interval_ms",
     )
-    log_level: str = setting("log.level", Choice("debug", "info", "warning", "error"), "info", "Least level logged.")
+    log_level: str = setting("log.level", Choice("debug", "info", "warning", "error"), "info", "Minimum log level.")
     log_format: str = setting(
-        "log.format", Choice("console", "json"), "console", 'Lines for people, or "json": one object a line.'
+        "log.format",
+        Choice("console", "json"),
+        "console",
+        "Log format: human-readable lines, or one JSON object per line.",
     )
 
     sources: Sources = dataclasses.field(default_factory=Sources)
@@ -291,7 +309,6 @@ class Settings(CollectorSettings):
 
     @property
     def passwords(self) -> Path:
-        """The password file in force."""
         return self.password_file or self.data_dir / "passwd"
 
     @property
@@ -301,11 +318,9 @@ class Settings(CollectorSettings):
 
     @property
     def control_socket(self) -> Path:
-        """Where ``forebay status`` finds the broker."""
         return self.data_dir / "control.sock"
 
     def limits(self) -> Limits:
-        """The core's limits as set."""
         limits = Limits()
         for entry in TABLE.values():
             if entry.limit:
@@ -354,7 +369,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
 
 
 def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> Iterator[tuple[str, str, object]]:
-    """(where, dotted name, TOML value), weakest first."""
+    """Yield (source, dotted name, TOML value), lowest precedence first."""
     if sources.config is not None:
         for name, value in _flat(read(sources.config), str(sources.config)):
             yield str(sources.config), name, value
@@ -368,7 +383,7 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
         elif variable in _OF_COMMANDS or not variable.startswith(PREFIX):
             continue
         elif near := difflib.get_close_matches(variable, by_env, 1, 0.85):
-            notes.append(f"{variable} is no setting and has no effect; did you mean {near[0]}?")
+            notes.append(f"{variable} is not a setting and has no effect; did you mean {near[0]}?")
     for item in sources.sets:
         name, equals, text = item.partition("=")
         name = name.strip()
@@ -403,7 +418,7 @@ def _known(name: str, value: object, where: str) -> Entry:
 
 
 def _check_together(settings: Settings) -> None:
-    """What one value alone cannot show."""
+    """Validate constraints between settings."""
     with_tls = {
         "listeners.tls": settings.listeners_tls,
         "listeners.mtls": settings.listeners_mtls,
@@ -419,7 +434,7 @@ def _check_together(settings: Settings) -> None:
         for name, path in needed.items() if addresses else ():
             if path is None:
                 raise SettingsError(f'{name} = "": expected a PEM file, since {listeners} is set')
-            note = f'{name} = "{path}": expected a PEM file, but there is none: what needs it waits for it'
+            note = f'{name} = "{path}": expected a PEM file, but there is none: TLS listeners wait for it'
             if not path.is_file() and note not in settings.notes:
                 settings.notes.append(note)
     if settings.tls_crl is not None and settings.tls_client_ca is None:
@@ -427,7 +442,7 @@ def _check_together(settings: Settings) -> None:
 
 
 def as_toml(settings: Settings, names: Sequence[str] = ()) -> Iterator[str]:
-    """``name = value`` lines of the settings in force."""
+    """Yield a ``name = value`` line for each effective setting."""
     for entry in TABLE.values():
         if not names or entry.name in names:
             yield f"{entry.name} = {entry.kind.show(getattr(settings, entry.field))}"

@@ -16,14 +16,14 @@ from gateway.settings.uplink_kinds import VERSIONS, Names, Remote, Remotes, Rule
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _UNLIMITED: Final = {"unlimited": 0}
 _TOPIC: Final = Text(
-    "a topic without wildcards, none below $share or $delayed, or nothing", re.compile(r"(?!\$(share|delayed)/)[^+#]*")
+    "a topic without wildcards and outside $share and $delayed, or empty", re.compile(r"(?!\$(share|delayed)/)[^+#]*")
 )
 
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class UplinkRow:
-    """One ``[[uplink]]``; the unit stands last in the name, 0 = none or no limit."""
+    """One ``[[uplink]]``. Field names end in their unit; 0 = none or unlimited."""
 
     name: str
     addresses: tuple[Remote, ...]  # the first is the one to be on
@@ -66,83 +66,96 @@ class Field(NamedTuple):
 
 
 FIELDS: Final[dict[str, Field]] = {
-    "name": Field(
-        "name", Text("1 to 64 of A-Z a-z 0-9 . _ -", _NAME), None, "What it is called in commands and topics."
-    ),
+    "name": Field("name", Text("1 to 64 of A-Z a-z 0-9 . _ -", _NAME), None, "Name used in commands and topics."),
     "addresses": Field(
-        "addresses", Remotes(), None, "Where the broker is: the first that works, and back to the first in the list."
+        "addresses", Remotes(), None, "Broker addresses in failover order. The uplink fails back to the first."
     ),
-    "rules": Field("rules", Rules(), None, "Which topics go which way."),
-    "version": Field("version", Version(), "5", "MQTT version spoken."),
-    "client_id": Field("client_id", Text("a client identifier"), "", "Empty = made from this gateway's own id."),
-    "user": Field("user", Text("a user name"), "", "User name told to the broker; empty = none."),
-    "password": Field("password", Text("a password"), "", "Its password."),
+    "rules": Field("rules", Rules(), None, "Topics to forward, and their direction."),
+    "version": Field("version", Version(), "5", "MQTT protocol version."),
+    "client_id": Field(
+        "client_id",
+        Text("a client identifier"),
+        "",
+        "Client id on the remote broker; empty = derived from the gateway id.",
+    ),
+    "user": Field("user", Text("a user name"), "", "User name on the remote broker; empty = none."),
+    "password": Field("password", Text("a password"), "", "Password on the remote broker."),
     "password_file": Field(
         "password_file", FilePath(), "", "File with the password in its first line, read at each connection."
     ),
-    "ca": Field("ca", FilePath(), "", "CA certificates that the broker's is checked by, PEM; empty = the system's."),
+    "ca": Field("ca", FilePath(), "", "CA certificates (PEM) used to verify the broker; empty = system CAs."),
     "cert": Field("cert", FilePath(), "", "Certificate chain of this gateway, PEM, read at each connection."),
     "key": Field("key", FilePath(), "", "Private key of cert, PEM, without a passphrase."),
     "server_name": Field(
-        "server_name", Text("a host name"), "", "Name that the broker's certificate must have; empty = the address's."
+        "server_name",
+        Text("a host name"),
+        "",
+        "Name expected in the broker's certificate; empty = the host of the address.",
     ),
     "alpn": Field("alpn", Names(), [], "Protocols offered in the TLS handshake."),
-    "insecure": Field("insecure", Boolean(), False, "Take any certificate of the broker: for tests only."),
-    "keep_alive": Field("keep_alive_s", Duration(1, 65535), "30s", "Silence after which a side asks for a sign."),
+    "insecure": Field("insecure", Boolean(), False, "Skip certificate verification. For tests only."),
+    "keep_alive": Field("keep_alive_s", Duration(1, 65535), "30s", "MQTT keep alive of the uplink connection."),
     "session_expiry": Field(
         "session_expiry_s",
         Duration(0, words={"never": NEVER}),
         "7d",
-        "How long the broker is asked to keep this session for what comes in; 5 only.",
+        "Session expiry interval requested from the remote broker, for incoming messages. MQTT 5 only.",
     ),
     "max_rate": Field(
-        "max_rate", Integer(0, 1_000_000, _UNLIMITED), "unlimited", "Messages per second that go out from the queue."
+        "max_rate", Integer(0, 1_000_000, _UNLIMITED), "unlimited", "Maximum messages per second sent from the queue."
     ),
-    "max_bytes_per_s": Field("max_bytes_per_s", Size(words=_UNLIMITED), "unlimited", "Bytes per second of the same."),
-    "max_bytes": Field("max_bytes", Size(words=_UNLIMITED), "unlimited", "Bytes that wait on disk for this uplink."),
+    "max_bytes_per_s": Field(
+        "max_bytes_per_s", Size(words=_UNLIMITED), "unlimited", "Maximum bytes per second sent from the queue."
+    ),
+    "max_bytes": Field(
+        "max_bytes", Size(words=_UNLIMITED), "unlimited", "Maximum size of this uplink's queue on disk."
+    ),
     "when_full": Field(
         "when_full",
         Choice("drop_oldest", "drop_newest"),
         "drop_oldest",
-        "What goes, counted, where max_bytes is reached.",
+        "Which messages to drop (and count) when max_bytes is reached.",
     ),
-    "max_age": Field("max_age_s", Duration(words={"never": 0}), "never", "Age at which what waits is dropped."),
+    "max_age": Field("max_age_s", Duration(words={"never": 0}), "never", "Maximum age of queued messages."),
     "max_inflight": Field(
         "max_inflight",
         Integer(1, 65535, {"as for clients": 0}),
         "as for clients",
-        "Messages that may wait for the broker's acknowledgement; its Receive Maximum lowers it.",
+        "Maximum unacknowledged messages. The remote broker's Receive Maximum can lower it.",
     ),
     "dead_letter": Field(
         "dead_letter",
         _TOPIC,
         "",
-        "What the broker refuses for good is published here below this topic; empty = it is counted and dropped.",
+        "Local topic prefix for messages that the remote broker permanently rejects; empty = count and drop them.",
     ),
-    "retain": Field("retain", Boolean(), True, "Send retained messages as such."),
+    "retain": Field("retain", Boolean(), True, "Forward the retain flag."),
     "heartbeat": Field(
         "heartbeat_ms",
         Duration(0, 86400, ms=True),
         "30s",
-        "Time between two messages to the broker and back that show that it forwards; 0 = none.",
+        "Interval between round-trip messages that verify that the remote broker forwards; 0 = off.",
     ),
     "heartbeat_topic": Field(
-        "heartbeat_topic", _TOPIC, "", "Where, at the broker; empty = forebay/heartbeat/ and the client id."
+        "heartbeat_topic", _TOPIC, "", "Heartbeat topic on the remote broker; empty = forebay/heartbeat/CLIENT_ID."
     ),
     "status_topics": Field(
         "status_topics",
         Choice("both", "local", "off"),
         "both",
-        "Where the state is published: retained 1 or 0, here, and by will at the broker.",
+        "Where to publish the connection state as a retained 1 or 0: locally, or also remotely with a Last Will.",
     ),
     "status_topic": Field(
-        "status_topic", _TOPIC, "", "Its name; empty = that of mosquitto's bridges, $SYS/broker/connection/ID/state."
+        "status_topic",
+        _TOPIC,
+        "",
+        "Topic of the connection state; empty = $SYS/broker/connection/ID/state, as in mosquitto.",
     ),
     "hold_off": Field(
         "hold_off_ms",
         Duration(1, 86400, ms=True),
         "60s",
-        "Time on another address after which the first one is tried again.",
+        "Time on a fallback address before the first address is retried.",
     ),
 }
 
@@ -160,7 +173,7 @@ class Uplinks:
         for number, row in enumerate(value, 1):
             uplink = parsed(row, f"[{number}]")
             if any(uplink.name == other.name for other in found):
-                raise RowError(f"[{number}].name", uplink.name, "a name that no uplink before it has")
+                raise RowError(f"[{number}].name", uplink.name, "a unique name")
             for other in found:
                 _check_pair(other, uplink)
             found.append(uplink)
@@ -178,7 +191,7 @@ class Uplinks:
 
 
 def parsed(row: object, at: str) -> UplinkRow:
-    """One table; ``at`` is where it stands until its name is known. Raises RowError."""
+    """Parse one table. ``at`` locates it in errors until its name is known. Raises RowError."""
     if not isinstance(row, dict):
         raise RowError(at, row, Uplinks.allowed)
     name = row.get("name")
@@ -200,9 +213,9 @@ def parsed(row: object, at: str) -> UplinkRow:
 
 
 def _check_together(uplink: UplinkRow, at: str) -> None:
-    """What one value alone cannot show."""
+    """Validate constraints between settings."""
     if uplink.password and uplink.password_file is not None:
-        raise RowError(f"{at}.password_file", str(uplink.password_file), "it without password, or password without it")
+        raise RowError(f"{at}.password_file", str(uplink.password_file), "either password or password_file, not both")
     if (uplink.password or uplink.password_file is not None) and not uplink.user:
         raise RowError(f"{at}.user", uplink.user, "a user name, since there is a password")
     for key, there, path in (("cert", uplink.key, uplink.cert), ("key", uplink.cert, uplink.key)):
@@ -210,23 +223,27 @@ def _check_together(uplink: UplinkRow, at: str) -> None:
             raise RowError(f"{at}.{key}", "", "a PEM file, since cert and key belong together")
     if (uplink.ca or uplink.cert or uplink.insecure) and not any(remote.tls for remote in uplink.addresses):
         addresses = [str(remote) for remote in uplink.addresses]
-        raise RowError(f"{at}.addresses", addresses, "mqtts:// or wss://, since there are settings of TLS")
+        raise RowError(f"{at}.addresses", addresses, "mqtts:// or wss://, since TLS options are set")
     if uplink.version != VERSIONS["5"] and (pair := looping(list(uplink.rules))):
         raise RowError(
             f"{at}.version",
             "3.1.1",
-            f'"5", whose No Local keeps what goes out from coming back, or other rules: {pair}',
+            f'"5", whose No Local option prevents a routing loop, or other rules: {pair}',
         )
 
 
 def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
-    """Two uplinks to the same broker: as one client they take the session from each other, and their rules may meet."""
+    """Reject duplicate client ids and routing loops between two uplinks to the same broker."""
     if not {(at.host, at.port) for at in one.addresses} & {(at.host, at.port) for at in other.addresses}:
         return
     if one.client_id and one.client_id == other.client_id:
-        raise RowError(f".{other.name}.client_id", other.client_id, f"another than that of {one.name}, to that broker")
+        raise RowError(
+            f".{other.name}.client_id",
+            other.client_id,
+            f"a different client id from {one.name}, which uses the same broker",
+        )
     if VERSIONS["3.1.1"] in (one.version, other.version) and (pair := looping([*one.rules, *other.rules])):
-        allowed = f"rules that do not meet those of {one.name}, to the same broker, where one of both speaks 3.1.1"
+        allowed = f"rules that do not overlap those of {one.name}: both use the same broker, and one uses 3.1.1"
         raise RowError(f".{other.name}.rules", pair, allowed)
 
 
@@ -242,6 +259,4 @@ def pairs(uplink: UplinkRow) -> list[str]:
 
 @dataclasses.dataclass(kw_only=True, slots=True)
 class UplinkSettings(BridgeSettings):
-    """Part of ``Settings``."""
-
-    uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Brokers that messages go to or come from.")
+    uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Uplinks (MQTT bridges) to other brokers.")

@@ -1,4 +1,4 @@
-"""The kinds of value in an ``[[uplink]]``: addresses, rules, and what is written like other text but is not."""
+"""Value types of an ``[[uplink]]``."""
 
 import json
 import re
@@ -79,7 +79,7 @@ class Version:
 
 @final
 class Remotes:
-    """Addresses of one broker, or of several that stand in for each other."""
+    """Broker addresses in failover order."""
 
     allowed = (
         'a list of addresses such as ["mqtts://a.example:8883", "mqtt://10.0.0.5"], each mqtt://, mqtts://, ws:// or '
@@ -119,8 +119,6 @@ class Remotes:
 
 @final
 class Names:
-    """A list of words, as ALPN has them."""
-
     allowed = 'a list of protocol names such as ["mqtt"], each of 1 to 255 characters of ASCII'
 
     def parse(self, value: object) -> tuple[str, ...]:
@@ -142,8 +140,8 @@ class Names:
 _DIRECTIONS: Final = Choice(OUT, IN, BOTH)
 _LIVE: Final = Boolean()
 _QOS: Final = Integer(0, 2)
-_FILTER: Final = "a topic filter that is none of $share"
-_PREFIX: Final = 'the beginning of a topic, without wildcards, such as "site1/"'
+_FILTER: Final = "a topic filter without $share"
+_PREFIX: Final = 'a topic prefix without wildcards, such as "site1/"'
 
 
 @final
@@ -152,7 +150,7 @@ class Rules:
 
     allowed = (
         'tables with direction ("out", "in" or "both") and filter; local_prefix, remote_prefix, qos and live_first '
-        "may be there"
+        "are optional"
     )
     _KEYS: Final = ("direction", "filter", "local_prefix", "remote_prefix", "qos", "live_first")
 
@@ -201,7 +199,7 @@ class Rules:
 
 
 def checked(path: str, kind: Kind, value: object) -> object:
-    """The parsed value. Raises RowError that leads to it."""
+    """Parse a value. Raises RowError with its path."""
     try:
         return kind.parse(value)
     except RowError as error:

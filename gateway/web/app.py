@@ -1,4 +1,4 @@
-"""The HTTP application: which address leads where."""
+"""HTTP routes."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from gateway.auth.tokens import FILE, Tokens
 from gateway.web.edit import Editing
 from gateway.web.headers import Headers
 from gateway.web.health import Health
-from gateway.web.pages import Door, PagesOf
+from gateway.web.pages import Guard, PageHandlers
 from gateway.web.remote import Remote
 from gateway.web.site import Site
 
@@ -20,7 +20,7 @@ def application(site: Site) -> ASGIApp:
     """The ASGI application. Raises TokenError."""
     settings = site.settings
     health = Health(site.access, site.poll, settings.http_metrics_open, settings.http_session_metrics)
-    pages, door = PagesOf(site), Door(site)
+    pages, guard = PageHandlers(site), Guard(site)
     editing = Editing(site, pages)
     remote = Remote(site, Tokens(settings.data_dir / FILE))
     routes = [
@@ -28,22 +28,22 @@ def application(site: Site) -> ASGIApp:
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
         Route("/api/control", remote.control, methods=["POST"]),
-        Route("/", door.guard(pages.overview)),
-        Route("/sessions", door.guard(pages.sessions)),
-        Route("/session", door.guard(pages.session)),
-        Route("/session/end", door.guard(pages.session_end), methods=["GET", "POST"]),
-        Route("/flows", door.guard(pages.flows)),
-        Route("/uplinks", door.guard(pages.uplinks)),
-        Route("/sparkplug", door.guard(pages.sparkplug)),
-        Route("/node", door.guard(pages.node)),
-        Route("/node/rebirth", door.guard(pages.rebirth), methods=["POST"]),
-        Route("/settings", door.guard(editing.show)),
-        Route("/settings/review", door.guard(editing.review), methods=["POST"]),
-        Route("/settings/save", door.guard(editing.save), methods=["POST"]),
-        Route("/log", door.guard(pages.log)),
-        Route("/live", door.guard(pages.live)),
-        Route("/login", door.guard(pages.login, open=True), methods=["GET", "POST"]),
-        Route("/logout", door.guard(pages.logout, open=True), methods=["POST"]),
+        Route("/", guard.wrap(pages.overview)),
+        Route("/sessions", guard.wrap(pages.sessions)),
+        Route("/session", guard.wrap(pages.session)),
+        Route("/session/end", guard.wrap(pages.session_end), methods=["GET", "POST"]),
+        Route("/flows", guard.wrap(pages.flows)),
+        Route("/uplinks", guard.wrap(pages.uplinks)),
+        Route("/sparkplug", guard.wrap(pages.sparkplug)),
+        Route("/node", guard.wrap(pages.node)),
+        Route("/node/rebirth", guard.wrap(pages.rebirth), methods=["POST"]),
+        Route("/settings", guard.wrap(editing.show)),
+        Route("/settings/review", guard.wrap(editing.review), methods=["POST"]),
+        Route("/settings/save", guard.wrap(editing.save), methods=["POST"]),
+        Route("/log", guard.wrap(pages.log)),
+        Route("/live", guard.wrap(pages.live)),
+        Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),
+        Route("/logout", guard.wrap(pages.logout, open=True), methods=["POST"]),
         Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
     ]
     return Headers(Starlette(routes=routes))

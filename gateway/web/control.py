@@ -1,4 +1,4 @@
-"""The asking side of the control socket for an event loop."""
+"""Asynchronous control socket client."""
 
 import asyncio
 import json
@@ -12,16 +12,16 @@ PIECE_BYTES: Final = 262_144
 
 
 class NoBrokerError(Exception):
-    """Nobody answers at the control socket; the text is one line."""
+    """The broker is unreachable."""
 
 
 class RefusedError(Exception):
-    """The broker answered that it cannot do what was asked."""
+    """The broker rejected the request."""
 
 
 @final
 class Control:
-    """One connection to the broker, made when it is needed; questions take their turns."""
+    """A lazily opened connection to the broker. Requests are serialized."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -37,8 +37,8 @@ class Control:
                     answer = await self._exchange(json.dumps(request).encode() + b"\n", limit)
             except (OSError, TimeoutError, ValueError) as error:
                 self.close()
-                why = getattr(error, "strerror", None) or str(error) or "no answer"
-                raise NoBrokerError(f"the broker does not answer: {why}") from None
+                why = getattr(error, "strerror", None) or str(error) or "no response"
+                raise NoBrokerError(f"the broker is not responding: {why}") from None
             except asyncio.CancelledError:
                 self.close()  # its answer would be taken for that of the next question
                 raise
@@ -54,7 +54,7 @@ class Control:
             self.close()
             if fresh:
                 raise ConnectionError("it closed the connection") from None
-            return await self._once(line, limit)  # the broker was started anew since the last question
+            return await self._once(line, limit)  # the broker restarted since the last request
 
     async def _connect(self, path: Path) -> None:
         with ShortPath(path) as short:

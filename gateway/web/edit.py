@@ -1,4 +1,4 @@
-"""The settings on a page: what is in force, and a change of the settings file after a look at what it does."""
+"""The settings page: show, review and save changes."""
 
 import difflib
 import hashlib
@@ -17,7 +17,7 @@ from gateway.settings.table import TABLE, Settings, SettingsError
 from gateway.system.clock import read_clocks
 from gateway.web.access import Visitor
 from gateway.web.control import NoBrokerError, RefusedError
-from gateway.web.pages import Form, PagesOf, who
+from gateway.web.pages import Form, PageHandlers, who
 from gateway.web.site import Site
 from gateway.web.views.times import stamp_of
 
@@ -32,7 +32,7 @@ HERE: Final = "/settings"
 class Editing:
     """GET shows, POST /settings/review shows what would change, POST /settings/save changes it."""
 
-    def __init__(self, site: Site, pages: PagesOf) -> None:
+    def __init__(self, site: Site, pages: PageHandlers) -> None:
         self._site = site
         self._pages = pages
 
@@ -65,10 +65,10 @@ class Editing:
             path = self._path()
             before = read(path)
             if mark(before) != form.get("base"):
-                raise SettingsError(f"{path}: was changed by somebody else in the meantime; look at it again")
+                raise SettingsError(f"{path}: was changed by somebody else in the meantime; review your changes again")
             write(path, planned(path, meant(changes)), stamp_of(read_clocks().wall_ms))
         except (ValueError, RecursionError):
-            return self._table(visitor, {}, "This form is not from here: load the page again.", 422)
+            return self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
             return self._table(visitor, {}, str(error), 409)
         self._site.log.info(f"settings {', '.join(changes)} changed from the status page by {who(request, visitor)}")
@@ -83,7 +83,7 @@ class Editing:
         return HTMLResponse(self._site.pages.page("saved", values))
 
     def _settings(self) -> Settings:
-        """As the files and the environment say now. Raises SettingsError."""
+        """Reload the settings from the file and environment. Raises SettingsError."""
         return self._site.settings.reload()
 
     def _path(self) -> Path:
@@ -118,7 +118,7 @@ class Editing:
 
 
 def groups(settings: Settings, form: Form) -> list[dict[str, Any]]:
-    """The table by the first part of the names; what the form has is shown in place of what is in force."""
+    """Group settings by the first part of their name. Form values override the effective ones."""
     found: dict[str, list[dict[str, Any]]] = {}
     for name, entry in TABLE.items():
         group = name.partition(".")[0] if "." in name else GENERAL
@@ -139,7 +139,7 @@ def groups(settings: Settings, form: Form) -> list[dict[str, Any]]:
 
 
 def words(entry: Entry) -> list[str]:
-    """The values to choose from, as TOML; none where anything may be written."""
+    """Return the choices as TOML, or none for a free-text setting."""
     kind = entry.kind
     if isinstance(kind, Choice):
         return [kind.show(word) for word in kind.words]
@@ -153,7 +153,7 @@ def value_of(settings: Settings, name: str) -> str:
 
 
 def asked(form: Form, settings: Settings) -> dict[str, str]:
-    """What the form would change."""
+    """Return the form's changed values."""
     found = {}
     for field, text in form.items():
         name = field.removeprefix(PREFIX)
@@ -165,11 +165,11 @@ def asked(form: Form, settings: Settings) -> dict[str, str]:
 
 
 def meant(changes: dict[str, str]) -> dict[str, object]:
-    """The TOML values that the texts are. Raises SettingsError."""
+    """Parse and validate the values as TOML. Raises SettingsError."""
     found: dict[str, object] = {}
     for name, text in changes.items():
         if name not in TABLE:
-            raise SettingsError(f"{name} is no setting")
+            raise SettingsError(f"{name} is not a setting")
         kind = TABLE[name].kind
         try:
             value = tomllib.loads(f"value = {text}")
@@ -183,12 +183,12 @@ def meant(changes: dict[str, str]) -> dict[str, object]:
 
 
 def diff(before: str, after: str) -> list[dict[str, str]]:
-    """Lines with what happened to each: add, del or same; what passwords are is not said."""
+    """Return diff lines marked add, del or same, with passwords masked."""
     lines = list(difflib.unified_diff(before.splitlines(), after.splitlines(), n=2, lineterm=""))[2:]
     kinds = {"+": "add", "-": "del"}
     return [{"kind": kinds.get(line[:1], "same"), "text": discreet(line)} for line in lines]
 
 
 def mark(text: str) -> str:
-    """Tells one text of the file from another."""
+    """Hash the file's text to detect concurrent edits."""
     return hashlib.blake2b(text.encode(), digest_size=12).hexdigest()

@@ -1,4 +1,4 @@
-"""Headers of every response: what a browser must not do with the page."""
+"""Security and cache headers for every response."""
 
 from typing import Final, final
 
@@ -22,7 +22,7 @@ STATIC: Final = "/static/"
 
 @final
 class Headers:
-    """Wraps an ASGI application. Pages are kept by no cache; static files are asked for again when they changed."""
+    """ASGI middleware. Pages are never cached; static files are revalidated."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

@@ -1,4 +1,4 @@
-"""Addresses for programs: metrics and health."""
+"""Metrics and health endpoints."""
 
 from typing import Final, final
 
@@ -16,7 +16,7 @@ REALM: Final = {"www-authenticate": 'Basic realm="forebay", charset="UTF-8"'}
 
 @final
 class Health:
-    """``anyone``: metrics need no login. ``sessions``: so many have gauges of their own."""
+    """``anyone``: metrics need no login. ``sessions``: how many sessions get their own gauges."""
 
     def __init__(self, access: Access, poll: Poll, anyone: bool, sessions: int) -> None:
         self._access = access
@@ -25,11 +25,10 @@ class Health:
         self._sessions = sessions
 
     async def metrics(self, request: Request) -> Response:
-        """GET /metrics."""
         if not self._anyone and not self._access.admits(request, self._access.visitor(request)):
             try:
                 if not await self._access.basic(request):
-                    return PlainTextResponse("a user and password are needed\n", 401, REALM)
+                    return PlainTextResponse("authentication required\n", 401, REALM)
             except BusyError as error:
                 return PlainTextResponse(f"{error}\n", 429, {"retry-after": str(error.wait_s)})
         try:
@@ -48,7 +47,7 @@ class Health:
         return JSONResponse({"status": "up"})
 
     async def readyz(self, _: Request) -> Response:
-        """GET /readyz: it takes messages and keeps them."""
+        """GET /readyz: the broker can accept and store messages."""
         try:
             why = not_ready(await self._poll.fresh())
         except NoBrokerError as error:
@@ -59,11 +58,11 @@ class Health:
 
 
 def not_ready(report: Report) -> list[str]:
-    """What keeps the broker from taking messages that are to be kept; a line each."""
+    """List the reasons why the broker cannot store messages."""
     store = report["status"]["store"]
     why = []
     if store["error"]:
-        why.append(f"the disk takes nothing: {store['error']}")
+        why.append(f"disk writes are failing: {store['error']}")
     if store["full"]:
-        why.append("the disk budget is used up: publishers are held back")
+        why.append("the disk quota is reached: publishers are paused")
     return why

@@ -1,4 +1,4 @@
-"""Server-sent events: the live part of a page each time it is another, for as long as the page is open."""
+"""Server-sent events that update an open page whenever its content changes."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from gateway.web.site import VIEWS, Site
 
 STREAMS_MAX: Final = 64
-QUIET_S: Final = 15.0  # then a line says that the connection stands
+QUIET_S: Final = 15.0  # keep-alive interval
 
 
 async def live(site: Site, request: Request) -> Response:
@@ -18,7 +18,7 @@ async def live(site: Site, request: Request) -> Response:
     name, subject = request.query_params.get("view", ""), request.query_params.get("id", "")
     if name not in VIEWS:
         return PlainTextResponse("no such view\n", 404)
-    if site.poll.lookers >= STREAMS_MAX:
+    if site.poll.viewers >= STREAMS_MAX:
         return PlainTextResponse("too many pages are open\n", 503, {"retry-after": "30"})
     return StreamingResponse(_events(site, request, name, subject), media_type="text/event-stream")
 
@@ -44,7 +44,7 @@ async def _events(site: Site, request: Request, name: str, subject: str) -> Asyn
 
 
 def event(kind: str, text: str) -> str:
-    """One event as it goes over the wire; the text is HTML."""
+    """Encode HTML as a server-sent event."""
     # it ends a line too, and a client's name could be an event of its own; a str, since Markup would escape the "&"
     text = str(text).replace("\r", "&#13;")
     lines = "".join(f"data: {line}\n" for line in text.split("\n"))

@@ -29,7 +29,7 @@ from gateway.web.roles import Roles
 from gateway.web.serving import Serving
 from gateway.web.site import Site
 
-NICENESS: Final = 10  # who looks may wait, messages do not
+NICENESS: Final = 10  # messages have priority over the status page
 
 
 def main(told: str) -> int:

@@ -29,19 +29,19 @@ Report = dict[str, Any]
 # name, help, label, and for each of its values the ledger's counter
 COUNTERS: Final = (
     ("messages_received", "Messages published to the broker.", "qos", {q: f"received_qos{q}" for q in "012"}),
-    ("messages_sent", "Messages delivered, repetitions included.", "qos", {q: f"sent_qos{q}" for q in "012"}),
-    ("message_received_bytes", "Payload of received messages.", "qos", {q: f"received_bytes_qos{q}" for q in "012"}),
-    ("message_sent_bytes", "Payload of delivered messages.", "qos", {q: f"sent_bytes_qos{q}" for q in "012"}),
-    ("messages_unmatched", "Messages received that nobody subscribed to.", "", {"": "no_subscriber"}),
+    ("messages_sent", "Messages delivered, including retransmissions.", "qos", {q: f"sent_qos{q}" for q in "012"}),
+    ("message_received_bytes", "Payload bytes received.", "qos", {q: f"received_bytes_qos{q}" for q in "012"}),
+    ("message_sent_bytes", "Payload bytes delivered.", "qos", {q: f"sent_bytes_qos{q}" for q in "012"}),
+    ("messages_unmatched", "Messages received that matched no subscription.", "", {"": "no_subscriber"}),
     ("acknowledgements_received", "Acknowledgements from clients.", "type", {t: f"{t}_received" for t in ACKS}),
     ("acknowledgements_sent", "Acknowledgements to clients.", "type", {t: f"{t}_sent" for t in ACKS}),
-    ("packets_received", "MQTT packets of all types.", "", {"": "packets_received"}),
-    ("packets_sent", "MQTT packets of all types.", "", {"": "packets_sent"}),
-    ("network_received_bytes", "Everything on the wire, before TLS.", "", {"": "bytes_received"}),
-    ("network_sent_bytes", "Everything on the wire, before TLS.", "", {"": "bytes_sent"}),
+    ("packets_received", "MQTT packets received.", "", {"": "packets_received"}),
+    ("packets_sent", "MQTT packets sent.", "", {"": "packets_sent"}),
+    ("network_received_bytes", "Bytes received, excluding TLS overhead.", "", {"": "bytes_received"}),
+    ("network_sent_bytes", "Bytes sent, excluding TLS overhead.", "", {"": "bytes_sent"}),
     ("connections_accepted", "CONNECT packets accepted.", "", {"": "connections"}),
     ("connections_refused", "CONNECT packets refused.", "", {"": "connections_refused"}),
-    ("takeovers", "Connections ended by another with the same client id.", "", {"": "takeovers"}),
+    ("takeovers", "Connections closed by a session takeover.", "", {"": "takeovers"}),
 )  # fmt: skip
 
 # name, help, where it stands in the status, and what it is divided by
@@ -49,67 +49,67 @@ GAUGES: Final = (
     ("connections", "Open connections.", "connections", 1),
     ("subscriptions", "Subscriptions of all sessions.", "subscriptions", 1),
     ("retained_messages", "Retained messages.", "retained", 1),
-    ("queue_messages", "Messages that wait in queues.", "queue.messages", 1),
-    ("queue_bytes", "Size of these messages.", "queue.bytes", 1),
-    ("queue_oldest_seconds", "Age of the oldest message that is still needed.", "queue.oldest_ms", 1000),
+    ("queue_messages", "Queued messages.", "queue.messages", 1),
+    ("queue_bytes", "Size of queued messages.", "queue.bytes", 1),
+    ("queue_oldest_seconds", "Age of the oldest pending message.", "queue.oldest_ms", 1000),
     ("inflight_messages", "Messages sent and not acknowledged yet.", "inflight", 1),
     ("slow_client_bytes", "RAM held for clients that read slowly.", "waiting_bytes", 1),
-    ("publishers_held_back", "Publishers that are not read for now.", "parked", 1),
-    ("delayed_messages", "Messages that wait for their time.", "delayed.messages", 1),
-    ("delayed_bytes", "Size of these messages.", "delayed.bytes", 1),
-    ("drain_sessions", "Connected sessions whose queues are being emptied.", "drain.sessions", 1),
-    ("drain_messages_per_second", "Pace at which these queues are read.", "drain.messages_s", 1),
-    ("drain_eta_seconds", "Time until the last of them is empty; absent while unknown.", "drain.eta_s", 1),
-    ("store_used_bytes", "Disk that the message store uses.", "store.used_bytes", 1),
-    ("store_limit_bytes", "Disk budget of the message store.", "store.max_bytes", 1),
+    ("publishers_held_back", "Publishers paused by backpressure.", "parked", 1),
+    ("delayed_messages", "Pending delayed messages.", "delayed.messages", 1),
+    ("delayed_bytes", "Size of pending delayed messages.", "delayed.bytes", 1),
+    ("drain_sessions", "Connected sessions that are draining a backlog.", "drain.sessions", 1),
+    ("drain_messages_per_second", "Total rate at which backlogs are draining.", "drain.messages_s", 1),
+    ("drain_eta_seconds", "Time until all draining queues are empty; absent while unknown.", "drain.eta_s", 1),
+    ("store_used_bytes", "Disk space used by the message store.", "store.used_bytes", 1),
+    ("store_limit_bytes", "Disk quota of the message store.", "store.max_bytes", 1),
     ("store_file_bytes", "Size of the store's files.", "store.file_bytes", 1),
     ("store_free_bytes", "Space left on the file system.", "store.free_bytes", 1),
-    ("store_kept_bytes", "Log kept after everybody has it.", "store.kept_bytes", 1),
+    ("store_kept_bytes", "Delivered messages kept for replay.", "store.kept_bytes", 1),
     ("store_segments", "Segments of the log.", "store.segments", 1),
-    ("store_full", "1 while the disk budget is used up.", "store.full", 1),
+    ("store_full", "1 while the disk quota is reached.", "store.full", 1),
     ("store_evicting", "1 while a full store evicts without backpressure.", "store.evicting", 1),
     ("store_full_in_seconds", "Time until the quota is reached; absent while unknown.", "store.full_in_s", 1),
     ("store_read_errors", "1 while reads of the log fail.", "store.read_errors", 1),
     ("store_unreadable_messages", "Messages in unreadable ranges of the log.", "store.unreadable_messages", 1),
-    ("ledger_exact", "0 once a crash may have cost counts of earlier runs.", "exact", 1),
+    ("ledger_exact", "0 if totals may be incomplete after an unclean shutdown.", "exact", 1),
     ("clock_synchronised", "1 while the system clock is synchronised.", "clock.synchronised", 1),
-    ("clock_gateway_seconds", "The gateway's own clock, by which messages expire.", "clock.gateway_ms", 1000),
-    ("uptime_seconds", "Since the broker started.", "uptime_s", 1),
+    ("clock_gateway_seconds", "Monotonic gateway time, used for message expiry.", "clock.gateway_ms", 1000),
+    ("uptime_seconds", "Time since the broker started.", "uptime_s", 1),
 )
 
 # of each listed session
 SESSION_GAUGES: Final = (
-    ("session_queue_messages", "Messages that wait for this session.", "queue_messages", 1),
-    ("session_queue_bytes", "Size of these messages.", "queue_bytes", 1),
-    ("session_oldest_seconds", "Age of the oldest message it still needs.", "oldest_ms", 1000),
-    ("session_inflight_messages", "Sent to it and not acknowledged yet.", "inflight", 1),
-    ("session_connected", "1 while its client is connected.", "connected", 1),
-    ("session_drain_eta_seconds", "Time until its queue is empty; absent while unknown.", "eta_s", 1),
+    ("session_queue_messages", "Messages queued for the session.", "queue_messages", 1),
+    ("session_queue_bytes", "Size of the session's queue.", "queue_bytes", 1),
+    ("session_oldest_seconds", "Age of the session's oldest pending message.", "oldest_ms", 1000),
+    ("session_inflight_messages", "Unacknowledged messages sent to the session.", "inflight", 1),
+    ("session_connected", "1 while the session's client is connected.", "connected", 1),
+    ("session_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s", 1),
 )
 
 WEAR_GAUGES: Final = (
-    ("disk_written_bytes_per_day", "Of the last days.", "day_bytes"),
-    ("disk_life_left_ratio", "What is left of its life, of 1.", "life_left"),
-    ("disk_life_left_years", "At the rate of the last days.", "years_left"),
-    ("disk_spares_low", "1 when most of its spare blocks are used.", "spares_low"),
+    ("disk_written_bytes_per_day", "Average daily disk writes over recent days.", "day_bytes"),
+    ("disk_life_left_ratio", "Remaining disk endurance, from 0 to 1.", "life_left"),
+    ("disk_life_left_years", "Remaining disk life at the recent write rate.", "years_left"),
+    ("disk_spares_low", "1 when most of the disk's spare blocks are used.", "spares_low"),
 )
 UPLINK_UP: Final = ("connected", "forwarding")
 UPLINK_GAUGES: Final = (
-    ("uplink_queue_messages", "Messages that wait for this uplink.", "queue_messages", 1),
-    ("uplink_queue_bytes", "Size of these messages.", "queue_bytes", 1),
-    ("uplink_oldest_seconds", "Age of the oldest message it still has to forward.", "oldest_ms", 1000),
+    ("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages", 1),
+    ("uplink_queue_bytes", "Size of the uplink's queue.", "queue_bytes", 1),
+    ("uplink_oldest_seconds", "Age of the uplink's oldest pending message.", "oldest_ms", 1000),
     ("uplink_inflight_messages", "Sent upstream and not acknowledged yet.", "inflight", 1),
-    ("uplink_messages_per_second", "Pace at which it forwards.", "rate_s", 1),
-    ("uplink_drain_eta_seconds", "Time until its queue is empty; absent while unknown.", "eta_s", 1),
+    ("uplink_messages_per_second", "Forwarding rate of the uplink.", "rate_s", 1),
+    ("uplink_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s", 1),
 )
 
 
 ENGINE_GAUGES: Final = (
-    ("engine_waiting_messages", "Messages that wait in the store for the engine.", "waiting"),
-    ("engine_waiting_bytes", "Size of these messages.", "waiting_bytes"),
-    ("engine_inflight_messages", "On their way to the engine and not kept by it yet.", "in_flight"),
-    ("engine_log_messages", "Messages that the engine holds.", "messages"),
-    ("engine_log_bytes", "Size of these messages.", "bytes"),
+    ("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
+    ("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
+    ("engine_inflight_messages", "Unacknowledged messages sent to the engine.", "in_flight"),
+    ("engine_log_messages", "Messages stored in the engine.", "messages"),
+    ("engine_log_bytes", "Size of the messages stored in the engine.", "bytes"),
 )
 
 
@@ -126,7 +126,7 @@ class Exposition(Collector):
     def collect(self) -> Iterator[Metric]:
         status = self._status
         build = {"version": status["version"], "compiled": str(status["compiled"]).lower()}
-        yield InfoMetricFamily(PREFIX + "build", "What runs.", value=build)
+        yield InfoMetricFamily(PREFIX + "build", "Version and build type.", value=build)
         yield from self._counters()
         for name, help, path, divisor in GAUGES:
             value = _at(status, path)
@@ -138,8 +138,8 @@ class Exposition(Collector):
         yield from self._store()
         yield from self._disk()
         for name, help in (
-            ("safe_mode", "1 after too many crashes: uplinks are held."),
-            ("read_only", "1 while the disk could not be written since the start."),
+            ("safe_mode", "1 in safe mode, which pauses uplinks after repeated crashes."),
+            ("read_only", "1 while the disk has been unwritable since startup."),
         ):
             yield GaugeMetricFamily(PREFIX + name, help, value=bool(status[name]))
         yield from self._sparkplug()
@@ -159,13 +159,11 @@ class Exposition(Collector):
 
     def _sessions(self) -> Iterator[Metric]:
         sessions, rows = self._status["sessions"], self._rows
-        family = GaugeMetricFamily(PREFIX + "sessions", "Sessions, of clients that are there or not.", labels=["state"])
+        family = GaugeMetricFamily(PREFIX + "sessions", "Sessions by connection state.", labels=["state"])
         family.add_metric(["connected"], sessions["connected"])
         family.add_metric(["away"], sessions["total"] - sessions["connected"])
         yield family
-        yield GaugeMetricFamily(
-            PREFIX + "sessions_persistent", "Sessions that outlive their connection.", value=sessions["persistent"]
-        )
+        yield GaugeMetricFamily(PREFIX + "sessions_persistent", "Persistent sessions.", value=sessions["persistent"])
         for name, help, key, divisor in SESSION_GAUGES:
             family = GaugeMetricFamily(PREFIX + name, help, labels=["client_id"])
             for row in rows:
@@ -174,7 +172,7 @@ class Exposition(Collector):
             yield family
         dropped = CounterMetricFamily(
             PREFIX + "session_dropped",
-            "Messages of this session dropped, over its life.",
+            "Messages dropped over the session's lifetime.",
             labels=["client_id", "reason"],
         )
         for row in rows:
@@ -195,7 +193,7 @@ class Exposition(Collector):
                     family.add_metric([row["name"]], row[key] / divisor)
             yield family
         dropped = CounterMetricFamily(
-            PREFIX + "uplink_dropped", "Messages for this uplink dropped, over its life.", labels=["uplink", "reason"]
+            PREFIX + "uplink_dropped", "Messages dropped over the uplink's lifetime.", labels=["uplink", "reason"]
         )
         for row in rows:
             for reason, count in sorted(row.get("drops", {}).items()):
@@ -203,11 +201,11 @@ class Exposition(Collector):
         yield dropped
 
     def _engine(self) -> Iterator[Metric]:
-        """Of an engine that keeps the log of the applications in place of the store."""
+        """Yield the metrics of an external log engine, if any."""
         row = self._status["engine"]
         if "state" not in row:
             return
-        up = GaugeMetricFamily(PREFIX + "engine_up", "1 while the engine takes messages.", labels=["engine"])
+        up = GaugeMetricFamily(PREFIX + "engine_up", "1 while the engine accepts messages.", labels=["engine"])
         up.add_metric([row["name"]], row["state"] == "up")
         yield up
         for name, help, key in ENGINE_GAUGES:
@@ -215,7 +213,9 @@ class Exposition(Collector):
             if value is not None:
                 yield GaugeMetricFamily(PREFIX + name, help, value=value)
         lag = GaugeMetricFamily(
-            PREFIX + "engine_application_lag_messages", "Messages that it has not settled yet.", labels=["client_id"]
+            PREFIX + "engine_application_lag_messages",
+            "Messages that the application has not acknowledged yet.",
+            labels=["client_id"],
         )
         for one in row["applications"][: self._most]:
             if one["lag"] is not None:
@@ -224,11 +224,11 @@ class Exposition(Collector):
 
     def _store(self) -> Iterator[Metric]:
         store, times = self._status["store"], self._report["commit_ms"]
-        yield GaugeMetricFamily(PREFIX + "store_up", "0 while the disk takes nothing.", value=not store["error"])
+        yield GaugeMetricFamily(PREFIX + "store_up", "0 while disk writes are failing.", value=not store["error"])
         for name, help, key in (
             ("store_commits", "Commits to disk.", "commits"),
-            ("store_failed_commits", "Commits that failed, and were tried again.", "failed_commits"),
-            ("store_written_bytes", "Written to the disk by the store: what wears flash.", "bytes_written"),
+            ("store_failed_commits", "Commits that failed and were retried.", "failed_commits"),
+            ("store_written_bytes", "Bytes written to disk by the store.", "bytes_written"),
             ("store_damaged_segments", "Segments that could not be read.", "damaged"),
         ):
             yield CounterMetricFamily(PREFIX + name, help, value=store[key])
@@ -237,17 +237,17 @@ class Exposition(Collector):
             below += count
             buckets.append(("+Inf" if bound is None else str(bound / 1000), below))
         yield HistogramMetricFamily(
-            PREFIX + "store_commit_duration_seconds", "Time of a commit, the flush to the disk included.",
+            PREFIX + "store_commit_duration_seconds", "Commit duration, including the flush to disk.",
             buckets=buckets, sum_value=times["sum"] / 1000,
         )  # fmt: skip
 
     def _disk(self) -> Iterator[Metric]:
         status, wear = self._status, self._status["wear"]
         machine = {"board": status["board"], "disk": wear["disk"] or "", "storage": wear["storage"] or ""}
-        yield InfoMetricFamily(PREFIX + "machine", "What it runs on.", value=machine)
+        yield InfoMetricFamily(PREFIX + "machine", "Board and storage device.", value=machine)
         # over all runs: what was written to a disk is written
         yield CounterMetricFamily(
-            PREFIX + "disk_written_bytes", "Written to the disk that holds the data, by all.", value=wear["total_bytes"]
+            PREFIX + "disk_written_bytes", "Bytes written to the data disk by all processes.", value=wear["total_bytes"]
         )
         for name, help, key in WEAR_GAUGES:
             if wear[key] is not None:
@@ -260,9 +260,9 @@ class Exposition(Collector):
         nodes.add_metric(["away"], totals["nodes"] - totals["online"])
         yield nodes
         for name, help, key in (
-            ("sparkplug_sequence_gaps", "Gaps in the sequence of a node that stayed open.", "seq_gaps"),
-            ("sparkplug_rebirths_asked", "Rebirths asked for.", "rebirths_asked"),
-            ("sparkplug_rebirths_answered", "Rebirths that came.", "rebirths_answered"),
+            ("sparkplug_sequence_gaps", "Sequence gaps that were never filled.", "seq_gaps"),
+            ("sparkplug_rebirths_asked", "Rebirth requests sent.", "rebirths_asked"),
+            ("sparkplug_rebirths_answered", "Rebirth requests answered.", "rebirths_answered"),
         ):
             yield CounterMetricFamily(PREFIX + name, help, value=totals[key] - before[key])
 

@@ -1,4 +1,4 @@
-"""The pages: who may see them, what is around their live part, and the forms on them."""
+"""Page handlers, authentication and forms."""
 
 import asyncio
 import urllib.parse
@@ -23,14 +23,14 @@ Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
 
 
 @final
-class Door:
-    """Lets in who may come, and takes no form that is not from one of our pages."""
+class Guard:
+    """Enforces login and CSRF protection."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
 
-    def guard(self, page: Page, open: bool = False) -> Callable[[Request], Awaitable[Response]]:
-        """``open``: for strangers too."""
+    def wrap(self, page: Page, open: bool = False) -> Callable[[Request], Awaitable[Response]]:
+        """Wrap a page handler; ``open`` pages need no login."""
 
         async def guarded(request: Request) -> Response:
             access = self._site.access
@@ -46,12 +46,12 @@ class Door:
                     async with asyncio.timeout(FORM_S):
                         found = await read_form(request)
                 except TimeoutError:
-                    return PlainTextResponse("the form takes too long\n", 408)
+                    return PlainTextResponse("timed out reading the form\n", 408)
                 if found is None:
                     return PlainTextResponse("the form is too large\n", 413)
                 form = found
                 if not access.is_own_form(visitor, form.pop("token", "")):
-                    return PlainTextResponse("this form is not from here or too old: load the page again\n", 403)
+                    return PlainTextResponse("invalid or expired form: reload the page\n", 403)
             response = await page(request, visitor, form)
             if visitor.fresh and "set-cookie" not in response.headers:
                 access.remember(response, visitor, request.url.scheme == "https")
@@ -75,14 +75,12 @@ async def read_form(request: Request) -> Form | None:
 
 
 @final
-class PagesOf:
-    """The handlers of a site."""
-
+class PageHandlers:
     def __init__(self, site: Site) -> None:
         self._site = site
 
     def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> dict[str, Any]:
-        """What every page needs."""
+        """Return the template values common to all pages."""
         return {
             "title": title, "heading": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,
             "tabs": TABS, "state": self._site.state(), "user": visitor.user,
@@ -100,7 +98,7 @@ class PagesOf:
         return await self._view(visitor, "Overview", "/", "overview")
 
     async def sessions(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        lead = "Who has what waiting, the longest queue first."
+        lead = "Sessions and their queues, longest first."
         above = self._site.pages.fragment("find", {})
         return await self._view(visitor, "Sessions", "/sessions", "sessions", lead=lead, above=above)
 
@@ -110,7 +108,7 @@ class PagesOf:
         return await self._view(visitor, client_id or "(no name)", "/sessions", "session", client_id, below=below)
 
     async def session_end(self, request: Request, visitor: Visitor, form: Form) -> Response:
-        """GET asks, POST does it."""
+        """Ask for confirmation on GET; delete the session on POST."""
         client_id = form.get("id", request.query_params.get("id", ""))
         try:
             row = await self._site.control.ask({"cmd": "session", "client_id": client_id})
@@ -124,34 +122,33 @@ class PagesOf:
         return HTMLResponse(self._site.pages.page("end", values))
 
     async def flows(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        lead = "Is each flow buffered from publisher to collector, and what to set where it is not."
+        lead = "Buffering from each publisher to each collector, with suggested fixes."
         return await self._view(visitor, "Flows", "/flows", "flows", lead=lead)
 
     async def uplinks(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return await self._view(visitor, "Uplinks", "/uplinks", "uplinks", lead="What is forwarded to other brokers.")
+        return await self._view(visitor, "Uplinks", "/uplinks", "uplinks", lead="MQTT bridges to other brokers.")
 
     async def sparkplug(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        lead = "Edge nodes, what they do when their link fails, and what of theirs may be lost."
+        lead = "Edge nodes and their protection against data loss when a link fails."
         return await self._view(visitor, "Sparkplug nodes", "/sparkplug", "sparkplug", lead=lead)
 
     async def node(self, request: Request, visitor: Visitor, _: Form) -> Response:
         key = request.query_params.get("id", "")
-        asked = "Asked for a rebirth." if "asked" in request.query_params else ""
+        asked = "Rebirth requested." if "asked" in request.query_params else ""
         below = self._site.pages.fragment("rebirth", {"id": key, "token": self._site.access.form_token(visitor)})
         return await self._view(visitor, key, "/sparkplug", "node", key, notice=asked, below=below)
 
     async def rebirth(self, request: Request, visitor: Visitor, form: Form) -> Response:
-        """POST /node/rebirth."""
         key = form.get("id", "")
         try:
             await self._site.control.ask({"cmd": "sparkplug_rebirth", "node": key})
         except (NoBrokerError, RefusedError) as error:
             return self._message(visitor, "Rebirth", "/sparkplug", str(error), 409)
-        self._site.log.info(f"rebirth of {key} asked for from the status page by {who(request, visitor)}")
+        self._site.log.info(f"rebirth of {key} requested from the status page by {who(request, visitor)}")
         return RedirectResponse(f"/node?id={urllib.parse.quote(key)}&asked=1", 303)
 
     async def log(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return await self._view(visitor, "Log", "/log", "log", lead="The last lines of the broker, the newest first.")
+        return await self._view(visitor, "Log", "/log", "log", lead="Recent broker log lines, newest first.")
 
     async def live(self, request: Request, _: Visitor, __: Form) -> Response:
         return await live(self._site, request)
@@ -167,14 +164,13 @@ class PagesOf:
         except BusyError as error:
             return self._login_page(visitor, to, f"{str(error)[:1].upper()}{str(error)[1:]}.", 429)
         if known is None:
-            self._site.log.noise("status page", f"{address_of(request)} did not get in to the status page", "warning")
-            return self._login_page(visitor, to, "User and password do not fit, or the user is no operator.", 401)
+            self._site.log.noise("status page", f"{address_of(request)} failed to log in to the status page", "warning")
+            return self._login_page(visitor, to, "Wrong user name or password, or the user is not an operator.", 401)
         response = RedirectResponse(own_path(to), 303)
         access.remember(response, known, request.url.scheme == "https")
         return response
 
     async def logout(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        """POST /logout."""
         self._site.access.logout(visitor)
         return RedirectResponse("/", 303)
 
@@ -191,7 +187,7 @@ class PagesOf:
 
 
 def own_path(to: str) -> str:
-    """A path of this site, whatever the link said."""
+    """Restrict a redirect target to a path on this site."""
     parts = urllib.parse.urlsplit(to.replace("\\", "/"))
     if parts.scheme or parts.netloc or not to.startswith("/") or to.startswith("//") or not to.isprintable():
         return "/"
@@ -199,5 +195,5 @@ def own_path(to: str) -> str:
 
 
 def who(request: Request, visitor: Visitor) -> str:
-    """For the log."""
+    """Describe the visitor for the log."""
     return f"{visitor.user} from {address_of(request)}" if visitor.user else address_of(request)

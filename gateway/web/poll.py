@@ -1,4 +1,4 @@
-"""What the broker last said of itself: asked for once a second while somebody looks, however many they are."""
+"""Poll the broker once per second while a page is open, sharing the result among all viewers."""
 
 import asyncio
 from typing import Any, Final, final
@@ -7,8 +7,8 @@ from gateway.util.log import RECENT_LINES
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.views.history import History
 
-BUSY_S: Final = 1.0  # between two questions while somebody looks
-IDLE_S: Final = 5.0  # else: the charts go on
+BUSY_S: Final = 1.0  # poll interval while a page is open
+IDLE_S: Final = 5.0  # otherwise, to keep the charts filled
 SHARE: Final = 50  # the broker's answer takes at most a fiftieth of its time
 SESSIONS: Final = 100
 
@@ -17,17 +17,17 @@ Report = dict[str, Any]
 
 @final
 class Poll:
-    """The reports of a broker. ``lookers`` counts who wants to be told each second."""
+    """The broker's latest report, history and log."""
 
     def __init__(self, control: Control, sessions: int = SESSIONS) -> None:
         self.report: Report | None = None
-        self.error = "not asked yet"  # why there is no answer; empty while there is one
+        self.error = "not polled yet"  # why there is no answer; empty while there is one
         self.number = 0  # of answers, good or bad
         self.history = History()
         self.log: list[list[Any]] = []  # [number, wall ms, level, text]
         self._control = control
         self._sessions = sessions
-        self._lookers = 0
+        self._viewers = 0
         self._pid = 0
         self._asked = 0.0
         self._took = 0.0
@@ -36,10 +36,9 @@ class Poll:
         self._asking = asyncio.Lock()
 
     async def run(self) -> None:
-        """Ask for ever."""
         while True:
             await self.ask()
-            pause = max(BUSY_S if self._lookers else IDLE_S, SHARE * self._took)
+            pause = max(BUSY_S if self._viewers else IDLE_S, SHARE * self._took)
             self._wanted.clear()
             try:
                 await asyncio.wait_for(self._wanted.wait(), pause)
@@ -48,7 +47,7 @@ class Poll:
                 pass
 
     async def ask(self) -> None:
-        """Ask now; raises nothing."""
+        """Poll now. Failures are stored in ``error``."""
         async with self._asking:
             began = _now()
             after = self.log[-1][0] if self.log else 0
@@ -73,26 +72,24 @@ class Poll:
         return self.report
 
     async def next(self, number: int) -> int:
-        """Wait until there is an answer after that number; its number."""
+        """Wait for a poll after ``number`` and return its number."""
         async with self._told:
             await self._told.wait_for(lambda: self.number > number)
             return self.number
 
     def look(self) -> None:
-        """One more looks."""
-        self._lookers += 1
+        self._viewers += 1
         self._wanted.set()
 
     def leave(self) -> None:
-        """One less."""
-        self._lookers -= 1
+        self._viewers -= 1
 
     @property
-    def lookers(self) -> int:
-        return self._lookers
+    def viewers(self) -> int:
+        return self._viewers
 
     def _take(self, report: Report, at: float, after: int) -> None:
-        if report["pid"] != self._pid:  # its lines are numbered anew
+        if report["pid"] != self._pid:  # a restarted broker renumbers its log lines
             self.log, self._pid = [], report["pid"]
             if after:  # of these some may be missing, the next answer has them all
                 report["log"] = []

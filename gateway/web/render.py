@@ -1,4 +1,4 @@
-"""Templates, and what every page shows around its content."""
+"""Template rendering and navigation."""
 
 import socket
 from collections.abc import Callable
@@ -26,7 +26,7 @@ ROW_BYTES_MAX: Final = 20_000  # one name without end must not hide all the othe
 
 @final
 class Room:
-    """What the rows of a list may take of a page: they are shown in their order as long as they fit."""
+    """A size limit for a list. Rows are rendered in order until it is reached."""
 
     def __init__(self, share: float = 1.0) -> None:
         self.left_out = 0
@@ -44,7 +44,7 @@ class Room:
         return ""
 
     def around(self, caller: Callable[[], str]) -> str:
-        """What stands around rows that are shown."""
+        """Count the markup around the rows against the limit."""
         text = caller()
         self._bytes -= len(text.encode())
         return text
@@ -52,7 +52,7 @@ class Room:
 
 @final
 class Pages:
-    """Everything that goes into a page is escaped: names of clients and topics are made by others."""
+    """Renders templates with autoescaping, because client ids and topics are untrusted."""
 
     def __init__(self) -> None:
         self._templates = Environment(
@@ -62,9 +62,7 @@ class Pages:
         self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room)
 
     def fragment(self, name: str, values: dict[str, Any]) -> Markup:
-        """A part of a page."""
         return Markup(self._templates.get_template(f"{name}.html").render(values))
 
     def page(self, name: str, values: dict[str, Any]) -> str:
-        """A whole page."""
         return self._templates.get_template(f"{name}.html").render(values)

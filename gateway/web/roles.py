@@ -1,4 +1,4 @@
-"""What users may do with the page, by the roles that ``forebay user`` gives them."""
+"""Web permissions by user role."""
 
 import contextlib
 from typing import Final, final

@@ -1,4 +1,4 @@
-"""The HTTP server: uvicorn on sockets of our own, its TLS certificate read again when it changes."""
+"""The HTTP server: uvicorn on pre-bound sockets, with certificate reloading."""
 
 import asyncio
 import contextlib
@@ -21,12 +21,12 @@ CONNECTIONS_MAX: Final = 256
 HEAD_BYTES_MAX: Final = 16_384
 AGAIN_S: Final = 2.0  # a broker that was killed may have left its page at the address for a moment
 CERTIFICATE_S: Final = 2.0
-LEAVE_S: Final = 1  # for answers under way at the end
+LEAVE_S: Final = 1  # grace period for responses at shutdown
 
 
 @final
 class Protocol(H11Protocol):
-    """Closes a connection on which no request comes: each is a descriptor."""
+    """Closes connections that send no request, to free their descriptors."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -40,7 +40,7 @@ class Protocol(H11Protocol):
 
 @final
 class Server(uvicorn.Server):
-    """Signals are the process's own: it has several servers."""
+    """Leaves signal handling to the process, which runs several servers."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -79,7 +79,6 @@ class Serving:
         return server_context(cert, key, self._settings.tls_min_version)
 
     async def run(self, stopping: asyncio.Event) -> None:
-        """Serve until told to stop."""
         tasks = [asyncio.create_task(self._serve(*each, stopping)) for each in self._servers]
         if self.context is not None:
             tasks.append(asyncio.create_task(self._watch_certificate(self.context)))
@@ -112,11 +111,11 @@ class Serving:
             host, port = sock.getsockname()[:2]
             self._log.info(f"status page and metrics at {scheme}://{address_text(host, port)}/")
             if scheme == "http" and not is_loopback(host):
-                self._log.warning(f"{address_text(host, port)} is not encrypted: logins can be read on the way there")
+                self._log.warning(f"{address_text(host, port)} is not encrypted: logins can be intercepted")
         await server.serve(sockets)
 
     async def _watch_certificate(self, context: ssl.SSLContext) -> None:
-        """A renewed certificate serves the handshakes that come next; what is wrong with one is said once."""
+        """Reload a renewed certificate for new handshakes. Log an invalid one once."""
         cert, key = self._settings.tls_cert, self._settings.tls_key
         assert cert is not None and key is not None
         seen = list(_stamps(cert, key))
@@ -127,11 +126,11 @@ class Serving:
                 continue
             seen = now
             try:
-                self._load_context()  # sound, before the one in use is touched
+                self._load_context()  # validate it before replacing the one in use
                 context.load_cert_chain(cert, key)
-                self._log.info(f"certificate {cert} read again")
+                self._log.info(f"certificate {cert} reloaded")
             except (TlsError, OSError) as error:
-                self._log.error(f"{error}; the certificate of before stays")
+                self._log.error(f"{error}; keeping the previous certificate")
 
 
 def _stamps(*paths: Path) -> Iterator[tuple[int, int]]:

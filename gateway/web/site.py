@@ -1,4 +1,4 @@
-"""What the pages share: the broker's answers, the views made of them once for everybody, and the templates."""
+"""State shared by the pages: cached broker responses, rendered views and templates."""
 
 import asyncio
 import time
@@ -29,7 +29,7 @@ Values = dict[str, Any]
 
 @final
 class Site:
-    """``control`` is for questions that are not asked each second."""
+    """``control`` serves requests outside the regular poll."""
 
     def __init__(self, settings: Settings, access: Access, poll: Poll, control: Control, log: Log) -> None:
         self.settings = settings
@@ -67,7 +67,7 @@ class Site:
         return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error))
 
     async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
-        """An answer that may be large, not asked for more often than the broker can bear; or what is made of it."""
+        """Send a request, optionally transform the result, and cache it in proportion to its cost."""
         key = repr(question)
         until, answer = self._answers.get(key, (0.0, None))
         began = time.monotonic()
@@ -92,7 +92,7 @@ class Site:
         return values
 
     def known(self) -> dict[str, Profile]:
-        """Profiles of devices, ours and those of the data folder."""
+        """Return the built-in and custom device profiles."""
         if time.monotonic() >= self._profiles_until:
             self._profiles, _ = profiles.load(self.settings.data_dir / "profiles")
             self._profiles_until = time.monotonic() + PROFILES_S
@@ -133,7 +133,7 @@ async def _node(site: Site, key: str) -> tuple[str, Values]:
     rows = await site.ask({"cmd": "sparkplug_nodes"})
     row = next((row for row in rows if row["node"] == key), None)
     if row is None:
-        raise RefusedError(f"{key} was never heard of")
+        raise RefusedError(f"{key} is not a known node")
     values = await site.values_of(key)
     return "node", nodes.node(row, site.known(), site.settings.bridge_host_id, values)
 

@@ -40,7 +40,7 @@ def see(page: Any, text: str) -> None:
 
 def test_who_does_not_know_the_password_stays_out(stranger: Any, stand: Stand) -> None:
     sign_in(stranger, stand, USER, "wrong")
-    see(stranger, "User and password do not fit")
+    see(stranger, "Wrong user name or password")
     assert stranger.title().startswith("Log in")
     stranger.goto(f"{stand.address}/settings")
     assert stranger.title().startswith("Log in")
@@ -73,7 +73,7 @@ def test_a_queue_grows_before_ones_eyes_and_focus_stays_where_it_is(visitor: Any
     visitor.goto(f"{stand.address}/sessions")
     link = visitor.get_by_role("link", name="historian-away")
     link.focus()
-    cell = "[data-key='s-historian-away'] td[data-label='Waiting'] b"
+    cell = "[data-key='s-historian-away'] td[data-label='Queued'] b"
     was = visitor.locator(cell).inner_text()
     visitor.wait_for_function("([cell, was]) => document.querySelector(cell).textContent !== was", arg=[cell, was])
     assert visitor.evaluate("document.activeElement.textContent") == "historian-away"
@@ -89,8 +89,8 @@ def test_values_of_a_node_come_live_and_a_rebirth_reaches_it(visitor: Any, stand
     was = visitor.locator(row).inner_text()
     visitor.wait_for_function("([row, was]) => document.querySelector(row).textContent !== was", arg=[row, was])
     commands = stand.plant.commands
-    visitor.get_by_role("button", name="Ask for a rebirth").click()
-    see(visitor, "Asked for a rebirth.")
+    visitor.get_by_role("button", name="Request rebirth").click()
+    see(visitor, "Rebirth requested.")
     wait_for(lambda: stand.plant.commands == commands + 1, "the node was not asked")
 
 
@@ -115,7 +115,7 @@ def test_a_setting_is_changed_after_a_look_at_the_difference(visitor: Any, stand
     assert len([text for kind, text in shown if kind == "del"]) == 1
     assert stand.config.read_text() == before
     visitor.get_by_role("button", name="Save and apply").click()
-    see(visitor, "In force now.")
+    see(visitor, "The changes are active.")
     assert f"max_inflight = {wanted} # as the historian asks" in stand.config.read_text()
     assert stand.config.read_text().startswith("# The gateway of hall 3.")
 
@@ -134,7 +134,7 @@ def test_a_broker_that_is_gone_is_seen_and_so_is_its_return(browser: Any, tmp_pa
     with broker:
         page.wait()
         visitor.goto(f"http://127.0.0.1:{page.port}/")
-        visitor.get_by_role("heading", name="Held", exact=True).wait_for()
+        visitor.get_by_role("heading", name="Queued", exact=True).wait_for()
         broker.kill9()
         see(visitor, "No connection to the gateway")
         broker.start()
@@ -179,9 +179,9 @@ def test_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
     tab_to("press 7")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name=NODE).wait_for()
-    tab_to("Ask for a rebirth")
+    tab_to("Request rebirth")
     stranger.keyboard.press("Space")
-    see(stranger, "Asked for a rebirth.")
+    see(stranger, "Rebirth requested.")
     tab_to("Settings")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings").wait_for()
@@ -192,7 +192,7 @@ def test_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
     tab_to("Review changes")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Change these settings?").wait_for()
-    tab_to("Leave as it is")
+    tab_to("Cancel")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings").wait_for()
     tab_to("Log out")
@@ -221,7 +221,7 @@ def test_nothing_serious_is_found_by_axe(browser: Any, stand: Stand, login: Any,
     serious(page, script, "/settings/save")
     page.context.clear_cookies()
     sign_in(page, stand, USER, "wrong")
-    see(page, "User and password do not fit")
+    see(page, "Wrong user name or password")
     serious(page, script, "/login")
     next(pages, None)
 

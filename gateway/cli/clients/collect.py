@@ -1,4 +1,4 @@
-"""``forebay collect``: a collector to begin with."""
+"""``forebay collect``: a basic collector that writes to a file."""
 
 import asyncio
 import json
@@ -19,9 +19,8 @@ from gateway.cli.common.mqtt_options import (
     run_client,
     tls_with,
 )
-from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import complain
-from gateway.cli.security.user import PasswordFileOption
+from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.terminal import print_error
 from gateway.client import Client, Subscription
 from gateway.collect.collector import Collector, Identity
 from gateway.collect.files import FileError, file_at
@@ -29,20 +28,19 @@ from gateway.core.base.limits import NEVER
 from gateway.settings.kinds import Duration
 
 _KEEPALIVE_S: Final = 30
-_LEAVE_S: Final = 10.0
+_SHUTDOWN_S: Final = 10.0
 
 
 def collect(
     filters: list[str],
     into: Annotated[
-        Path, typer.Option("--into", "-o", metavar="FILE", help="Ends in .db (SQLite) or .jsonl.", show_default=False)
+        Path,
+        typer.Option("--into", "-o", metavar="FILE", help="Output file: .db (SQLite) or .jsonl.", show_default=False),
     ],
-    expiry: Annotated[
-        str, typer.Option("--expiry", help="How long the broker keeps what comes while away: 2h, 7d, never.")
-    ] = "never",
-    batch: Annotated[int, typer.Option("--batch", min=1, max=30_000, help="Messages of one commit at most.")] = 1000,
+    expiry: Annotated[str, typer.Option("--expiry", help="Session expiry interval: 2h, 7d, never.")] = "never",
+    batch: Annotated[int, typer.Option("--batch", min=1, max=30_000, help="Maximum messages per commit.")] = 1000,
     count: Annotated[
-        int | None, typer.Option("--count", "-n", min=0, help="Leave after so many messages; 0 = once subscribed.")
+        int | None, typer.Option("--count", "-n", min=0, help="Exit after this many messages; 0 = once subscribed.")
     ] = None,
     progress: Annotated[
         float | None,
@@ -50,8 +48,8 @@ def collect(
             "--progress",
             min=0,
             metavar="SECONDS",
-            help="Between progress lines; 0 = none.",
-            show_default="1, or 10 where stderr is no terminal",
+            help="Progress interval; 0 = off.",
+            show_default="1, or 10 if stderr is not a terminal",
         ),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the totals as JSON at the end.")] = False,
@@ -61,9 +59,10 @@ def collect(
     password_file: PasswordFileOption = None,
     tls_ca: TlsOption = None,
 ) -> None:
-    """Take messages into a file until Ctrl-C, and acknowledge each once it is on disk there.
+    """Save messages to a file until Ctrl-C, acknowledging each once it is on disk.
 
-    The broker keeps the session, so that nothing is lost while this is away. Its client id is in FILE.id.
+    Uses a persistent session, so the broker queues messages while this command is not running. The client id is stored
+    in FILE.id.
     """
     span = Duration(1, words={"never": NEVER})
     try:
@@ -80,16 +79,16 @@ def collect(
         raise UsageError(str(error)) from None
 
     async def work() -> None:
-        collector = Collector(file, batch, complain, count)
-        witness = _Witness(expiry_s, is_known=not identity.is_new)
+        collector = Collector(file, batch, print_error, count)
+        session_check = _SessionCheck(expiry_s, is_known=not identity.is_new)
         client = Client(
             host, port, client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch,
             keepalive_s=_KEEPALIVE_S, username=user, password=password, tls=tls, deliver=collector.deliver,
-            on_connected=witness,
-            on_lost=lambda why: complain(f"{why}; trying again"),
+            on_connected=session_check,
+            on_lost=lambda why: print_error(f"{why}; trying again"),
         )  # fmt: skip
         collector.attach(client)
-        witness.client = client
+        session_check.client = client
         every_s = progress if progress is not None else 1.0 if sys.stderr.isatty() else 10.0
         await _collect(collector, client, filters, every_s, only_subscribe=count == 0)
         if as_json:
@@ -106,19 +105,19 @@ def collect(
 async def _collect(
     collector: Collector, client: Client, filters: list[str], progress_s: float, *, only_subscribe: bool
 ) -> None:
-    """Until it is over. Raises RefusedError."""
+    """Collect until stopped. Raises RefusedError."""
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, collector.stop)
     await client.subscribe([Subscription(name) for name in filters])
     storing = asyncio.ensure_future(collector.run())
-    others = [asyncio.ensure_future(one) for one in (client.run(), _tell(collector, progress_s))]
+    others = [asyncio.ensure_future(one) for one in (client.run(), _print_progress(collector, progress_s))]
     if only_subscribe:
         others.append(asyncio.ensure_future(_stop_when_connected(collector, client)))
     try:
         await asyncio.wait({storing, others[0]}, return_when=asyncio.FIRST_COMPLETED)
         collector.stop()
-        await asyncio.wait({storing}, timeout=_LEAVE_S)
+        await asyncio.wait({storing}, timeout=_SHUTDOWN_S)
     finally:
         await client.close()
         for task in (storing, *others[1:]):
@@ -135,8 +134,8 @@ async def _stop_when_connected(collector: Collector, client: Client) -> None:
 
 
 @final
-class _Witness:
-    """Sees each connection's beginning, and says what would be lost in silence."""
+class _SessionCheck:
+    """Warns on connect if the broker lost the session or shortened its expiry."""
 
     def __init__(self, expiry_s: int, *, is_known: bool) -> None:
         self.client: Client
@@ -144,36 +143,36 @@ class _Witness:
 
     def __call__(self, session_present: bool) -> None:
         if self._is_known and not session_present:
-            complain("the broker knows no session of ours: what came since the last connection may be lost")
+            print_error("the broker has no session for this client: messages since the last connection may be lost")
         self._is_known = True
         granted_s = self.client.peer.session_expiry_s
         if 0 <= granted_s < self._expiry_s:
-            complain(f"the broker keeps what comes while this is away for {granted_s} s only")
+            print_error(f"the broker limits the session expiry interval to {granted_s} s")
 
 
 @final
-class _Pace:
-    """Messages a second since the last look."""
+class _RateMeter:
+    """Measures messages per second between calls."""
 
     def __init__(self) -> None:
         self._at, self._count = time.monotonic(), 0
 
     def of(self, count: int) -> float:
         now = time.monotonic()
-        pace = (count - self._count) / max(1e-6, now - self._at)
+        rate = (count - self._count) / max(1e-6, now - self._at)
         self._at, self._count = now, count
-        return pace
+        return rate
 
 
-async def _tell(collector: Collector, every_s: float) -> None:
-    """Progress lines on stderr; on a terminal one line that changes."""
+async def _print_progress(collector: Collector, every_s: float) -> None:
+    """Print progress on stderr, updating a single line on a terminal."""
     if not every_s:
         return
-    pace, totals = _Pace(), collector.totals
+    rate, totals = _RateMeter(), collector.totals
     start, end = ("\r\x1b[K", "") if sys.stderr.isatty() else ("", "\n")
     while True:
         await asyncio.sleep(every_s)
         lag = "" if totals.lag_ms < 0 else f", lag {totals.lag_ms / 1000:.1f} s"
-        repeated = f", {totals.repeated:,} repeated" if totals.repeated else ""
-        sys.stderr.write(f"{start}{totals.stored:,} messages, {pace.of(totals.stored):,.0f}/s{lag}{repeated}{end}")
+        repeated = f", {totals.repeated:,} duplicates" if totals.repeated else ""
+        sys.stderr.write(f"{start}{totals.stored:,} messages, {rate.of(totals.stored):,.0f}/s{lag}{repeated}{end}")
         sys.stderr.flush()

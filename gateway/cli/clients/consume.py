@@ -1,4 +1,4 @@
-"""``forebay consume``: runs a consumer program until it is told to stop."""
+"""``forebay consume``: run a Python consumer."""
 
 import asyncio
 import importlib
@@ -21,8 +21,8 @@ _FORMS = ("text", "json")
 
 
 def consume(
-    program: Annotated[str, typer.Argument(metavar="MODULE:APP", help="The module, and the Consumer in it.")],
-    log: Annotated[str, typer.Option("--log", metavar="text|json", help="The form of log lines.")] = "text",
+    program: Annotated[str, typer.Argument(metavar="MODULE:APP", help="Python module and the name of its Consumer.")],
+    log: Annotated[str, typer.Option("--log", metavar="text|json", help="Log format.")] = "text",
     metrics: Annotated[
         int | None,
         typer.Option(
@@ -33,12 +33,12 @@ def consume(
             show_default=False,
         ),
     ] = None,
-    check: Annotated[bool, typer.Option("--check", help="Only look whether it could start.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Validate the consumer without running it.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print the final counts as JSON.")] = False,
 ) -> None:
-    """Run the consumer APP of a Python MODULE; SIGINT and SIGTERM let its handlers finish, then end it.
+    """Run a Python consumer.
 
-    The working directory is searched for the module first.
+    MODULE is looked up in the working directory first. On SIGINT or SIGTERM, running handlers finish before exit.
     """
     from gateway.consumer.app import (  # what the other commands do not need
         DeclarationError,
@@ -77,7 +77,7 @@ def consume(
 
 
 def _load(program: str) -> "Consumer":
-    """The object that MODULE:APP names. Raises UsageError, DeclarationError."""
+    """Import MODULE:APP. Raises UsageError, DeclarationError."""
     from gateway.consumer.app import Consumer, DeclarationError
 
     module, colon, name = program.partition(":")

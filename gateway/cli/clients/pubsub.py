@@ -18,10 +18,9 @@ from gateway.cli.common.mqtt_options import (
     tls_with,
     while_open,
 )
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.cli.queue import row_of
-from gateway.cli.security.user import PasswordFileOption
 from gateway.client import Client, Delivery, RefusedError, Subscription
 from gateway.core.base.limits import NEVER
 from gateway.settings.kinds import Duration
@@ -29,14 +28,16 @@ from gateway.settings.kinds import Duration
 _RESUME_S = 300  # how long the broker keeps a QoS 2 publisher that went away
 
 QosOption = Annotated[int, typer.Option("--qos", "-q", min=0, max=2)]
-IdOption = Annotated[str, typer.Option("--id", "-i", help="Client id; made up when absent.")]
+IdOption = Annotated[str, typer.Option("--id", "-i", help="Client id (default: random).")]
 
 
 def pub(
     topic: str,
-    message: Annotated[str | None, typer.Argument(help="Absent: each line of the input.", show_default=False)] = None,
+    message: Annotated[
+        str | None, typer.Argument(help="Payload (default: one message per line of stdin).", show_default=False)
+    ] = None,
     qos: QosOption = 1,
-    retain: Annotated[bool, typer.Option("--retain", "-r", help="Keep as the topic's last value.")] = False,
+    retain: Annotated[bool, typer.Option("--retain", "-r", help="Publish as a retained message.")] = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
     client_id: IdOption = "",
@@ -45,7 +46,7 @@ def pub(
     tls_ca: TlsOption = None,
     retry: RetryOption = 60,
 ) -> None:
-    """Publish, and end when the broker has acknowledged everything (exit code 0)."""
+    """Publish messages and wait until the broker has acknowledged them."""
     if not topic or "+" in topic or "#" in topic:
         raise UsageError(f'"{topic}": expected a topic without + and #')
     password = password_of(user, password_file)
@@ -67,7 +68,7 @@ def pub(
 
 
 async def _publish_all(link: Client, topic: str, message: str | None, qos: int, retain: bool) -> None:
-    """One message, or the lines of the input. Raises RefusedError for the first that the broker refused."""
+    """Publish one message or each line of stdin. Raises RefusedError at the first rejection."""
     waiting: list[asyncio.Future[int]] = []
     if message is not None:
         waiting.append(await link.send(topic, message.encode(), qos, retain))
@@ -101,7 +102,7 @@ class _Printer:
         self.broken = ""
 
     def __call__(self, one: Delivery) -> None:
-        """A message is acknowledged when it is out, and left to the broker when it is one too many."""
+        """Acknowledge a message once printed. Messages beyond the count stay unacknowledged."""
         if self.ended.is_set():
             return
         try:
@@ -133,18 +134,19 @@ def sub(
     filters: list[str],
     qos: QosOption = 1,
     persistent: Annotated[
-        bool, typer.Option("--persistent", help="Keep the session: what comes while away waits. Needs --id.")
+        bool,
+        typer.Option("--persistent", help="Use a persistent session, which queues messages while offline. Needs --id."),
     ] = False,
-    expiry: Annotated[str, typer.Option("--expiry", help="How long a kept session waits: 2h, 7d, never.")] = "7d",
+    expiry: Annotated[str, typer.Option("--expiry", help="Expiry of the persistent session: 2h, 7d, never.")] = "7d",
     count: Annotated[
-        int | None, typer.Option("--count", "-n", min=0, help="Leave after so many messages; 0 = once subscribed.")
+        int | None, typer.Option("--count", "-n", min=0, help="Exit after this many messages; 0 = once subscribed.")
     ] = None,
     timeout: Annotated[
-        float | None, typer.Option("--timeout", "-w", min=0, help="Leave after so many seconds.")
+        float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")
     ] = None,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Print the topic before each message.")] = False,
     as_json: Annotated[
-        bool, typer.Option("--json", help="One JSON object for each message, as forebay queue replay reads them.")
+        bool, typer.Option("--json", help="Print JSON lines, in the format of forebay queue replay.")
     ] = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
@@ -154,9 +156,9 @@ def sub(
     tls_ca: TlsOption = None,
     retry: RetryOption = 60,
 ) -> None:
-    """Subscribe and print what comes, until Ctrl-C; a message is acknowledged once it is printed."""
+    """Subscribe and print messages until Ctrl-C, acknowledging each once printed."""
     if persistent and not client_id:
-        raise UsageError("--persistent: expected --id too, since the session is found again by its client id")
+        raise UsageError("--persistent: expected --id too, because the client id identifies the session")
     span = Duration(1, words={"never": NEVER})
     try:
         expiry_s = span.parse(expiry) if persistent else 0

@@ -1,4 +1,4 @@
-"""Names that the shells complete: what this machine knows at once, and nothing where it does not."""
+"""Shell completion from local data. Errors yield no suggestions."""
 
 import shlex
 from collections.abc import Callable, Iterable
@@ -15,7 +15,7 @@ _TIMEOUT_S: Final = 1.0
 
 
 def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context], list[str]]:
-    """What ``find`` makes of the settings that the command line leads to."""
+    """Build a completer that calls ``find`` with the settings selected on the command line."""
 
     def complete(ctx: typer.Context) -> list[str]:
         if ctx.find_root().params.get("url"):
@@ -42,10 +42,8 @@ users: Final = _names(lambda settings: {*Passwords(settings.passwords).names(), 
 
 
 def keys() -> list[str]:
-    """Of the settings."""
     return list(TABLE)
 
 
 def assignments() -> list[str]:
-    """The keys, ready for a value."""
     return [f"{key}=" for key in TABLE]

@@ -1,4 +1,4 @@
-"""The asking side of the control socket: one JSON object per line each way."""
+"""Control socket client: one JSON object per line in each direction."""
 
 import json
 import socket
@@ -11,22 +11,25 @@ _TIMEOUT_S = 10.0
 
 
 class NoBrokerError(Exception):
-    """Nobody answers at the control socket."""
+    """The broker is unreachable."""
 
 
 class RefusedError(Exception):
-    """The broker answered that it cannot do what was asked."""
+    """The broker rejected the request."""
 
 
 def ask(path: Path, request: dict[str, Any], timeout_s: float = _TIMEOUT_S) -> Any:
-    """The broker's result for one request. Raises NoBrokerError or RefusedError."""
-    with Conversation(path, timeout_s) as talk:
+    """Send one request and return its result. Raises NoBrokerError or RefusedError."""
+    with ControlConnection(path, timeout_s) as talk:
         return talk.ask(request)
 
 
 @final
-class Conversation:
-    """Several requests on one connection; its end ends what they have begun. Raises NoBrokerError and RefusedError."""
+class ControlConnection:
+    """A connection for several requests.
+
+    Closing it cancels what they started. Raises NoBrokerError and RefusedError.
+    """
 
     def __init__(self, path: Path, timeout_s: float = _TIMEOUT_S) -> None:
         self._path = path
@@ -45,7 +48,7 @@ class Conversation:
                 self._connect(elsewhere(self._path))
         except OSError as error:
             self._close()
-            raise self._nobody(error) from None
+            raise self._unreachable(error) from None
         return self
 
     def _connect(self, path: Path) -> None:
@@ -56,14 +59,13 @@ class Conversation:
         self._close()
 
     def ask(self, request: dict[str, Any]) -> Any:
-        """The result of one request."""
         try:
             self._link.sendall(json.dumps(request).encode() + b"\n")
             answer = self._lines.readline()
         except OSError as error:
-            raise self._nobody(error) from None
+            raise self._unreachable(error) from None
         if not answer.endswith(b"\n"):
-            raise NoBrokerError(f"{self._path}: the broker closed the connection without an answer")
+            raise NoBrokerError(f"{self._path}: the broker closed the connection without a response")
         response = json.loads(answer)
         if not response["ok"]:
             raise RefusedError(response["error"])
@@ -73,7 +75,7 @@ class Conversation:
         self._lines.close()
         self._link.close()
 
-    def _nobody(self, error: OSError) -> NoBrokerError:
+    def _unreachable(self, error: OSError) -> NoBrokerError:
         reason = error.strerror or str(error)
         folder = self._path.parent
         return NoBrokerError(f"no broker is running with {folder} as its data folder ({self._path}: {reason})")

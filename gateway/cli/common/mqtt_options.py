@@ -1,4 +1,4 @@
-"""What the commands that are clients of a broker share: where it is, who they are, and how they end."""
+"""Options and error handling shared by the MQTT client commands."""
 
 import asyncio
 import ssl
@@ -8,9 +8,8 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import complain
-from gateway.cli.security.user import read_password
+from gateway.cli.common.options import UsageError, read_password
+from gateway.cli.common.terminal import print_error
 from gateway.client import Client, LostError, RefusedError
 from gateway.util.hostname import is_host
 
@@ -21,17 +20,19 @@ def _host(text: str) -> str:
     return text
 
 
-HostOption = Annotated[str, typer.Option("--host", "-h", help="The broker.", callback=_host)]
+HostOption = Annotated[str, typer.Option("--host", "-h", help="Broker host name or address.", callback=_host)]
 PortOption = Annotated[int, typer.Option("--port", "-p", min=1, max=65535)]
 UserOption = Annotated[str | None, typer.Option("--user", "-u", help="User name.", show_default=False)]
 TlsOption = Annotated[
     Path | None, typer.Option("--tls-ca", help="Use TLS, and trust the CA in this PEM file.", show_default=False)
 ]
-RetryOption = Annotated[float, typer.Option("--retry", min=0, help="Seconds to try again after a lost connection.")]
+RetryOption = Annotated[
+    float, typer.Option("--retry", min=0, help="Seconds to keep reconnecting after a lost connection.")
+]
 
 
 def password_of(user: str | None, file: Path | None) -> bytes | None:
-    """From where the user's password comes; None without a user. Raises UsageError."""
+    """Read the user's password; return None without a user. Raises UsageError."""
     if user is None:
         if file is not None:
             raise UsageError("--password-file: expected --user too")
@@ -40,7 +41,7 @@ def password_of(user: str | None, file: Path | None) -> bytes | None:
 
 
 def tls_with(ca: Path | None) -> ssl.SSLContext | None:
-    """TLS with that CA, None without one. Raises UsageError."""
+    """Return a TLS context that trusts the CA, or None without one. Raises UsageError."""
     if ca is None:
         return None
     try:
@@ -50,26 +51,26 @@ def tls_with(ca: Path | None) -> ssl.SSLContext | None:
 
 
 def run_client(work: Coroutine[object, object, None]) -> None:
-    """The whole of a command that is a client; Ctrl-C is an end like another (0), a lost broker 3, a refusal 1."""
+    """Run a client command. Exit 0 on Ctrl-C, 3 on a lost connection and 1 on a rejection."""
     try:
         asyncio.run(work)
     except KeyboardInterrupt:
         raise typer.Exit(0) from None
     except LostError as error:
-        complain(str(error))
+        print_error(str(error))
         raise typer.Exit(3) from None
     except RefusedError as error:
-        complain(str(error))
+        print_error(str(error))
         raise typer.Exit(1) from None
 
 
 async def while_open(link: Client, work: Coroutine[object, object, None], retry_s: float) -> None:
-    """Do the work, connecting again whenever the connection is lost. Raises what ends it early."""
+    """Run ``work``, reconnecting whenever the connection is lost. Raises what ends it early."""
 
     async def hold() -> None:
         while True:
             await link.lost.wait()
-            complain(f"{link.lost_reason()}; trying again")
+            print_error(f"{link.lost_reason()}; trying again")
             await link.reopen(retry_s)
 
     tasks = [asyncio.ensure_future(work), asyncio.ensure_future(hold())]

@@ -1,11 +1,11 @@
-"""Telling a running broker that users, roles, rules or bans were changed."""
+"""Notify a running broker of changed users, roles, rules or bans."""
 
 from gateway.cli.common.control import NoBrokerError, ask
 from gateway.settings.table import Settings
 
 
 def tell_broker(settings: Settings) -> None:
-    """The broker of this data folder takes the change over at once. Raises RefusedError when it cannot."""
+    """Reload access control in the broker, if it is running. Raises RefusedError."""
     try:
         ask(settings.control_socket, {"cmd": "reload_users"})
     except NoBrokerError:

@@ -1,5 +1,7 @@
-"""Options that several commands share, and the settings that they lead to."""
+"""Options shared by several commands."""
 
+import os
+import sys
 from pathlib import Path
 from typing import Annotated
 
@@ -16,21 +18,40 @@ DataDirOption = Annotated[
     str | None, typer.Option("--data-dir", help="Folder of the database and the control socket.", show_default=False)
 ]
 ListenOption = Annotated[
-    list[str] | None, typer.Option("--listen", metavar="HOST:PORT", help="Listen here instead; may be repeated.")
+    list[str] | None,
+    typer.Option("--listen", metavar="HOST:PORT", help="Override the listen address; may be repeated."),
+]
+PasswordFileOption = Annotated[
+    Path | None, typer.Option("--password-file", help="Read the password from the first line of this file; - = stdin.")
 ]
 SetOption = Annotated[
     list[str] | None,
     typer.Option(
         "--set",
         metavar="KEY=VALUE",
-        help="Change one setting; may be repeated.",
+        help="Override a setting; may be repeated.",
         autocompletion=completion.assignments,
     ),
 ]
 
 
 class UsageError(Exception):
-    """One line: which argument, which value, what is allowed."""
+    """An invalid argument. The message names it, its value and the allowed values."""
+
+
+def read_password(file: Path | None, prompt: str) -> bytes | None:
+    """Read a password from the file, FOREBAY_PASSWORD or the terminal, in that order; None if unavailable."""
+    if file is not None:
+        try:
+            data = sys.stdin.buffer.readline() if str(file) == "-" else file.read_bytes()
+        except OSError as error:
+            raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
+        return data.split(b"\n", 1)[0].rstrip(b"\r")
+    if "FOREBAY_PASSWORD" in os.environ:
+        return os.environb[b"FOREBAY_PASSWORD"]
+    if prompt and sys.stdin.isatty():
+        return str(typer.prompt(prompt, hide_input=True, err=True)).encode()
+    return None
 
 
 def settings_from(
@@ -40,7 +61,7 @@ def settings_from(
     sets: list[str] | None = None,
     tell: bool = True,
 ) -> Settings:
-    """The settings that the options ask for. Raises SettingsError."""
+    """Load the settings selected by the options. Raises SettingsError."""
     options: list[tuple[str, object]] = []
     if listen:
         options.append(("listen", listen))

@@ -1,4 +1,4 @@
-"""The asking side of the control over HTTPS: ``forebay --url https://HOST:PORT --token-file FILE ...``."""
+"""HTTPS client of the control API: ``forebay --url https://HOST:PORT --token-file FILE ...``."""
 
 import json
 import urllib.parse
@@ -25,10 +25,10 @@ _TIMEOUT_S: Final = 10.0
 
 
 class Broker(Protocol):
-    """Whom a command asks."""
+    """The target of control requests."""
 
     def ask(self, request: dict[str, Any]) -> Any:
-        """The result of one request. Raises NoBrokerError or RefusedError."""
+        """Send one request and return its result. Raises NoBrokerError or RefusedError."""
 
 
 @final
@@ -44,16 +44,15 @@ class Local:
 
 @final
 class Remote:
-    """The gateway at an address; each question is a connection of its own."""
+    """A remote gateway. Each request opens a new connection."""
 
     def __init__(self, url: str, token_file: Path | None, ca: Path | None) -> None:
-        """``ca``: only certificates that it signed are taken; None: those of whom the system trusts.
-
-        Raises UsageError.
-        """
+        """Verify the gateway against ``ca``, or the system CAs if it is None. Raises UsageError."""
         self._host, self._port = _address(url)
         if token_file is None:
-            raise UsageError("--url: expected --token-file FILE as well; forebay token add makes a token over there")
+            raise UsageError(
+                "--url: expected --token-file FILE as well; run forebay token add on the gateway to create a token"
+            )
         self._token = _token(token_file)
         try:
             self._tls = client_context(ca, None, None)
@@ -74,10 +73,10 @@ class Remote:
             raise NoBrokerError(f"{where}: {_why(error)}") from None
         finally:
             link.close()
-        told = _told(body)
-        if answer.status == 200 and "result" in told:
-            return told["result"]
-        why = f"{where}: {told.get('error') or f'no gateway of ours: it answered {answer.status}'}"
+        parsed = _parse_body(body)
+        if answer.status == 200 and "result" in parsed:
+            return parsed["result"]
+        why = f"{where}: {parsed.get('error') or f'not a Forebay gateway: HTTP status {answer.status}'}"
         raise NoBrokerError(why) if answer.status == 503 else RefusedError(why)
 
 
@@ -85,18 +84,17 @@ _chosen: ContextVar[Remote | None] = ContextVar("remote", default=None)
 
 
 def choose(remote: Remote | None) -> None:
-    """For the command that follows."""
+    """Set the target of the current command."""
     _chosen.set(remote)
 
 
 def broker_at(config: Path | None, data_dir: str | None) -> Broker:
-    """The broker that ``--url`` names, else that of the data folder. Raises SettingsError."""
+    """Return the broker named by ``--url``, or the local one. Raises SettingsError."""
     remote = _chosen.get()
     return remote if remote is not None else Local(settings_from(config, data_dir).control_socket)
 
 
 def is_remote() -> bool:
-    """``--url`` was given."""
     return _chosen.get() is not None
 
 
@@ -104,7 +102,7 @@ def check_command(words: Sequence[str]) -> None:
     """Raises UsageError for a command that works on this machine only."""
     shown = " ".join(words)
     if shown not in COMMANDS:
-        raise UsageError(f"--url: forebay {shown} is for the machine itself; over HTTPS go {', '.join(COMMANDS)}")
+        raise UsageError(f"--url: forebay {shown} only works locally; remote commands: {', '.join(COMMANDS)}")
 
 
 def _address(url: str) -> tuple[str, int]:
@@ -134,13 +132,13 @@ def _token(file: Path) -> str:
     except OSError as error:
         raise UsageError(f"--token-file {file}: cannot be read: {error.strerror}") from None
     if mode & 0o077:
-        raise UsageError(f"--token-file {file}: others can read it too: expected mode 600 (chmod 600 {file})")
+        raise UsageError(f"--token-file {file}: readable by other users: expected mode 600 (chmod 600 {file})")
     if not text or not text.isascii() or not text.decode().isprintable():
         raise UsageError(f"--token-file {file}: expected a token on its first line, as forebay token add prints it")
     return text.decode()
 
 
-def _told(body: bytes) -> dict[str, Any]:
+def _parse_body(body: bytes) -> dict[str, Any]:
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):
@@ -149,5 +147,5 @@ def _told(body: bytes) -> dict[str, Any]:
 
 
 def _why(error: Exception) -> str:
-    """A certificate's fault in words, else what the system says."""
-    return str(getattr(error, "verify_message", "") or getattr(error, "strerror", "") or error or "no answer")
+    """Describe a certificate or system error."""
+    return str(getattr(error, "verify_message", "") or getattr(error, "strerror", "") or error or "no response")

@@ -1,4 +1,4 @@
-"""What a terminal gets to see: values that others made, questions, complaints, and how far something is."""
+"""Terminal output: escaping, prompts, errors and progress bars."""
 
 import json
 import re
@@ -20,7 +20,7 @@ _PIPE_COLUMNS = 1000
 
 
 def stdout() -> Console:
-    """For tables. In a pipe or a file a row is one line: grep finds no name that is folded."""
+    """Return a console for tables. Rows are not wrapped in a pipe or file, so that grep works."""
     return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
 
 
@@ -33,7 +33,7 @@ def metric_value(metric: dict[str, Any]) -> str:
 
 
 def time_of(ms: int | None) -> str:
-    """UTC, or the number where the calendar ends."""
+    """Format a timestamp in UTC, or as a number if it is out of range."""
     if ms is None:
         return "no time"
     try:
@@ -43,7 +43,7 @@ def time_of(ms: int | None) -> str:
 
 
 def shown(text: str) -> str:
-    """Without anything that a terminal would act on."""
+    """Escape terminal control characters."""
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
 
 
@@ -53,15 +53,15 @@ def json_text(value: object, indent: int | None = None) -> str:
     return _NOT_ASCII.sub(lambda found: found[0] if found[0].isprintable() else json.dumps(found[0])[1:-1], text)
 
 
-def complain(line: str) -> None:
-    """On stderr, where it stays one line whatever is in it."""
+def print_error(line: str) -> None:
+    """Print one escaped line on stderr."""
     typer.echo(f"forebay: {shown(line)}", err=True)
 
 
 def answer(question: str, instead: str) -> str:
-    """What is typed, or comes through a pipe; ``instead``: the option that makes the question needless.
+    """Prompt on stderr and read a line. ``instead`` names the option that skips the prompt.
 
-    Stdout is for the result. Raises typer.Abort after Ctrl-C, UsageError when nobody answers.
+    Raises typer.Abort on Ctrl-C and UsageError if there is no input.
     """
     is_seen = sys.stdin is not None and sys.stdin.isatty()
     if is_seen:
@@ -76,18 +76,18 @@ def answer(question: str, instead: str) -> str:
         return line.strip()
     if is_seen:
         raise EOFError  # Ctrl-D: stopped, like Ctrl-C
-    raise UsageError(f"nobody is there to be asked: expected {instead}")
+    raise UsageError(f"cannot ask for confirmation without input: expected {instead}")
 
 
 def confirm(question: str) -> None:
-    """Go on after a yes. Raises typer.Abort after anything else, UsageError when nobody answers."""
+    """Ask for confirmation. Raises typer.Abort unless the answer is yes, and UsageError if there is no input."""
     if answer(f"{question} [y/N]", "--yes").lower() not in ("y", "yes"):
         raise typer.Abort
 
 
 @contextmanager
 def bar(title: str, wanted: bool = True) -> Iterator[Callable[[float, str], None]]:
-    """A progress bar on stderr where that is a terminal; it is told per cent and a note."""
+    """Show a progress bar if stderr is a terminal. Yields a callback that takes a percentage and a note."""
     console = Console(stderr=True)
     hidden = not (wanted and console.is_terminal)
     with Progress(

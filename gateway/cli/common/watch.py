@@ -1,4 +1,4 @@
-"""``--watch``: the same answer again and again, until Ctrl-C."""
+"""``--watch``: refresh a result until Ctrl-C."""
 
 import time
 from collections.abc import Callable
@@ -11,12 +11,12 @@ from rich.live import Live
 from gateway.cli.common.terminal import json_text, stdout
 
 WatchOption = Annotated[
-    float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Again every so many seconds; 0 = once.")
+    float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Refresh interval; 0 = print once.")
 ]
 
 
 def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json: bool, every_s: float) -> None:
-    """Print what ``ask`` gives, drawn or as JSON; with ``every_s`` over and over, as JSON one line each time."""
+    """Print the result of ``ask``, repeating every ``every_s`` seconds if set. Repeated JSON is one line each."""
     console = stdout()
     if not every_s:
         answer = ask()

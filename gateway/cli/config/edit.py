@@ -18,7 +18,7 @@ from gateway.settings.file import changed_lines, check, history, planned, read, 
 from gateway.settings.table import TABLE, Settings, as_toml
 from gateway.system.clock import read_clocks
 
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only say what would change.")]
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
 
 
 def get(
@@ -41,7 +41,6 @@ def get(
 
 
 def from_toml(value: str) -> Any:
-    """What a value of TOML is."""
     return tomllib.loads(f"value = {value}")["value"]
 
 
@@ -54,9 +53,9 @@ def set_(
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Change settings in the file and, where they can be, in the gateway that runs.
+    """Change settings in the file and apply them to the running gateway where possible.
 
-    Nothing is written unless all settings are sound together; comments stay.
+    Nothing is written unless the whole configuration is valid. Comments are preserved.
     """
     changes = dict[str, object]()
     for text in assignments:
@@ -74,7 +73,7 @@ def unset(
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Take settings out of the file, so that their defaults count."""
+    """Reset settings to their defaults by removing them from the file."""
     for name in names:
         _known(name)
     _change(config, dict.fromkeys(names), dry_run, as_json)
@@ -95,22 +94,22 @@ def diff(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
 
 
 def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> None:
-    """List what stood in the settings file before, the newest last."""
+    """List earlier versions of the settings file, newest last."""
     names = [path.stem for path in history(_file(config))]
-    typer.echo(json.dumps(names) if as_json else "\n".join(names) or "nothing was changed yet")
+    typer.echo(json.dumps(names) if as_json else "\n".join(names) or "no earlier versions")
 
 
 def rollback(
-    to: Annotated[str, typer.Argument(metavar="[NAME]", help="Of the history; else the newest.")] = "",
+    to: Annotated[str, typer.Argument(metavar="[NAME]", help="Version from config history (default: newest).")] = "",
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Give the settings file the text that it had before; what it has now joins the history."""
+    """Restore an earlier version of the settings file. The current version is added to the history."""
     path = _file(config)
     kept = {found.stem: found for found in history(path)}
     if not kept:
-        raise UsageError(f"{path}: nothing was changed yet, so there is nothing to go back to")
+        raise UsageError(f"{path}: no earlier version to roll back to")
     name = to or list(kept)[-1]
     if name not in kept:
         raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
@@ -118,10 +117,10 @@ def rollback(
 
 
 def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_json: bool) -> None:
-    """In the settings file of this machine, or of the one that --url names."""
+    """Edit the local settings file, or the remote one with --url."""
     if is_remote():
-        told = broker_at(config, None).ask({"cmd": "config", "set": changes, "dry_run": dry_run})
-        _report(told, dry_run, as_json)
+        result = broker_at(config, None).ask({"cmd": "config", "set": changes, "dry_run": dry_run})
+        _report(result, dry_run, as_json)
     else:
         path = _file(config)
         _write(path, planned(path, changes), dry_run, as_json)
@@ -130,17 +129,17 @@ def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_j
 def _write(path: Path, text: str, dry_run: bool, as_json: bool) -> None:
     before = read(path)
     settings = check(path, text) if dry_run else write(path, text, stamp())
-    told: dict[str, Any] = {"file": str(path), "diff": changed_lines(before, text, path), "later": [], "fault": ""}
-    _report(told if dry_run else told | _taken_over(settings), dry_run, as_json)
+    result: dict[str, Any] = {"file": str(path), "diff": changed_lines(before, text, path), "later": [], "fault": ""}
+    _report(result if dry_run else result | _apply(settings), dry_run, as_json)
 
 
 def tell(path: Path, settings: Settings, err: bool = False) -> None:
-    """From when on it counts."""
-    _in_force({"file": str(path), **_taken_over(settings)}, err)
+    """Apply saved settings and report when they take effect."""
+    _print_outcome({"file": str(path), **_apply(settings)}, err)
 
 
-def _taken_over(settings: Settings) -> dict[str, Any]:
-    """By the gateway that runs: all but what waits for a restart, or nothing for a fault."""
+def _apply(settings: Settings) -> dict[str, Any]:
+    """Reload the running gateway. Return the keys that need a restart, or the error."""
     try:
         return {"running": True, "later": ask(settings.control_socket, {"cmd": "reload"}), "fault": ""}
     except NoBrokerError:
@@ -149,25 +148,26 @@ def _taken_over(settings: Settings) -> dict[str, Any]:
         return {"running": True, "later": [], "fault": str(error)}
 
 
-def _report(told: dict[str, Any], dry_run: bool, as_json: bool) -> None:
+def _report(result: dict[str, Any], dry_run: bool, as_json: bool) -> None:
     if as_json:
-        typer.echo(json.dumps(told, indent=2, ensure_ascii=False))
-        raise typer.Exit(1 if told["fault"] else 0)
-    for line in told["diff"]:
+        typer.echo(json.dumps(result, indent=2, ensure_ascii=False))
+        raise typer.Exit(1 if result["fault"] else 0)
+    for line in result["diff"]:
         typer.echo(line)
     if not dry_run:
-        _in_force(told)
+        _print_outcome(result)
 
 
-def _in_force(told: dict[str, Any], err: bool = False) -> None:
-    if told["fault"]:
-        typer.echo(f"{told['file']}: written, but the running gateway refused it: {told['fault']}", err=err)
+def _print_outcome(result: dict[str, Any], err: bool = False) -> None:
+    if result["fault"]:
+        typer.echo(f"{result['file']}: saved, but the running gateway refused it: {result['fault']}", err=err)
         raise typer.Exit(1)
-    if told.get("running", True):
-        restart = "".join(f"; {name}: restart needed" for name in told["later"])
-        typer.echo(f"{told['file']}: written and in force{restart}", err=err)
+    if result.get("running", True):
+        later = ", ".join(result["later"])
+        outcome = f"saved. Restart to apply {later}; other changes are active." if later else "saved and applied"
+        typer.echo(f"{result['file']}: {outcome}", err=err)
     else:
-        typer.echo(f"{told['file']}: written; no gateway runs", err=err)
+        typer.echo(f"{result['file']}: saved; the gateway is not running", err=err)
 
 
 def _file(config: Path | None) -> Path:
@@ -179,7 +179,7 @@ def _file(config: Path | None) -> Path:
 def _known(name: str) -> Any:
     if name not in TABLE:
         near = difflib.get_close_matches(name, TABLE, 1, 0.5)
-        raise UsageError(f"{name} is no setting" + (f"; did you mean {near[0]}?" if near else ""))
+        raise UsageError(f"{name} is not a setting" + (f"; did you mean {near[0]}?" if near else ""))
     return TABLE[name]
 
 

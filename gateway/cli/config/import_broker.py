@@ -1,4 +1,4 @@
-"""``forebay config import``: settings of another broker as settings of Forebay."""
+"""``forebay config import``: convert another broker's configuration."""
 
 import enum
 from pathlib import Path
@@ -13,26 +13,27 @@ from gateway.imports.table import ImportFileError
 
 
 class Broker(enum.StrEnum):
-    """Whose settings can be imported."""
-
     TBMQ = "tbmq"
     EMQX = "emqx"
     MOSQUITTO = "mosquitto"
 
 
 def import_settings(
-    broker: Annotated[Broker, typer.Argument(help="Whose settings the file holds.")],
+    broker: Annotated[Broker, typer.Argument(help="Broker to import from.")],
     file: Annotated[Path, typer.Argument(help="TBMQ: variables, yml or compose. EMQX: HOCON. mosquitto: its conf.")],
     out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="Write there instead of to the screen.", show_default=False)
+        Path | None, typer.Option("--out", "-o", help="Output file (default: stdout).", show_default=False)
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Write over a file that is there.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
 ) -> None:
-    """Turn settings of another broker into ours; what does not carry over is said on stderr, a line for each key."""
+    """Convert another broker's configuration. Keys that cannot be converted are reported on stderr."""
     imported = _read(broker, file)
     for remark in imported.remarks:
         typer.echo(f"forebay: {file}: {remark}", err=True)
-    lines = [f"# Imported from {broker.value}, only what differs from the defaults.", *imported.toml()]
+    lines = [
+        f"# Imported from {broker.value}. Only settings that differ from the defaults are listed.",
+        *imported.toml(),
+    ]
     text = "".join(line + "\n" for line in lines)
     if out is None:
         typer.echo(text, nl=False)
@@ -41,7 +42,7 @@ def import_settings(
         with out.open("w" if force else "x", encoding="utf-8") as target:
             target.write(text)
     except FileExistsError:
-        typer.echo(f"forebay: {out}: is there already; --force writes over it", err=True)
+        typer.echo(f"forebay: {out}: already exists; use --force to overwrite", err=True)
         raise typer.Exit(1) from None
     except OSError as error:
         typer.echo(f"forebay: {out}: cannot be written: {error.strerror}", err=True)
@@ -50,7 +51,7 @@ def import_settings(
 
 
 def _read(broker: Broker, file: Path) -> Imported:
-    """The file's settings as ours. Raises UsageError."""
+    """Read and convert the file. Raises UsageError."""
     try:
         text = file.read_bytes().decode("utf-8-sig")
     except OSError as error:

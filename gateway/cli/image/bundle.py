@@ -1,4 +1,4 @@
-"""``forebay image bundle``: the update that belongs to an image."""
+"""``forebay image bundle``: create an update bundle."""
 
 from pathlib import Path
 from typing import Annotated
@@ -14,24 +14,28 @@ from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 
 
 def bundle_command(
-    board: Annotated[str, typer.Option("--board", help="What it is for: a folder of images.", show_default=False)],
-    out: Annotated[Path, typer.Option("--out", help="Where forebay image build left its result.")] = Path(
+    board: Annotated[
+        str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
+    ],
+    out: Annotated[Path, typer.Option("--out", help="Output folder of forebay image build.")] = Path(
         "/var/tmp/forebay-image"
     ),
     signing: Annotated[
         Path | None, typer.Option("--signing", help="Folder with the keys that the image was built with.")
     ] = None,
-    tree: Annotated[Path, typer.Option("--tree", help="The sources, with their folder images.")] = Path("."),
+    tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
     as_json: JsonOption = False,
 ) -> None:
-    """Pack what an image was built from into a signed update, with the index for a web server beside it."""
+    """Create a signed update bundle from an image build, with an index for a web server."""
     from gateway.image.bundling import make_bundle
     from gateway.image.plan import BuildError, boards, read_plan
     from gateway.image.signing import open_signing
 
     known = boards(tree / "images")
     if board not in known:
-        raise UsageError(f"--board {board}: expected one of {', '.join(known) or 'those in images, none in --tree'}")
+        raise UsageError(
+            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
+        )
     try:
         plan, keys = read_plan(tree / "images", board), open_signing(signing or out / "signing")
         version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])

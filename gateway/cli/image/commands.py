@@ -1,4 +1,4 @@
-"""``forebay image build`` and ``verify``: what the appliance boots from."""
+"""``forebay image build`` and ``verify``."""
 
 import json
 import sys
@@ -11,25 +11,28 @@ from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import UsageError
 from gateway.cli.status import JsonOption, say
 
-app = typer.Typer(
-    help="Images of the appliance: built, verified, and flashed onto a card or disk.", no_args_is_help=True
-)
+app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
 
 OUT = Path("/var/tmp/forebay-image")
 
 
 @app.command()
 def build(
-    board: Annotated[str, typer.Option("--board", help="What it is for: a folder of images.", show_default=False)],
-    packages: Annotated[
-        list[Path], typer.Option("--deb", help="Forebay's own package; may be repeated.", show_default=False)
+    board: Annotated[
+        str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
     ],
-    out: Annotated[Path, typer.Option("--out", help="Where the result goes, in a folder for the board.")] = OUT,
+    packages: Annotated[
+        list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.", show_default=False)
+    ],
+    out: Annotated[Path, typer.Option("--out", help="Output folder; each board gets a subfolder.")] = OUT,
     signing: Annotated[
-        Path | None, typer.Option("--signing", help="Folder with the keys, made when missing; signing in --out.")
+        Path | None,
+        typer.Option("--signing", help="Folder of signing keys, created if missing (default: OUT/signing)."),
     ] = None,
-    tree: Annotated[Path, typer.Option("--tree", help="The sources, with their folder images.")] = Path("."),
-    apt: Annotated[Path, typer.Option("--apt", help="Whose sources the Debian packages come from.")] = Path("/etc/apt"),
+    tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
+    apt: Annotated[Path, typer.Option("--apt", help="APT configuration to take package sources from.")] = Path(
+        "/etc/apt"
+    ),
     as_json: JsonOption = False,
 ) -> None:
     """Build an image, with its block map, bill of materials and signature beside it. Needs root."""
@@ -41,7 +44,7 @@ def build(
     known = boards(tree / "images")
     if board not in known:
         raise UsageError(
-            f"--board {board}: expected one of {', '.join(known) or 'those in images, which --tree has not'}"
+            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
         )
     for package in packages:
         if not package.is_file():
@@ -64,11 +67,11 @@ def build(
 
 @app.command()
 def verify(
-    image: Annotated[Path, typer.Argument(help="The .img or .img.zst, with the files that were built beside it.")],
-    authority: Annotated[Path, typer.Option("--ca", help="The certificate of who may sign images.")],
+    image: Annotated[Path, typer.Argument(help="The .img or .img.zst file, next to the other build outputs.")],
+    authority: Annotated[Path, typer.Option("--ca", help="CA certificate used to verify the signature.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Say whether an image is what was signed, to the byte."""
+    """Verify an image's signature and contents."""
     from gateway.image.manifest import verify as verify_image
     from gateway.image.plan import BuildError
 
@@ -79,4 +82,4 @@ def verify(
     if as_json:
         typer.echo(json.dumps(found, indent=2))
         return
-    typer.echo(f"{image}: as it was signed: Forebay {found['version']} for {found['board']}")
+    typer.echo(f"{image}: signature valid: Forebay {found['version']} for {found['board']}")

@@ -1,4 +1,4 @@
-"""``forebay image flash``: an image onto a card, a stick, a disk, or into a file."""
+"""``forebay image flash``: write an image to a disk or file."""
 
 import dataclasses
 import json
@@ -35,16 +35,19 @@ def flash_command(
         Path | None, typer.Argument(metavar="DEVICE", help="A whole disk, or a file.", show_default=False)
     ] = None,
     force: Annotated[
-        str, typer.Option("--force", metavar="NAME", help="Its name: overwrite it though it is fixed or mounted.")
+        str,
+        typer.Option(
+            "--force", metavar="NAME", help="Overwrite the disk with this name even if it is fixed or mounted."
+        ),
     ] = "",
     bmap: Annotated[
-        Path | None, typer.Option("--bmap", help="Its block map, else the one beside it.", show_default=False)
+        Path | None, typer.Option("--bmap", help="Block map (default: the one next to the image).", show_default=False)
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Write an image to a disk, read it back and compare.
+    """Write an image to a disk and verify it.
 
-    Asks for the disk's name first, and never takes the disk that this system runs from.
+    Asks you to type the disk's name first. Never writes to the running system's disk.
     """
     if target is None:
         raise UsageError(f"DEVICE: expected {_choice()}")
@@ -56,7 +59,7 @@ def flash_command(
         typer.echo(f"forebay: {error}", err=True)
         raise typer.Exit(1) from None
     except KeyboardInterrupt:
-        typer.echo(f"forebay: stopped; what is on {target} now cannot be used, flash it again", err=True)
+        typer.echo(f"forebay: stopped; {target} is incomplete, flash it again", err=True)
         raise typer.Exit(1) from None
     if as_json:
         of_disk = {"model": disk.model, "serial": disk.serial, "bytes": disk.bytes} if disk is not None else None
@@ -64,9 +67,9 @@ def flash_command(
         typer.echo(json.dumps(told))
     else:
         left_out = done.image_bytes - done.written_bytes
-        note = f", {shown_size(left_out)} need not be written" if left_out else ""
+        note = f", {shown_size(left_out)} skipped" if left_out else ""
         written = f"{shown_size(done.written_bytes)} written in {span(done.write_s * 1000)}"
-        typer.echo(f"{target}: {written} and read back as written{note}")
+        typer.echo(f"{target}: {written} and verified{note}")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:
@@ -82,13 +85,13 @@ def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Di
             raise DiskError(f"{target}: the image itself, expected another file or a disk")
         else:
             if target.exists() and force != target.name:
-                _ask(target, target.name, f"{target} is there already, {shown_size(target.stat().st_size)}")
+                _ask(target, target.name, f"{target} already exists, {shown_size(target.stat().st_size)}")
             require_room(target, blocks.mapped_bytes if blocks is not None else image_bytes or 0)
-        return disk, _with_a_bar(source, blocks, disk.path if disk is not None else target, disk is not None)
+        return disk, _flash_with_progress(source, blocks, disk.path if disk is not None else target, disk is not None)
 
 
 def _allowed(image: Path, target: Path, image_bytes: int | None, force: str) -> Disk:
-    """The disk, once its owner has said that it is the one. Raises DiskError."""
+    """Check the disk, ask for confirmation and unmount it. Raises DiskError."""
     disk = facts(target)
     if force and force != disk.name:
         raise UsageError(f"--force {force}: expected {disk.name}, the name of {target}")
@@ -102,13 +105,13 @@ def _allowed(image: Path, target: Path, image_bytes: int | None, force: str) -> 
 
 
 def _ask(target: Path, name: str, what: str) -> None:
-    typer.echo(f"{what}\nAll that is on it will be lost.", err=True)
+    typer.echo(f"{what}\nAll data on it will be lost.", err=True)
     typed = answer(f"Type its name ({name}) to overwrite it:", f"--force {name}")
     if typed != name:
         raise DiskError(f'{target}: nothing was written, since "{typed}" was typed and not {name}')
 
 
-def _with_a_bar(source: Unpacked, blocks: Bmap | None, target: Path, is_disk: bool) -> Flashed:
+def _flash_with_progress(source: Unpacked, blocks: Bmap | None, target: Path, is_disk: bool) -> Flashed:
     with Progress(
         TextColumn("{task.description:8}"), BarColumn(), DownloadColumn(binary_units=True), TransferSpeedColumn(),
         TimeRemainingColumn(), console=Console(stderr=True),
@@ -125,11 +128,11 @@ def _with_a_bar(source: Unpacked, blocks: Bmap | None, target: Path, is_disk: bo
 
 
 def _choice() -> str:
-    """The disks that can be had without force."""
+    """Describe the disks that can be written without --force."""
     try:
         found = candidates(ask_lsblk(), kernel_command_line())
     except DiskError as error:
         return f"a whole disk or a file ({error})"
     if not found:
-        return "a whole disk or a file; there is no removable disk here now"
+        return "a whole disk or a file; no removable disk was found"
     return "a whole disk or a file: " + "; ".join(f"{disk.path} ({disk.shown()})" for disk in found)

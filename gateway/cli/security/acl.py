@@ -1,4 +1,4 @@
-"""``forebay acl``: who may publish and subscribe where."""
+"""``forebay acl``: publish and subscribe permissions."""
 
 import json
 from typing import Annotated
@@ -18,12 +18,12 @@ from gateway.settings.rule_kinds import ACCESS, AclRules
 from gateway.settings.table import Settings
 
 app = typer.Typer(
-    help="Rules of who may publish and subscribe where. A running broker takes changes over at once.",
+    help="Manage publish and subscribe permissions. Changes apply immediately.",
     no_args_is_help=True,
 )
 
-UserOption = Annotated[str, typer.Option("--user", help="Only this user; * and ? stand for others.")]
-ClientOption = Annotated[str, typer.Option("--client-id", help="Only this client id; * and ? stand for others.")]
+UserOption = Annotated[str, typer.Option("--user", help="Only this user. Supports * and ? wildcards.")]
+ClientOption = Annotated[str, typer.Option("--client-id", help="Only this client id. Supports * and ? wildcards.")]
 RoleOption = Annotated[str, typer.Option("--role", help="Only users with this role.")]
 _KIND = AclRules()
 
@@ -54,13 +54,13 @@ def deny(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Deny ACCESS (read, write, readwrite) to TOPIC, whatever else allows it."""
+    """Deny ACCESS (read, write, readwrite) to TOPIC. Deny rules override allow rules."""
     _add(settings_from(config, data_dir), _rule("deny", access, topic, user, client_id, role), as_json)
 
 
 @app.command("list")
 def list_rules(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List the rules: those of the settings file, those made here with their numbers, and those of the roles."""
+    """List the ACL rules from the settings file, from this command (numbered) and from roles."""
     settings = settings_from(config, data_dir)
     rows = _rows(settings, Access(settings.access_file))
     if as_json:
@@ -95,13 +95,13 @@ def remove(
 def check(
     access: str,
     topic: str,
-    user: Annotated[str, typer.Option("--user", help="The user; none = without a name.")] = "",
+    user: Annotated[str, typer.Option("--user", help="User name (default: anonymous).")] = "",
     client_id: Annotated[str, typer.Option("--client-id", help="The client id.")] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Say whether a client may read or write TOPIC (to read: a filter), and by which rule: exit code 0, or 1."""
+    """Check whether a client may read a filter or write a topic, and show the deciding rule. Exit code 1 if denied."""
     settings = settings_from(config, data_dir)
     if access not in ("read", "write"):
         raise UsageError(f"{access}: expected read or write")
@@ -118,7 +118,7 @@ def check(
     if user in file.removed and user not in Passwords(settings.passwords).names():
         may, why = False, "the user was removed"
     elif rights is None:
-        may, why = True, "no rule holds for this client"
+        may, why = True, "no rule applies to this client"
     else:
         may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
         why = _why(rules, user, client_id, ACCESS[access], plain, share != "", may)
@@ -156,7 +156,7 @@ def _rows(settings: Settings, access: Access) -> list[dict[str, object]]:
 
 
 def _why(rules: list[Rule], user: str, client_id: str, access: int, topic: str, shared: bool, may: bool) -> str:
-    """The rule that decides."""
+    """Describe the deciding rule."""
     for rule in rules:
         if rule.allow == may and rule.access & access and filters_of(rule, user, client_id):
             all_else = [] if may else [Rule(True, READ | WRITE, topic)]

@@ -1,4 +1,4 @@
-"""``forebay cert``: a certificate authority of the plant's own."""
+"""``forebay cert``: a private certificate authority."""
 
 import json
 from datetime import UTC, datetime
@@ -15,14 +15,12 @@ from gateway.cli.status import JsonOption, say
 from gateway.system.clock import read_clocks
 
 app = typer.Typer(
-    help="A private certificate authority: issue, renew and revoke certificates of devices and of the gateway.",
+    help="Manage a private certificate authority (CA) and its TLS certificates.",
     no_args_is_help=True,
 )
 
-FolderOption = Annotated[
-    Path | None, typer.Option("--dir", help="Folder of the authority; ca in the data folder when not given.")
-]
-DaysOption = Annotated[int, typer.Option("--days", min=1, max=36525, help="How long it is valid.")]
+FolderOption = Annotated[Path | None, typer.Option("--dir", help="CA folder (default: ca in the data folder).")]
+DaysOption = Annotated[int, typer.Option("--days", min=1, max=36525, help="Validity in days.")]
 
 
 def _authority(folder: Path | None, config: Path | None, data_dir: str | None) -> Authority:
@@ -31,14 +29,14 @@ def _authority(folder: Path | None, config: Path | None, data_dir: str | None) -
 
 @app.command()
 def init(
-    name: Annotated[str, typer.Option("--name", help="What the authority is called.")] = "Forebay plant authority",
+    name: Annotated[str, typer.Option("--name", help="Common name of the CA.")] = "Forebay plant authority",
     days: DaysOption = AUTHORITY_DAYS,
     folder: FolderOption = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Make the authority: its key, its certificate and an empty revocation list."""
+    """Create the CA's key, certificate and an empty revocation list."""
     authority = _authority(folder, config, data_dir)
     authority.create(name, days)
     lines = f'tls.client_ca = "{authority.certificate}"\ntls.crl = "{authority.revocations}"'
@@ -48,9 +46,9 @@ def init(
 @app.command()
 def issue(
     name: str,
-    server: Annotated[bool, typer.Option("--server", help="For the gateway itself, not for a client.")] = False,
+    server: Annotated[bool, typer.Option("--server", help="Issue a server certificate for the gateway.")] = False,
     hosts: Annotated[
-        list[str] | None, typer.Option("--host", help="Host name or address that it is for; may be repeated.")
+        list[str] | None, typer.Option("--host", help="Host name or address to include; may be repeated.")
     ] = None,
     days: DaysOption = DAYS,
     folder: FolderOption = None,
@@ -58,9 +56,9 @@ def issue(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Issue a certificate; NAME is the user that a client comes in as."""
+    """Issue a certificate. A client that presents it authenticates as the user NAME."""
     files = _authority(folder, config, data_dir).issue(name, server=server, hosts=hosts or (), days=days)
-    _told(files, server, as_json)
+    _print_files(files, server, as_json)
 
 
 @app.command()
@@ -72,10 +70,10 @@ def renew(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Issue the certificate of NAME anew, with a new key; the one before stays valid until its end."""
+    """Reissue NAME's certificate with a new key. The old one stays valid until it expires."""
     authority = _authority(folder, config, data_dir)
     files = authority.renew(name, days)
-    _told(files, authority.issued()[-1].server, as_json)
+    _print_files(files, authority.issued()[-1].server, as_json)
 
 
 @app.command()
@@ -86,7 +84,7 @@ def revoke(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Revoke the valid certificates of NAME; who is connected with one stays (forebay user ban closes it)."""
+    """Revoke NAME's valid certificates. Existing connections stay open; use forebay user ban to close them."""
     count = _authority(folder, config, data_dir).revoke(name)
     say(as_json, f"{name}: {count} certificate{'' if count == 1 else 's'} revoked", name=name, revoked=count)
 
@@ -98,7 +96,7 @@ def list_certificates(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """List what was issued, and until when it is valid."""
+    """List issued certificates and their expiry dates."""
     rows = _authority(folder, config, data_dir).issued()
     if as_json:
         typer.echo(json.dumps([one._asdict() for one in rows], indent=2))
@@ -121,7 +119,7 @@ def _day(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
 
 
-def _told(files: tuple[Path, Path], server: bool, as_json: bool) -> None:
+def _print_files(files: tuple[Path, Path], server: bool, as_json: bool) -> None:
     certificate, key = files
     rows = f'tls.cert = "{certificate}"\ntls.key = "{key}"'
     say(as_json, rows if server else f"certificate {certificate}, key {key}", certificate=certificate, key=key)

@@ -1,4 +1,4 @@
-"""``forebay token``: who may ask this gateway from another machine, over HTTPS."""
+"""``forebay token``: API tokens for remote commands."""
 
 import json
 from typing import Annotated
@@ -11,11 +11,11 @@ from gateway.cli.status import JsonOption, say
 from gateway.settings.table import Settings
 
 app = typer.Typer(
-    help="Tokens for commands of other machines: forebay --url https://HOST:PORT --token-file FILE ...",
+    help="Manage API tokens for remote commands (forebay --url).",
     no_args_is_help=True,
 )
 
-NameArgument = Annotated[str, typer.Argument(help="Whose it is, for people.", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(help="Token name.", show_default=False)]
 
 
 def _tokens(settings: Settings) -> Tokens:
@@ -33,17 +33,17 @@ def add(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Make a token and print it, this once: only a hash of it is kept. A running gateway knows it at once."""
+    """Create a token, valid immediately. It is shown only once: the gateway stores only its hash."""
     settings = settings_from(config, data_dir)
     token = _tokens(settings).make(name, role)
     say(as_json, token, name=name, role=role, token=token)
     if not settings.http_listen_tls:
-        typer.echo("forebay: no HTTPS listener takes it yet: expected http.listen_tls in the settings", err=True)
+        typer.echo("forebay: no HTTPS listener is configured: set http.listen_tls to use this token", err=True)
 
 
 @app.command("list")
 def list_tokens(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List whose tokens there are, and what they may do."""
+    """List token names and roles."""
     holders = _tokens(settings_from(config, data_dir)).holders()
     if as_json:
         typer.echo(json.dumps([holder._asdict() for holder in holders], indent=2, ensure_ascii=False))
@@ -56,6 +56,6 @@ def list_tokens(config: ConfigOption = None, data_dir: DataDirOption = None, as_
 def revoke(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """Take a token back: a running gateway refuses it from now on."""
+    """Revoke a token with immediate effect."""
     _tokens(settings_from(config, data_dir)).revoke(name)
     say(as_json, f"{name}: revoked", name=name, revoked=True)

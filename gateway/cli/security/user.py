@@ -1,7 +1,5 @@
-"""``forebay user``: who may connect, and in which role."""
+"""``forebay user``: users, roles and bans."""
 
-import os
-import sys
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -10,43 +8,28 @@ import typer
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import Access, Ban, read_ban
 from gateway.cli.common import completion
-from gateway.cli.common.control import NoBrokerError
+from gateway.cli.common.control import NoBrokerError, ask
 from gateway.cli.common.notify import tell_broker
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
+from gateway.cli.common.options import (
+    ConfigOption,
+    DataDirOption,
+    PasswordFileOption,
+    UsageError,
+    read_password,
+    settings_from,
+)
 from gateway.cli.common.remote import broker_at, is_remote
-from gateway.cli.common.terminal import json_text, shown
+from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.cli.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
 from gateway.settings.table import Settings
 
-app = typer.Typer(
-    help="Users, their roles, and who is banned. A running broker takes changes over at once.", no_args_is_help=True
-)
-
-PasswordFileOption = Annotated[
-    Path | None, typer.Option("--password-file", help="Read the password from the first line of this file; - = stdin.")
-]
-
-
-def read_password(file: Path | None, prompt: str) -> bytes | None:
-    """The password from the file, else FOREBAY_PASSWORD, else asked for at a terminal; None when there is no way."""
-    if file is not None:
-        try:
-            data = sys.stdin.buffer.readline() if str(file) == "-" else file.read_bytes()
-        except OSError as error:
-            raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-        return data.split(b"\n", 1)[0].rstrip(b"\r")
-    if "FOREBAY_PASSWORD" in os.environ:
-        return os.environb[b"FOREBAY_PASSWORD"]
-    if prompt and sys.stdin.isatty():
-        return str(typer.prompt(prompt, hide_input=True, err=True)).encode()
-    return None
-
+app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
 
 NameArgument = Annotated[str, typer.Argument(show_default=False, autocompletion=completion.users)]
-ROLE_HELP = f"{', '.join(ROLES)}, or one that rules name; none = no role."
+ROLE_HELP = f"{', '.join(ROLES)}, or a role named in ACL rules; none = no role."
 RoleOption = Annotated[str | None, typer.Option("--role", help=ROLE_HELP)]
-ClientIdOption = Annotated[str, typer.Option("--client-id", help="A client id; * and ? stand for others.")]
+ClientIdOption = Annotated[str, typer.Option("--client-id", help="Client id. Supports * and ? wildcards.")]
 AddressOption = Annotated[str, typer.Option("--address", help="An address or network, such as 10.0.0.0/24.")]
 
 
@@ -58,7 +41,7 @@ def _passwords(settings: Settings) -> Passwords:
 
 
 def set_role(settings: Settings, name: str, role: str | None) -> None:
-    """What ``--role`` says; None = as it is, "none" = none. Raises UsageError and AccessError."""
+    """Apply ``--role``: None leaves it unchanged and "none" removes it. Raises UsageError and AccessError."""
     if role is None:
         return
     access = Access(settings.access_file)
@@ -98,10 +81,10 @@ def add(
 def remove(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """Remove a user with its role, and close its connections. Its sessions keep their queues."""
+    """Remove a user and close its connections. Its sessions keep their queues but receive no new messages."""
     settings = settings_from(config, data_dir)
     passwords, access = _passwords(settings), Access(settings.access_file)
-    if name in passwords.names() or name not in access.roles:  # who comes with a certificate has no password
+    if name in passwords.names() or name not in access.roles:  # certificate users have no password
         passwords.remove(name)
     try:
         with access.change():
@@ -109,12 +92,26 @@ def remove(
             access.removed.add(name)
     finally:
         tell_broker(settings)  # the password is gone in any case
-    say(as_json, f"{name}: removed", user=name, removed=True)
+    sessions = _persistent_sessions(settings, name)
+    say(as_json, f"{name}: removed", user=name, removed=True, sessions=sessions)
+    for client_id in sessions or ():
+        print_error(f"session {client_id} keeps its queue but receives no new messages")
+    if sessions:
+        print_error("use forebay sessions reassign CLIENT_ID USER, or forebay sessions remove CLIENT_ID")
+
+
+def _persistent_sessions(settings: Settings, user: str) -> list[str] | None:
+    """List the client ids of a user's persistent sessions; None if the broker is not running."""
+    try:
+        rows = ask(settings.control_socket, {"cmd": "sessions"})
+    except NoBrokerError:
+        return None
+    return sorted(row["client_id"] for row in rows if row["persistent"] and row.get("user") == user)
 
 
 @app.command("list")
 def list_users(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List the users, and their roles; those with a role and no password come with a certificate."""
+    """List users and their roles. Users without a password authenticate by certificate."""
     settings = settings_from(config, data_dir)
     names, roles = _passwords(settings).names(), Access(settings.access_file).roles
     rows = [{"user": name, "role": roles.get(name), "password": True} for name in names]
@@ -134,7 +131,7 @@ def give_role(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Give a user a role; users that come with a certificate have one too."""
+    """Set the role of a password or certificate user."""
     settings = settings_from(config, data_dir)
     set_role(settings, name, role)
     given = role if role != "none" else None
@@ -146,7 +143,9 @@ def give_role(
 def ban(
     name: Annotated[
         str,
-        typer.Argument(help="A user; * and ? stand for others.", show_default=False, autocompletion=completion.users),
+        typer.Argument(
+            help="User name. Supports * and ? wildcards.", show_default=False, autocompletion=completion.users
+        ),
     ] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
@@ -154,7 +153,7 @@ def ban(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Keep a user, a client id or an address out, until it is unbanned; who is connected is closed."""
+    """Ban a user, client id or address until it is unbanned, and disconnect matching clients."""
     settings = settings_from(config, data_dir)
     banned = _ban(name, client_id, address)
     access = Access(settings.access_file)
@@ -167,14 +166,14 @@ def ban(
 
 @app.command()
 def unban(
-    name: Annotated[str, typer.Argument(help="A user, as it was banned.", show_default=False)] = "",
+    name: Annotated[str, typer.Argument(help="User name or pattern, exactly as banned.", show_default=False)] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Take a ban back, one for coming and going too often as well."""
+    """Remove a ban, including automatic flapping bans."""
     settings = settings_from(config, data_dir)
     banned = _ban(name, client_id, address)
     lifted = client_id in [row["client_id"] for row in _running(config, data_dir)["flapping"]]
@@ -192,7 +191,7 @@ def unban(
 
 @app.command()
 def bans(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List who is banned, also for a while for coming and going too often."""
+    """List bans, including temporary flapping bans."""
     running = _running(config, data_dir)
     rows: list[dict[str, Any]] = running["bans"]
     if not is_remote():  # what the file says, whether a broker runs or not
@@ -206,11 +205,11 @@ def bans(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
     for row in running["flapping"]:
         left = span(row["left_s"] * 1000)
         client = shown(row["client_id"])
-        typer.echo(f"client_id {client} came too often from {' and '.join(row['addresses'])}: {left} left")
+        typer.echo(f"client_id {client} flapping from {' and '.join(row['addresses'])}: {left} left")
 
 
 def _running(config: Path | None, data_dir: str | None) -> dict[str, Any]:
-    """What the running broker says of bans; nothing where none runs."""
+    """Return the running broker's bans, or empty lists if it is stopped."""
     try:
         found: dict[str, Any] = broker_at(config, data_dir).ask({"cmd": "bans"})
     except NoBrokerError:

@@ -1,4 +1,4 @@
-"""``forebay sparkplug check``: what a live edge node does, by requirement, as far as a subscriber sees it."""
+"""``forebay sparkplug check``: check a live edge node's conformance as a subscriber."""
 
 import asyncio
 import time
@@ -16,9 +16,8 @@ from gateway.cli.common.mqtt_options import (
     run_client,
     tls_with,
 )
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, shown
-from gateway.cli.security.user import PasswordFileOption
 from gateway.client import Client, Delivery, LostError, Subscription
 from sparkplug.actions import Publish
 from sparkplug.check.checker import Checker
@@ -41,7 +40,7 @@ def _now() -> int:
 
 @final
 class _Watch:
-    """The node's messages as the checker wants them."""
+    """Feeds the node's messages to the checker."""
 
     def __init__(self) -> None:
         self.checker = Checker()
@@ -59,11 +58,9 @@ def check(
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="The edge node.", show_default=False)],
     duration: Annotated[float, typer.Option("--duration", min=0.1, help="Seconds to watch.")] = 60,
     rebirth: Annotated[
-        bool, typer.Option("--rebirth", help="Ask the node for a rebirth first: without its births little can be said.")
+        bool, typer.Option("--rebirth", help="Request a rebirth first; most checks need the births.")
     ] = False,
-    everything: Annotated[
-        bool, typer.Option("--all", help="Print what passed and what was not exercised too.")
-    ] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Also show passed and unexercised checks.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print everything as JSON.")] = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
@@ -71,10 +68,10 @@ def check(
     password_file: PasswordFileOption = None,
     tls_ca: TlsOption = None,
 ) -> None:
-    """Watch an edge node and its devices, and check what they publish against Sparkplug's tck-ids.
+    """Check a live edge node and its devices against the Sparkplug requirements (tck-ids).
 
-    Exit code 1 when a MUST is not met, or nothing of the node was seen. What a subscriber does not see (CONNECT, wills,
-    subscriptions) is not exercised.
+    Exit code 1 if a MUST is violated or the node published nothing. CONNECT, wills and subscriptions are invisible to a
+    subscriber and are not exercised.
     """
     group, _, name = node.partition("/")
     try:
@@ -99,7 +96,7 @@ def check(
 
 
 async def _run(link: Client, group: str, node: str, request: str | None, duration_s: float) -> None:
-    """Watch for that long. Raises LostError, RefusedError."""
+    """Subscribe to the node for ``duration_s``. Raises LostError, RefusedError."""
     await link.open()
     filters = [f"{NAMESPACE}/{group}/+/{node}", f"{NAMESPACE}/{group}/+/{node}/+"]
     await link.subscribe([Subscription(one, 2, retain_as_published=True) for one in filters])

@@ -19,7 +19,7 @@ from sparkplug.payload import decode
 from sparkplug.plain import plain
 from sparkplug.remarks import remarks
 
-app = typer.Typer(help="Sparkplug B: payloads, and the nodes that send them.", no_args_is_help=True)
+app = typer.Typer(help="Inspect, test, simulate and republish Sparkplug B nodes.", no_args_is_help=True)
 
 app.command()(nodes)
 app.command()(watch)
@@ -41,7 +41,7 @@ def decode_file(
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON, with values as strings, bytes as hex.")] = False,
 ) -> None:
-    """Print what a payload says; what is unusual in it comes on stderr. Exit code 2 when it cannot be decoded."""
+    """Decode a payload and report anomalies on stderr. Exit code 2 if it cannot be decoded."""
     names: dict[int, str] = {}
     types: dict[int | str, int] = {}
     if birth is not None and str(file) == str(birth) == "-":

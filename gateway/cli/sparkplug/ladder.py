@@ -1,4 +1,4 @@
-"""``forebay sparkplug ladder`` and ``upgrade``: what holds for each node, what may be lost, and setting QoS 1."""
+"""``forebay sparkplug ladder`` and ``upgrade``: show and improve each node's delivery guarantee."""
 
 import dataclasses
 import json
@@ -24,12 +24,12 @@ POLL_S = 1.0
 
 
 def ladder(
-    node: Annotated[str, typer.Argument(help="Only this one, in full: GROUP/EDGE_NODE.")] = "",
+    node: Annotated[str, typer.Argument(help="Show details of one node: GROUP/EDGE_NODE.")] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Show which step of the ladder holds for each node, why, what may still be lost and what to set on it."""
+    """Show each node's level of protection against data loss, and how to improve it."""
     settings, known = _sources(config, data_dir)
     rows = [_row(facts, known, settings.bridge_host_id) for facts in _facts(settings.control_socket, node)]
     if as_json:
@@ -53,22 +53,24 @@ def ladder(
 def upgrade(
     node: Annotated[str, typer.Argument(metavar="GROUP/EDGE_NODE", show_default=False)],
     yes: Annotated[bool, typer.Option("--yes", help="Write to the device without asking.")] = False,
-    messages: Annotated[int, typer.Option("--messages", min=1, help="Data that must come at QoS 1 or 2.")] = 10,
-    wait: Annotated[float, typer.Option("--wait", metavar="SECONDS", min=1, help="How long that may take.")] = 120.0,
+    messages: Annotated[
+        int, typer.Option("--messages", min=1, help="Data messages that must arrive at QoS 1 or 2.")
+    ] = 10,
+    wait: Annotated[float, typer.Option("--wait", metavar="SECONDS", min=1, help="Timeout in seconds.")] = 120.0,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Set a node to QoS 1 by the command its profile names, and see on the wire whether it does; else say how.
+    """Switch a node to QoS 1 with the command from its profile and verify it, or print manual instructions.
 
-    Exit code 0: data comes at QoS 1. 1: it does not, or it must be set by hand.
+    Exit code 0: data arrives at QoS 1. 1: it does not, or the node needs manual configuration.
     """
     settings, known = _sources(config, data_dir)
     path = settings.control_socket
     (before,) = _facts(path, node)
     advice = _upgrade(standing(known.values(), before)[1])
     if advice is None or advice.ncmd is None:
-        why = "nothing to set is known" if advice is None else f"set it by hand: {advice.text}"
+        why = "no QoS setting is known" if advice is None else f"set it manually: {advice.text}"
         say(as_json, f"{node}: {why}", node=node, done=False, why=why)
         raise typer.Exit(1)
     ncmd = advice.ncmd
@@ -86,7 +88,7 @@ def upgrade(
             continue
         break
     after = standing(known.values(), now)[1]
-    rest = f"whether it sends again, only a probe tells: forebay sparkplug probe {node}"
+    rest = f"to test retransmission, run: forebay sparkplug probe {node}"
     if not done:
         rest = f"stays at {after.step.value}: {'; '.join(after.why)}"
     say(as_json, f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after.step.value)
@@ -98,7 +100,7 @@ def _sources(config: Path | None, data_dir: str | None) -> tuple[Settings, dict[
     settings = settings_from(config, data_dir)
     known, faults = profiles.load(settings.data_dir / "profiles")
     for fault in faults:
-        typer.echo(f"forebay: {fault}: set aside", err=True)
+        typer.echo(f"forebay: {fault}: ignored", err=True)
     return settings, known
 
 
@@ -106,13 +108,13 @@ def _facts(path: Path, node: str) -> list[NodeFacts]:
     rows = ask(path, {"cmd": "sparkplug_nodes"})
     found = [NodeFacts.from_dict(row) for row in rows if not node or row["node"] == node]
     if node and not found:
-        typer.echo(f"forebay: {shown(node)} was never heard of", err=True)
+        typer.echo(f"forebay: {shown(node)} is not a known node", err=True)
         raise typer.Exit(1)
     return found
 
 
 def _upgrade(stands: Standing) -> Advice | None:
-    """What to set for QoS 1, the probe apart."""
+    """Return the advice for switching to QoS 1, if any."""
     return next((one for one in stands.advice if one.upgrade), None)
 
 

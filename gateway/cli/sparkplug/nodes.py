@@ -1,4 +1,4 @@
-"""``forebay sparkplug nodes`` and ``rebirth``: what the bridge knows of the nodes, and asking one for its births."""
+"""``forebay sparkplug nodes`` and ``rebirth``."""
 
 from typing import Any
 
@@ -12,17 +12,17 @@ from gateway.cli.status import JsonOption, say
 
 
 def nodes(
-    node: str = typer.Argument("", help="Only this one, in full: GROUP/EDGE_NODE."),
+    node: str = typer.Argument("", help="Show details of one node: GROUP/EDGE_NODE."),
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """List the Sparkplug nodes: how they connect and publish, and what of theirs may be lost."""
+    """List Sparkplug nodes with their connection details, QoS and possible data loss."""
     rows = broker_at(config, data_dir).ask({"cmd": "sparkplug_nodes"})
     if node:
         rows = [row for row in rows if row["node"] == node]
         if not rows:
-            typer.echo(f"forebay: {shown(node)} was never heard of", err=True)
+            typer.echo(f"forebay: {shown(node)} is not a known node", err=True)
             raise typer.Exit(1)
     if as_json:
         typer.echo(json_text(rows, indent=2))
@@ -37,7 +37,7 @@ def rebirth(
 ) -> None:
     """Ask a node (GROUP/EDGE_NODE) to publish its births again."""
     broker_at(config, data_dir).ask({"cmd": "sparkplug_rebirth", "node": node})
-    say(as_json, f"{node}: asked", node=node, asked=True)
+    say(as_json, f"{node}: rebirth requested", node=node, asked=True)
 
 
 def _list(rows: list[dict[str, Any]]) -> None:
@@ -69,7 +69,7 @@ def _show(row: dict[str, Any]) -> None:
         table.add_row(name, text)
     for device, types in {"": row["qos"], **row["devices"]}.items():
         counts = ", ".join(f"{kind} {'/'.join(map(str, n))}" for kind, n in sorted(types.items()))
-        table.add_row(f"device {shown(device)}" if device else "at QoS 0/1/2", counts or "nothing yet")
+        table.add_row(f"device {shown(device)}" if device else "at QoS 0/1/2", counts or "Device buffering not tested")
     for window in row["loss_windows"]:
         count = "" if window["messages"] is None else f", {window['messages']} messages"
         span = f"{time_of(window['from_ms'])} to {time_of(window['to_ms'])}"
@@ -79,21 +79,27 @@ def _show(row: dict[str, Any]) -> None:
 
 def _facts(row: dict[str, Any]) -> list[tuple[str, str]]:
     will = "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}"
-    clean = {None: "not seen", True: "clean", False: "kept"}[row["clean"]]
+    clean = {None: "not seen", True: "clean", False: "persistent"}[row["clean"]]
     keep_alive = "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s"
     open_loss = row["loss_open"]
     facts = [
         ("node", shown(row["node"])),
         ("state", _state(row)),
-        ("device", shown(" ".join(filter(None, (row["make"], row["model"], row["firmware"])))) or "does not say"),
+        ("device", shown(" ".join(filter(None, (row["make"], row["model"], row["firmware"])))) or "not reported"),
         ("client id", f"{shown(row['client_id'])} ({row['client_ids']} different in {row['connects']} connections)"),
         ("session", f"{clean}, keep alive {keep_alive}, will {will}"),
-        ("bdSeq", f"{row['bd_seq']}, as in the will {row['bdseq_match']} times, another {row['bdseq_differ']} times"),
+        (
+            "bdSeq",
+            f"{row['bd_seq']}, matched the will {row['bdseq_match']} times, differed {row['bdseq_differ']} times",
+        ),
         ("sequence", f"next {row['next_seq']}, {row['seq_gaps']} gaps"),
         ("rebirths", f"{row['rebirths_answered']} of {row['rebirths_asked']} answered" + _can(row)),
-        ("messages", f"{row['late']} late, {row['repeated']} repeated, {row['historical']} historical, "
-                     f"{row['unreadable']} unreadable, {row['resends']} sent again after a reconnect"),
-    ]  # fmt: skip
+        (
+            "messages",
+            f"{row['late']} late, {row['repeated']} duplicate, {row['historical']} historical, {row['unreadable']} "
+            f"unreadable, {row['resends']} retransmitted after a reconnect",
+        ),
+    ]
     if open_loss is not None:
         facts.append(("may be lost", f"since {time_of(open_loss['from_ms'])}: {open_loss['why']}"))
     return facts
@@ -106,10 +112,10 @@ def _can(row: dict[str, Any]) -> str:
 def _state(row: dict[str, Any]) -> str:
     if row["connected"]:
         return "online" if row["born"] else "connected"
-    return "away"
+    return "offline"
 
 
 def _data_qos(qos: dict[str, list[int]]) -> str:
-    """The QoS at which data came, several if it did at several."""
+    """List the QoS levels seen on data messages."""
     counts = [qos[kind] for kind in ("NDATA", "DDATA") if kind in qos]
     return ", ".join(str(level) for level in (0, 1, 2) if any(count[level] for count in counts)) or "-"

@@ -12,69 +12,67 @@ from gateway.bridge.probe import STEPS, Ask, Do, Plan, Probe, Tell
 from gateway.bridge.profiles import as_toml, schema
 from gateway.bridge.sightings import Eyes
 from gateway.bridge.verdict import Judged, draft, judge, name_of
-from gateway.cli.common.control import Conversation, RefusedError
+from gateway.cli.common.control import ControlConnection, RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
 from gateway.cli.common.terminal import json_text, shown
 from gateway.util.json_schema import check
 
 POLL_S = 0.2
-SECONDS_MAX = 604_800  # a week; nan and inf are no numbers of seconds either
+SECONDS_MAX = 604_800  # a week; nan and inf are rejected too
 
 
 def _seconds(name: str, minimum: float, help: str) -> Any:
     return typer.Option(name, metavar="SECONDS", min=minimum, max=SECONDS_MAX, help=help)
 
 
-OverflowOption = Annotated[float, _seconds("--overflow", 0, "Also try how much it keeps in so long an outage.")]
-ReconnectOption = Annotated[float, _seconds("--reconnect", 1, "How long it may take to come back.")]
-SettleOption = Annotated[float, _seconds("--settle", 0.1, "Without late data, a replay is over.")]
+OverflowOption = Annotated[float, _seconds("--overflow", 0, "Also test its buffer capacity with an outage this long.")]
+ReconnectOption = Annotated[float, _seconds("--reconnect", 1, "Time allowed for the node to reconnect.")]
+SettleOption = Annotated[float, _seconds("--settle", 0.1, "Time without late data after which a replay is complete.")]
 OutageOption = Annotated[float, _seconds("--outage", 0, "Length of the outage, if not 1.5 x keep alive.")]
 
 
 def probe(
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", show_default=False)],
     client_id: Annotated[
-        str, typer.Option("--client-id", help="Its MQTT client id, where its will does not tell the node.")
+        str, typer.Option("--client-id", help="MQTT client id, if the will does not identify the node.")
     ] = "",
     counter: Annotated[
-        str, typer.Option("--counter", help="A metric that counts up, device/metric below a device.")
+        str, typer.Option("--counter", help="An incrementing metric; use DEVICE/METRIC for a device's metric.")
     ] = "",
     step: Annotated[
         list[str] | None,
-        typer.Option("--step", metavar="STEP", help=f"Only this one; may be repeated: {', '.join(STEPS)}."),
+        typer.Option("--step", metavar="STEP", help=f"Run only this step; may be repeated: {', '.join(STEPS)}."),
     ] = None,
     overflow: OverflowOption = 0.0,
     reconnect: ReconnectOption = 180.0,
     settle: SettleOption = 10.0,
     outage: OutageOption = 20.0,
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="Write the profile there instead of to NAME.toml.")
-    ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Write over a file that is there.")] = False,
+    out: Annotated[Path | None, typer.Option("--out", "-o", help="Profile file to write (default: NAME.toml).")] = None,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
     yes: Annotated[
-        bool, typer.Option("--yes", help="Disturb the device without asking; what needs a hand is left out.")
+        bool, typer.Option("--yes", help="Disrupt the device without asking, and skip manual steps.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print findings and verdict as JSON.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
 ) -> None:
-    """Cut a live node off in several ways, see what it sends again, give the verdict and write a profile of it.
+    """Test what a live node retransmits after link failures, and write a device profile.
 
-    Asks before it disturbs the device. All is undone at the end, however it comes.
+    Asks before disrupting the device. All injected faults are removed on exit, even after an error.
     """
     plan = _plan(step, counter, overflow, reconnect, settle, outage)
     if node.count("/") != 1 or not all(node.split("/")):
         raise UsageError(f"{node}: expected GROUP/NODE")
     target = out if out is not None else Path(f"{name_of(node)}.toml")
     if target.exists() and not force:
-        raise UsageError(f"{target}: is there already; --force writes over it")
+        raise UsageError(f"{target}: already exists; use --force to overwrite")
     path = settings_from(config, data_dir).control_socket
-    with Conversation(path) as talk:
-        opened = talk.ask({"cmd": "probe", "node": node, "client_id": client_id})
+    with ControlConnection(path) as control:
+        opened = control.ask({"cmd": "probe", "node": node, "client_id": client_id})
         typer.echo(f"{shown(node)}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
         eyes = Eyes()
         machine = Probe(node, plan, opened["now"])
-        _run(talk, machine, eyes, yes)
+        _run(control, machine, eyes, yes)
     findings = machine.findings
     judged = judge(findings)
     if as_json:
@@ -108,21 +106,21 @@ def _plan(
     )  # fmt: skip
 
 
-def _run(talk: Conversation, machine: Probe, eyes: Eyes, yes: bool) -> None:
+def _run(control: ControlConnection, machine: Probe, eyes: Eyes, yes: bool) -> None:
     missed = 0
     while not machine.done:
-        told = talk.ask({"cmd": "probe_events"})
-        for event in told["events"]:
+        response = control.ask({"cmd": "probe_events"})
+        for event in response["events"]:
             sighting = eyes.see(event)
             if sighting is not None:
                 machine.feed(sighting)
-        if told["missed"] > missed:
-            missed = told["missed"]
-            typer.echo(f"{missed} messages could not be looked at: they came faster than they were fetched", err=True)
-        machine.tick(told["now"])
+        if response["missed"] > missed:
+            missed = response["missed"]
+            typer.echo(f"{missed} messages were missed: they arrived faster than the probe could read them", err=True)
+        machine.tick(response["now"])
         for output in machine.take():
             if isinstance(output, Do):
-                _do(talk, output)
+                _do(control, output)
             elif isinstance(output, Tell):
                 typer.echo(shown(output.text), err=True)
             else:
@@ -130,11 +128,11 @@ def _run(talk: Conversation, machine: Probe, eyes: Eyes, yes: bool) -> None:
         time.sleep(POLL_S)
 
 
-def _do(talk: Conversation, do: Do) -> None:
+def _do(control: ControlConnection, do: Do) -> None:
     try:
-        talk.ask({"cmd": "probe_do", "action": do.action})
+        control.ask({"cmd": "probe_do", "action": do.action})
     except RefusedError:
-        # it has just left by itself: then there is nothing to cut, and nothing that waits
+        # the node may just have disconnected, which makes these actions unnecessary
         if do.action not in ("cut", "withhold", "release", "deaden"):
             raise
 
@@ -156,7 +154,7 @@ def _as_json(node: str, judged: Judged, findings: Any) -> dict[str, Any]:
 
 
 def _write(values: dict[str, Any], path: Path) -> None:
-    comment = "# Written by forebay sparkplug probe; in the folder profiles of the data folder it counts.\n"
+    comment = "# Written by forebay sparkplug probe. To use it, copy it to profiles/ in the data folder.\n"
     try:
         path.write_text(comment + as_toml(values), encoding="utf-8")
     except OSError as error:

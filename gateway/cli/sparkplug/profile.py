@@ -1,4 +1,4 @@
-"""``forebay profile``: what is known of device families."""
+"""``forebay profile``: device profiles."""
 
 import dataclasses
 import json
@@ -15,25 +15,25 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, 
 from gateway.cli.common.terminal import stdout
 from gateway.cli.status import JsonOption
 
-app = typer.Typer(help="Device profiles: how families of Sparkplug devices publish.", no_args_is_help=True)
+app = typer.Typer(help="Look up and validate Sparkplug device profiles.", no_args_is_help=True)
 
 
 @app.command("list")
 def list_profiles(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List the profiles: ours, and your own from the folder "profiles" of the data folder."""
+    """List built-in profiles and custom ones from profiles/ in the data folder."""
     found = _load(config, data_dir)
     if as_json:
         _print_json([_brief(profile) for profile in found.values()])
         return
     table = Table(box=None, pad_edge=False)
-    for heading in ("name", "verdict", "sure", "QoS 1", "stores", "of"):
+    for heading in ("name", "verdict", "confidence", "QoS 1", "stores", "source"):
         table.add_column(heading, overflow="fold")
     for profile in found.values():
         brief = _brief(profile)
         can, stores = brief["qos1_can_be_set"], brief["stores"]
         table.add_row(
-            profile.name, brief["verdict"], brief["confidence"], "can" if can else "-", "yes" if stores else "-",
-            "own" if brief["own"] else "ours",
+            profile.name, brief["verdict"], brief["confidence"], "yes" if can else "-", "yes" if stores else "-",
+            "custom" if brief["own"] else "built-in",
         )  # fmt: skip
     stdout().print(table)
 
@@ -43,7 +43,7 @@ def show(name: str, config: ConfigOption = None, data_dir: DataDirOption = None,
     """Print a profile's file."""
     found = _load(config, data_dir)
     if name not in found:
-        raise UsageError(f"{name} is no profile: expected one of {', '.join(found)}")
+        raise UsageError(f"{name} is not a profile: expected one of {', '.join(found)}")
     profile = found[name]
     if as_json:
         _print_json(dataclasses.asdict(profile))
@@ -56,7 +56,7 @@ def show(name: str, config: ConfigOption = None, data_dir: DataDirOption = None,
 def check(
     files: Annotated[list[Path], typer.Argument(metavar="FILE...", show_default=False)], as_json: JsonOption = False
 ) -> None:
-    """Say whether profile files are sound: exit code 0, or a line for each fault and 2."""
+    """Validate profile files. Exit code 2 if any is invalid."""
     found = [(path, _faults(path)) for path in files]
     if as_json:
         _print_json([{"file": str(path), "faults": faults} for path, faults in found])
@@ -64,7 +64,7 @@ def check(
         for fault in faults:
             typer.echo(f"forebay: {fault}", err=True)
         if not faults:
-            typer.echo(f"{path}: sound")
+            typer.echo(f"{path}: valid")
     if any(faults for _, faults in found):
         raise typer.Exit(2)
 
@@ -83,18 +83,18 @@ def match(
     client_id: Annotated[str, typer.Option("--client-id", help="The MQTT client id.")] = "",
     make: Annotated[str, typer.Option("--make", help="Properties/Hardware Make of its birth.")] = "",
     model: Annotated[str, typer.Option("--model", help="Properties/Hardware Model of its birth.")] = "",
-    topic: Annotated[str, typer.Option("--topic", help="A topic of it, or group/edge node.")] = "",
+    topic: Annotated[str, typer.Option("--topic", help="One of its topics, or GROUP/NODE.")] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Find the profiles that fit a device, the best first; exit code 1 when none does."""
+    """Find the profiles that match a device, best first. Exit code 1 if none does."""
     facts = {"client_id": client_id, "make": make, "model": model, "topic": _node(topic)}
     if node:
         rows = ask(settings_from(config, data_dir).control_socket, {"cmd": "sparkplug_nodes"})
         row = next((row for row in rows if row["node"] == node), None)
         if row is None:
-            raise RefusedError(f"{node} was never heard of")
+            raise RefusedError(f"{node} is not a known node")
         live = {"client_id": row["client_id"], "make": row["make"], "model": row["model"], "topic": node}
         facts = {name: value or live[name] for name, value in facts.items()}
     if not any(facts.values()):
@@ -104,22 +104,24 @@ def match(
         _print_json([{**_brief(one.profile), "by": one.by} for one in found])
     for one in () if as_json else found:
         evidence = one.profile.evidence
-        told = f"{one.profile.name}: {evidence.verdict}, confidence {evidence.confidence}, fits by {', '.join(one.by)}"
+        told = (
+            f"{one.profile.name}: {evidence.verdict}, confidence {evidence.confidence}, matched by {', '.join(one.by)}"
+        )
         typer.echo(told)
     if not found:
-        typer.echo("forebay: no profile fits", err=True)
+        typer.echo("forebay: no profile matches", err=True)
         raise typer.Exit(1)
 
 
 def _load(config: Path | None, data_dir: str | None) -> dict[str, Profile]:
     found, faults = profiles.load(settings_from(config, data_dir).data_dir / "profiles")
     for fault in faults:
-        typer.echo(f"forebay: {fault}: set aside", err=True)
+        typer.echo(f"forebay: {fault}: ignored", err=True)
     return found
 
 
 def _node(topic: str) -> str:
-    """ "group/edge node" of a Sparkplug topic; what is given in that form stays."""
+    """Extract GROUP/NODE from a Sparkplug topic. Input already in that form is returned unchanged."""
     parts = topic.split("/")
     if len(parts) >= 4 and parts[0].startswith("sp"):
         return f"{parts[1]}/{parts[3]}"

@@ -1,4 +1,4 @@
-"""``forebay sparkplug republish``: what edge nodes said here, said elsewhere by one edge node of our own."""
+"""``forebay sparkplug republish``: forward local nodes to another broker as one edge node."""
 
 import asyncio
 import json
@@ -22,8 +22,7 @@ from gateway.cli.common.mqtt_options import (
     run_client,
     tls_with,
 )
-from gateway.cli.common.options import ConfigOption, UsageError, settings_from
-from gateway.cli.security.user import PasswordFileOption
+from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageError, settings_from
 from gateway.cli.uplink.check import uplink_named
 from gateway.core.base.limits import NEVER
 from gateway.settings.kinds import Duration
@@ -37,33 +36,44 @@ UplinkOption = Annotated[
     typer.Option(
         "--uplink",
         metavar="NAME",
-        help="The broker of this uplink in --config instead.",
+        help="Use this uplink's broker (from --config) as the destination.",
         show_default=False,
         autocompletion=completion.uplinks,
     ),
 ]
 ToPortOption = Annotated[int, typer.Option("--to-port", min=1, max=65535)]
-ToUserOption = Annotated[str | None, typer.Option("--to-user", help="User name there.", show_default=False)]
+ToUserOption = Annotated[
+    str | None, typer.Option("--to-user", help="User name at the destination.", show_default=False)
+]
 ToPasswordFileOption = Annotated[
-    Path | None, typer.Option("--to-password-file", help="Its password, first line.", show_default=False)
+    Path | None,
+    typer.Option(
+        "--to-password-file", help="File with the destination password on its first line.", show_default=False
+    ),
 ]
 ToTlsOption = Annotated[
-    Path | None, typer.Option("--to-tls-ca", help="TLS there, with this CA (PEM).", show_default=False)
+    Path | None, typer.Option("--to-tls-ca", help="Use TLS to the destination, with this CA (PEM).", show_default=False)
 ]
 StateOption = Annotated[Path, typer.Option("--state", help="File for bdSeq and births.", show_default=False)]
 PrimaryOption = Annotated[
-    str | None, typer.Option("--primary-host", help="Wait for this host to be online there.", show_default=False)
+    str | None,
+    typer.Option(
+        "--primary-host", help="Wait for this primary host to be online at the destination.", show_default=False
+    ),
 ]
 SourceOption = Annotated[
-    list[str] | None, typer.Option("--source", metavar="GROUP[/NODE]", help="Only these; may be repeated.")
+    list[str] | None,
+    typer.Option("--source", metavar="GROUP[/NODE]", help="Republish only this group or node; may be repeated."),
 ]
-RateOption = Annotated[float, typer.Option("--rate", min=0, help="Messages of the backlog a second; 0 = no limit.")]
-LiveOption = Annotated[float, typer.Option("--live", min=0, help="Seconds; what came before is backlog.")]
-ExpiryOption = Annotated[str, typer.Option("--expiry", help="How long our session here waits: 2h, 7d, never.")]
+RateOption = Annotated[float, typer.Option("--rate", min=0, help="Backlog messages per second; 0 = no limit.")]
+LiveOption = Annotated[
+    float, typer.Option("--live", min=0, help="Messages older than this many seconds count as backlog.")
+]
+ExpiryOption = Annotated[str, typer.Option("--expiry", help="Expiry of the local session: 2h, 7d, never.")]
 
 
 def republish(
-    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="Our edge node.", show_default=False)],
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="Edge node to publish as.", show_default=False)],
     state: StateOption,
     to: ToOption = None,
     uplink: UplinkOption = None,
@@ -76,10 +86,10 @@ def republish(
     source: SourceOption = None,
     rate: RateOption = 200,
     live: LiveOption = 10,
-    commands: Annotated[bool, typer.Option("--commands", help="Pass commands on to the sources.")] = False,
+    commands: Annotated[bool, typer.Option("--commands", help="Forward commands to the source nodes.")] = False,
     expiry: ExpiryOption = "7d",
-    keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="Seconds.")] = 30,
-    duration: Annotated[float | None, typer.Option("--duration", min=0, help="Leave after so many seconds.")] = None,
+    keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
+    duration: Annotated[float | None, typer.Option("--duration", min=0, help="Exit after this many seconds.")] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
@@ -88,9 +98,9 @@ def republish(
     tls_ca: TlsOption = None,
     retry: RetryOption = 60,
 ) -> None:
-    """Publish what the edge nodes of this gateway say as the devices of one edge node at another broker.
+    """Republish local edge nodes to another broker as the devices of one edge node.
 
-    Births first, then live values, then what has waited, as historical with its own timestamps. Until Ctrl-C.
+    Sends births, then live values, then the backlog as historical data with its original timestamps. Runs until Ctrl-C.
     """
     id = _node_id("GROUP/NODE", node)
     if primary_host is not None:
@@ -102,19 +112,19 @@ def republish(
     if (to is None) == (uplink is None):
         raise UsageError("expected either --to HOST or --uplink NAME")
     name, password = f"{id.group}-{id.node}", password_of(user, password_file)
-    here = Place(host, port, f"forebay-republish-{name}", user, password, tls_with(tls_ca), keep_alive)
+    local = Place(host, port, f"forebay-republish-{name}", user, password, tls_with(tls_ca), keep_alive)
     if to is not None:
         password = password_of(to_user, to_password_file)
-        there = [Place(to, to_port, f"forebay-edge-{name}", to_user, password, tls_with(to_tls_ca), keep_alive)]
+        destinations = [Place(to, to_port, f"forebay-edge-{name}", to_user, password, tls_with(to_tls_ca), keep_alive)]
     else:
-        there = _of_uplink(str(uplink), config, f"forebay-edge-{name}")
+        destinations = _of_uplink(str(uplink), config, f"forebay-edge-{name}")
     try:
         known = load(state)
         machine = Republisher(
             id, bd_seq=known.bd_seq, primary_host=primary_host, rate=rate, live_ms=int(live * 1000), commands=commands
         )
         machine.restore(known.births, time.time_ns() // 1_000_000)
-        run_client(_run(machine, here, there, filters, state, expiry_s, retry, duration, as_json))
+        run_client(_run(machine, local, destinations, filters, state, expiry_s, retry, duration, as_json))
     except StateFileError as error:
         raise UsageError(str(error)) from None
     except (TopicError, PayloadError) as error:
@@ -122,9 +132,9 @@ def republish(
 
 
 def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
-    """Its addresses, with its user and certificates. Raises UsageError and SettingsError."""
+    """Build destinations from an uplink's addresses and credentials. Raises UsageError and SettingsError."""
     from gateway.uplink.dial import DialError, tls_context
-    from gateway.uplink.login import password_of as password_there
+    from gateway.uplink.login import password_of as uplink_password
 
     row = uplink_named(settings_from(config, None).uplink, name)
     for remote in row.addresses:
@@ -132,7 +142,7 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
             raise UsageError(f"uplink {name}: {remote}: expected mqtt:// or mqtts:// for an edge node")
     try:
         tls = tls_context(row) if any(remote.tls for remote in row.addresses) else None
-        user, password = row.user or None, password_there(row)
+        user, password = row.user or None, uplink_password(row)
     except DialError as error:
         raise UsageError(f"uplink {name}: {error}") from None
     return [
@@ -142,12 +152,13 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
 
 
 async def _run(
-    machine: Republisher, here: Place, there: list[Place], filters: list[str], state: Path, expiry_s: int,
+    machine: Republisher, local: Place, destinations: list[Place], filters: list[str], state: Path, expiry_s: int,
     retry_s: float, duration_s: float | None, as_json: bool,
 ) -> None:  # fmt: skip
-    """To the end, then the summary. Raises LostError, RefusedError, StateFileError."""
+    """Republish until stopped, then print the summary. Raises LostError, RefusedError, StateFileError."""
     running = Republishing(
-        machine, here, there[0], filters=filters, state=state, expiry_s=expiry_s, retry_s=retry_s, others=there[1:]
+        machine, local, destinations[0], filters=filters, state=state, expiry_s=expiry_s,
+        retry_s=retry_s, others=destinations[1:]
     )  # fmt: skip
     start, loop = time.monotonic(), asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, running.stop)

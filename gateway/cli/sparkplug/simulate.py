@@ -1,4 +1,4 @@
-"""``forebay sparkplug simulate``: edge nodes with devices that publish as conforming ones do, for tests and demos."""
+"""``forebay sparkplug simulate``: conforming edge nodes for tests and demos."""
 
 import asyncio
 import json
@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, final
 
 import typer
+from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential
 
 from gateway.cli.common.mqtt_options import (
     HostOption,
@@ -20,8 +21,7 @@ from gateway.cli.common.mqtt_options import (
     run_client,
     tls_with,
 )
-from gateway.cli.common.options import UsageError
-from gateway.cli.security.user import PasswordFileOption
+from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.client import Client, Delivery, LostError, Subscription, Will
 from sparkplug.actions import Action, Command, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
@@ -29,9 +29,9 @@ from sparkplug.model import Metric, PayloadError, Value
 from sparkplug.node import EdgeNode
 from sparkplug.topic import NodeId, TopicError, check_id
 
-_LEAVE_S: Final = 5.0
-_LAG_S: Final = 1.0  # what it is late by is made up for, up to this
-_PAUSE_S: Final = (0.1, 5.0)  # between attempts to connect, the first and the longest
+_SHUTDOWN_S: Final = 5.0
+_LAG_S: Final = 1.0  # maximum lag to catch up on
+_PAUSE_S: Final = (0.1, 5.0)  # initial and maximum reconnect backoff
 _KINDS: Final = (DataType.Int64, DataType.Double, DataType.Int32, DataType.Boolean, DataType.String)
 
 
@@ -42,8 +42,6 @@ def _now() -> int:
 
 @dataclass(slots=True)
 class _Plan:
-    """What every node does."""
-
     host: str
     port: int
     group: str
@@ -61,8 +59,6 @@ class _Plan:
 
 @dataclass(slots=True)
 class _Totals:
-    """What all nodes did."""
-
     sent: Counter[str] = field(default_factory=Counter)
     sessions: int = 0
     lost: int = 0
@@ -71,13 +67,13 @@ class _Totals:
 
 
 def _value(index: int, count: int) -> Value:
-    """Of metric ``index`` in message ``count``: the first is the count itself, and each differs from the one before."""
+    """Return the value of metric ``index`` in message ``count``. It changes with every message."""
     return (count, 20 + count % 100 / 10, count * 7 % 1000 - 500, count % 2 == 1, f"state {count % 4}")[index % 5]
 
 
 @final
 class _Node:
-    """One edge node, over as many sessions as it takes."""
+    """A simulated edge node that reconnects as needed."""
 
     def __init__(self, plan: _Plan, number: int, totals: _Totals) -> None:
         now = _now()
@@ -108,26 +104,32 @@ class _Node:
         self._counts = [0] * len(self._sources)
 
     def stop(self) -> None:
-        """Say goodbye and end."""
         self._stopping = True
         self._wake.set()
 
     async def run(self) -> None:
-        """Until it is stopped or has sent its count. Raises LostError, RefusedError."""
-        loop = asyncio.get_running_loop()
-        opened, pause_s = loop.time(), _PAUSE_S[0]
+        """Publish until stopped or the count is reached. Raises LostError, RefusedError."""
         while not self._over:
-            before = self._totals.sessions
-            try:
+            await AsyncRetrying(
+                retry=retry_if_exception_type(LostError),
+                wait=wait_exponential(multiplier=_PAUSE_S[0], max=_PAUSE_S[1]),
+                stop=stop_after_delay(self._plan.retry_s),
+                sleep=self._sleep,
+                reraise=True,
+            )(self._attempt)
+
+    async def _attempt(self) -> None:
+        """Run one session. Losing an established connection returns normally, which resets the backoff."""
+        before = self._totals.sessions
+        try:
+            if not self._over:
                 await self._session()
-            except LostError:
-                if self._totals.sessions > before:
-                    opened, pause_s = loop.time(), _PAUSE_S[0]
-                    self._totals.lost += 1
-                if loop.time() - opened >= self._plan.retry_s:
-                    raise
-                await self._sleep(pause_s)
-                pause_s = min(pause_s * 2, _PAUSE_S[1])
+        except LostError:
+            connected = self._totals.sessions > before
+            self._totals.lost += connected
+            if not connected or not self._plan.retry_s:
+                raise
+            await self._sleep(_PAUSE_S[0])
 
     @property
     def _over(self) -> bool:
@@ -135,7 +137,7 @@ class _Node:
         return self._stopping or (sent and self.machine.backlog == 0)
 
     async def _session(self) -> None:
-        """One connection, to its end. Raises LostError, RefusedError."""
+        """Run one connection until it ends. Raises LostError, RefusedError."""
         plan, will = self._plan, self.machine.connect(_now()).will
         link = Client(
             plan.host, plan.port, client_id=self._client_id, username=plan.username, password=plan.password,
@@ -155,7 +157,7 @@ class _Node:
                 if not self._outbox:
                     await self._sleep(1.0)
             if self._over:
-                self._say_goodbye()
+                self._queue_deaths()
                 await self._perform(link)
         finally:
             watching.cancel()
@@ -167,7 +169,7 @@ class _Node:
         self._wake.set()
 
     async def _sleep(self, seconds: float) -> None:
-        """Until something came, a value is due, or that long; values that are due are written."""
+        """Wait for a message, a due value or the timeout, then write any due values."""
         end = asyncio.get_running_loop().time() + seconds
         try:
             async with asyncio.timeout_at(min(end, *self._due) if self._writes else end):
@@ -196,14 +198,14 @@ class _Node:
         self._wake.set()
         one.ack()
 
-    def _say_goodbye(self) -> None:
+    def _queue_deaths(self) -> None:
         for device in self._sources:
             if device is not None:
                 self._outbox.extend(self.machine.device_lost(device, _now()))
         self._outbox.extend(self.machine.leave(_now()))
 
     async def _perform(self, link: Client) -> bool:
-        """Do what the machine said; False when it ended the session. Raises LostError, RefusedError."""
+        """Run the state machine's actions; return False after a disconnect. Raises LostError, RefusedError."""
         while self._outbox:
             if link.lost.is_set():
                 break
@@ -218,14 +220,14 @@ class _Node:
                     return False
                 case Command(device, name, value):
                     self._totals.commands += 1
-                    self._obey(device, name, value)
+                    self._apply_command(device, name, value)
                 case Refused():
                     self._totals.refused += 1
         if link.lost.is_set():
             raise LostError(link.lost_reason())
         return True
 
-    def _obey(self, device: str | None, name: str, value: Any) -> None:
+    def _apply_command(self, device: str | None, name: str, value: Any) -> None:
         try:
             self._outbox.extend(self.machine.write(device, {name: value}, _now()))
         except PayloadError:
@@ -234,18 +236,18 @@ class _Node:
 
 def simulate(
     nodes: Annotated[int, typer.Option("--nodes", min=1, max=10_000, help="Edge nodes.")] = 1,
-    devices: Annotated[int, typer.Option("--devices", min=0, help="Devices of each; 0 = the nodes alone.")] = 2,
-    metrics: Annotated[int, typer.Option("--metrics", min=1, help="Metrics of each device.")] = 10,
-    rate: Annotated[float, typer.Option("--rate", min=0.001, help="Data messages a second, of all together.")] = 10,
+    devices: Annotated[int, typer.Option("--devices", min=0, help="Devices per node; 0 = nodes only.")] = 2,
+    metrics: Annotated[int, typer.Option("--metrics", min=1, help="Metrics per device.")] = 10,
+    rate: Annotated[float, typer.Option("--rate", min=0.001, help="Total data messages per second.")] = 10,
     count: Annotated[
-        int | None, typer.Option("--count", "-n", min=1, help="Leave after so many data messages of each device.")
+        int | None, typer.Option("--count", "-n", min=1, help="Exit after this many data messages per device.")
     ] = None,
-    duration: Annotated[float | None, typer.Option("--duration", min=0, help="Leave after so many seconds.")] = None,
+    duration: Annotated[float | None, typer.Option("--duration", min=0, help="Exit after this many seconds.")] = None,
     group: Annotated[str, typer.Option("--group", help="Group id.")] = "Simulation",
     primary_host: Annotated[
         str | None, typer.Option("--primary-host", help="Wait for this host to be online.", show_default=False)
     ] = None,
-    keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="Seconds.")] = 30,
+    keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
@@ -254,10 +256,10 @@ def simulate(
     tls_ca: TlsOption = None,
     retry: RetryOption = 60,
 ) -> None:
-    """Run edge nodes node-1, node-2 ... with device-1 ...: births, data, rebirth on request, deaths at the end.
+    """Simulate edge nodes (node-1, ...) and devices (device-1, ...) with births, data, rebirths and deaths.
 
-    Each data message changes every metric of its device; the first, Counter, counts the messages. What changes while
-    the connection is lost comes afterwards as historical.
+    Each data message changes every metric of its device; the first, Counter, counts the messages. Values produced while
+    offline are sent later as historical data.
     """
     try:
         check_id("--group", group)
@@ -275,7 +277,7 @@ def simulate(
 
 
 async def _run(plan: _Plan, nodes: int, duration_s: float | None, as_json: bool) -> None:
-    """All nodes to their end, then the summary. Raises LostError, RefusedError."""
+    """Run all nodes, then print the summary. Raises LostError, RefusedError."""
     totals = _Totals()
     running = [_Node(plan, number, totals) for number in range(1, nodes + 1)]
     tasks = [asyncio.ensure_future(node.run()) for node in running]
@@ -285,7 +287,7 @@ async def _run(plan: _Plan, nodes: int, duration_s: float | None, as_json: bool)
     finally:
         for node in running:
             node.stop()
-        await asyncio.wait(tasks, timeout=_LEAVE_S)
+        await asyncio.wait(tasks, timeout=_SHUTDOWN_S)
         for task in tasks:
             task.cancel()
         found = await asyncio.gather(*tasks, return_exceptions=True)

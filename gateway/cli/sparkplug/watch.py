@@ -1,4 +1,4 @@
-"""``forebay sparkplug watch``: the values of nodes as they come, with the names that their births gave them."""
+"""``forebay sparkplug watch``: print live metrics with aliases resolved."""
 
 import asyncio
 from typing import Annotated, Any, final
@@ -15,9 +15,8 @@ from gateway.cli.common.mqtt_options import (
     run_client,
     tls_with,
 )
-from gateway.cli.common.options import UsageError
+from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, metric_value, shown, time_of
-from gateway.cli.security.user import PasswordFileOption
 from gateway.client import Client, Delivery, LostError, Subscription
 from sparkplug.model import PayloadError
 from sparkplug.plain import plain
@@ -25,10 +24,10 @@ from sparkplug.topic import CERTIFICATES, MessageType, TopicError, check_id
 
 
 def watch(
-    node: Annotated[str, typer.Argument(help="Only this one: GROUP/EDGE_NODE, or a GROUP.")] = "",
-    count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Leave after so many messages.")] = None,
+    node: Annotated[str, typer.Argument(help="Show only this GROUP or GROUP/EDGE_NODE.")] = "",
+    count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
     timeout: Annotated[
-        float | None, typer.Option("--timeout", "-w", min=0, help="Leave after so many seconds.")
+        float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="One JSON object for each message.")] = False,
     host: HostOption = "127.0.0.1",
@@ -37,7 +36,7 @@ def watch(
     password_file: PasswordFileOption = None,
     tls_ca: TlsOption = None,
 ) -> None:
-    """Print what nodes and devices say, named by their births, until Ctrl-C."""
+    """Print live Sparkplug metrics with aliases resolved, until Ctrl-C."""
     filter = f"spBv1.0/{_below(node)}"
     password = password_of(user, password_file)
 
@@ -62,7 +61,7 @@ def watch(
 
 
 def _below(node: str) -> str:
-    """The part of a filter for a node, a group or all. Raises UsageError."""
+    """Return the filter suffix for a node, a group or everything. Raises UsageError."""
     if not node:
         return "#"
     group, slash, edge = node.partition("/")
@@ -77,7 +76,7 @@ def _below(node: str) -> str:
 
 @final
 class _Screen:
-    """Takes messages and prints them; ``ended`` when there were ``count``."""
+    """Prints messages and sets ``ended`` after ``count`` of them."""
 
     def __init__(self, count: int | None, as_json: bool) -> None:
         self.ended = asyncio.Event()
@@ -96,11 +95,11 @@ class _Screen:
         if one.topic.startswith(CERTIFICATES) or found is None:
             return
         kind, node, device, content = found
-        said = plain(content)
+        decoded = plain(content)
         if self._as_json:
-            typer.echo(json_text({"node": node, "device": device, "type": kind.value, **said}))
+            typer.echo(json_text({"node": node, "device": device, "type": kind.value, **decoded}))
         else:
-            self._print(kind, node if device is None else f"{node}/{device}", said)
+            self._print(kind, node if device is None else f"{node}/{device}", decoded)
         if kind is MessageType.NDEATH:
             self._names.forget(node)
         if self._left is not None:
@@ -108,9 +107,9 @@ class _Screen:
             if self._left == 0:
                 self.ended.set()
 
-    def _print(self, kind: MessageType, who: str, said: dict[str, Any]) -> None:
-        typer.echo(f"{time_of(said.get('timestamp'))} {kind.value} {shown(who)} seq {said['seq']}")
-        for metric in said["metrics"]:
+    def _print(self, kind: MessageType, who: str, decoded: dict[str, Any]) -> None:
+        typer.echo(f"{time_of(decoded.get('timestamp'))} {kind.value} {shown(who)} seq {decoded['seq']}")
+        for metric in decoded["metrics"]:
             name = metric.get("name") or f"alias {metric.get('alias', '?')}"
             history = " (historical)" if metric.get("is_historical") else ""
             typer.echo(f"    {shown(name)} = {metric_value(metric)}{history}")

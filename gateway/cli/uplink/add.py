@@ -1,4 +1,4 @@
-"""``forebay uplink add``: one more ``[[uplink]]`` in the settings file, checked before anything is written."""
+"""``forebay uplink add``: validate an ``[[uplink]]`` and add it to the settings file."""
 
 from pathlib import Path
 from typing import Annotated
@@ -19,27 +19,31 @@ Filters = list[str] | None
 
 
 def add(
-    name: Annotated[str, typer.Argument(help="What to call it.", show_default=False)],
+    name: Annotated[str, typer.Argument(help="Name of the uplink.", show_default=False)],
     addresses: Annotated[
         list[str],
         typer.Argument(
-            metavar="ADDRESS...", help="mqtt://, mqtts://, ws:// or wss://; the first that works.", show_default=False
+            metavar="ADDRESS...", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order.", show_default=False
         ),
     ],
     out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Send these topics; may be repeated.")] = None,
-    inward: Annotated[Filters, typer.Option("--in", metavar="FILTER", help="Take these topics from there.")] = None,
-    both: Annotated[Filters, typer.Option("--both", metavar="FILTER", help="Both ways.")] = None,
-    local_prefix: Annotated[str, typer.Option(help="Begins the topics here, of all these rules.")] = "",
-    remote_prefix: Annotated[str, typer.Option(help="Begins the topics there.")] = "",
-    qos: Annotated[int, typer.Option(min=0, max=2, help="At most this QoS.")] = 1,
+    inward: Annotated[
+        Filters, typer.Option("--in", metavar="FILTER", help="Receive these topics from the remote broker.")
+    ] = None,
+    both: Annotated[
+        Filters, typer.Option("--both", metavar="FILTER", help="Forward these topics in both directions.")
+    ] = None,
+    local_prefix: Annotated[str, typer.Option(help="Topic prefix on the local broker, for all rules.")] = "",
+    remote_prefix: Annotated[str, typer.Option(help="Topic prefix on the remote broker.")] = "",
+    qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
     sets: Annotated[
-        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Another key of the uplink; may be repeated.")
+        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Set another uplink key; may be repeated.")
     ] = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Add an uplink to the settings file; a broker that runs with this file takes it over at once."""
+    """Add an uplink to the settings file and apply it to the running broker."""
     if config is None:
         raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG")
     rules: list[dict[str, object]] = []
@@ -56,7 +60,7 @@ def add(
     except RowError as error:
         raise UsageError(f"uplink{error}") from None
     write(config, with_rows(config, read(config), {"uplink": [row]}), stamp())
-    state = _taken_over(config, data_dir, name)
+    state = _apply(config, data_dir, name)
     say(as_json, f"{name}: added to {config}, {state}", name=name, file=config, state=state.removeprefix("but "))
 
 
@@ -71,8 +75,8 @@ def _others(sets: list[str]) -> dict[str, object]:
     return found
 
 
-def _taken_over(config: Path, data_dir: str | None, name: str) -> str:
-    """What a running broker makes of it."""
+def _apply(config: Path, data_dir: str | None, name: str) -> str:
+    """Reload a running broker and return the new uplink's state."""
     options: tuple[tuple[str, object], ...] = () if data_dir is None else (("data_dir", data_dir),)
     path = load(Sources(config, (), options)).control_socket
     try:
@@ -81,7 +85,7 @@ def _taken_over(config: Path, data_dir: str | None, name: str) -> str:
     except NoBrokerError:
         return "used from the next start"
     except RefusedError as error:
-        return f"but the running broker does not take it over: {error}"
+        return f"but the running broker could not apply it: {error}"
     if any(row["name"] == name for row in rows):
         return "in use"
     return "but the running broker reads other settings"

@@ -1,4 +1,4 @@
-"""``forebay uplink test``: dial, and say step by step what works."""
+"""``forebay uplink test``: test a connection step by step."""
 
 import asyncio
 import secrets
@@ -17,7 +17,7 @@ from gateway.settings.table import Settings
 from gateway.settings.uplink import UplinkRow
 
 
-def try_out(
+def check_uplink(
     name: Annotated[
         str,
         typer.Argument(
@@ -29,9 +29,9 @@ def try_out(
     sets: SetOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Dial every address of an uplink, running or not, and say what works: exit code 0 when all of it does.
+    """Test every address of an uplink, whether or not it is running. Exit code 1 if any fails.
 
-    DNS, TCP, TLS, WebSocket, CONNECT, SUBSCRIBE, PUBLISH with its acknowledgement, and a heartbeat there and back.
+    Checks DNS, TCP, TLS, WebSocket, CONNECT, SUBSCRIBE, an acknowledged PUBLISH and a heartbeat round trip.
     """
     settings = settings_from(config, data_dir, None, sets)
     row = uplink_named(settings.uplink, name)
@@ -52,7 +52,7 @@ def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
 
 
 def _client_id(settings: Settings, row: UplinkRow) -> str:
-    """Like the uplink's, so that rules for it hold, and another, so that it stays connected."""
+    """Extend the uplink's client id, so that the same ACLs apply without a session takeover."""
     try:
         rows = ask(settings.control_socket, {"cmd": "uplinks"})
     except (NoBrokerError, RefusedByBrokerError):
@@ -68,7 +68,7 @@ def _trial(row: UplinkRow, number: int, client_id: str, quiet: bool) -> dict[str
     remote = row.addresses[number]
     steps: list[dict[str, str]] = []
 
-    def told(step: str, what: str) -> None:
+    def on_step(step: str, what: str) -> None:
         steps.append({"step": step, "result": what})
         if not quiet:
             typer.echo(f"  {step:<10} ok      {shown(what)}")
@@ -76,7 +76,7 @@ def _trial(row: UplinkRow, number: int, client_id: str, quiet: bool) -> dict[str
     if not quiet:
         typer.echo(str(remote))
     try:
-        asyncio.run(trial(row, remote, client_id, told))
+        asyncio.run(trial(row, remote, client_id, on_step))
     except DialError as error:
         if not quiet:
             typer.echo(f"  {error.step:<10} FAILED  {shown(error.why)}")

@@ -1,4 +1,4 @@
-"""``forebay uplink``: the brokers that messages go to, and how it goes."""
+"""``forebay uplink``: manage MQTT bridges."""
 
 import time
 from typing import Annotated, Any
@@ -13,14 +13,14 @@ from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.remote import Broker, broker_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.status import JsonOption, say, size, span
-from gateway.cli.uplink import add as uplink_add
-from gateway.cli.uplink import check as uplink_trial
+from gateway.cli.uplink.add import add
+from gateway.cli.uplink.check import check_uplink
 
-app = typer.Typer(help="Brokers that messages go to, or come from.", no_args_is_help=True)
-app.command("add")(uplink_add.add)
-app.command("test")(uplink_trial.try_out)
+app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
+app.command("add")(add)
+app.command("test")(check_uplink)
 
-_LOOK_S = 0.5  # between two lines of progress
+_POLL_S = 0.5  # between two lines of progress
 
 NameArgument = Annotated[
     str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
@@ -30,7 +30,7 @@ Row = dict[str, Any]
 
 @app.command("list")
 def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """List the uplinks of the running broker: state, address, what waits, and how fast it goes."""
+    """List the running broker's uplinks with state, address, backlog and rate."""
     rows = broker_at(config, data_dir).ask({"cmd": "uplinks"})
     if as_json:
         typer.echo(json_text(rows, indent=2))
@@ -63,7 +63,7 @@ def _cells(row: Row) -> list[str]:
 def pause(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """End the connection and dial no more, over restarts too; what is to go out waits."""
+    """Disconnect an uplink until it is resumed, even across restarts. Outgoing messages are queued."""
     broker_at(config, data_dir).ask({"cmd": "uplink_pause", "name": name})
     say(as_json, f"{name}: paused", name=name, paused=True)
 
@@ -72,7 +72,7 @@ def pause(
 def resume(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
-    """Dial again."""
+    """Reconnect a paused uplink."""
     broker_at(config, data_dir).ask({"cmd": "uplink_resume", "name": name})
     say(as_json, f"{name}: resumed", name=name, paused=False)
 
@@ -82,10 +82,10 @@ def drain(
     name: NameArgument,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
-    timeout: Annotated[float, typer.Option(help="Seconds after which it is no success; 0 = wait for ever.")] = 0,
+    timeout: Annotated[float, typer.Option(help="Timeout in seconds; 0 = none.")] = 0,
     as_json: JsonOption = False,
 ) -> None:
-    """Wait until nothing waits for the uplink any more; exit code 1 when that takes longer than the timeout."""
+    """Wait until the uplink's queue is empty. Exit code 1 on timeout."""
     broker = broker_at(config, data_dir)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False)
     end = time.monotonic() + timeout
@@ -93,8 +93,8 @@ def drain(
         while left := _left(row := _row(broker, name)):
             line.update(_progress(row, left))
             if timeout and time.monotonic() >= end:
-                raise RefusedError(f"{name}: {left} messages still wait after {timeout:g} s ({row['state']})")
-            time.sleep(_LOOK_S)
+                raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")
+            time.sleep(_POLL_S)
     say(as_json, f"{name}: empty", name=name, waiting=0)
 
 

@@ -27,7 +27,7 @@ EMPTY: Final = Chart("", "", 0.0, "")
 
 
 def chart(series: Series | None, most: int = 120) -> Chart:
-    """At most so many points; the newest is at the right edge."""
+    """Plot at most ``most`` points, newest on the right."""
     if series is None or not series.points:
         return EMPTY
     values = peaks(list(series.points), most)
@@ -42,7 +42,7 @@ def chart(series: Series | None, most: int = 120) -> Chart:
 
 
 def peaks(values: Sequence[float], most: int) -> list[float]:
-    """At most so many values, the highest of each stretch."""
+    """Downsample to at most ``most`` values, keeping each interval's maximum."""
     if len(values) <= most:
         return list(values)
     return [max(values[n * len(values) // most : (n + 1) * len(values) // most]) for n in range(most)]

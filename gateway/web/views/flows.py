@@ -1,4 +1,4 @@
-"""What the doctor found, for the page: is each flow buffered from end to end, and what to set where it is not."""
+"""Template values for the doctor's report."""
 
 from typing import Any, Final
 
@@ -21,11 +21,11 @@ def flows(report: Row) -> Row:
     counts = report["counts"]
     outage = span(report["outage_s"] * 1000)
     if not report["flows"]:
-        headline = "No flow was seen yet"
+        headline = "No flows to a collector yet"
     elif counts["error"]:
         headline = f"Messages would be lost in an outage of {outage}"
     elif counts["warning"]:
-        headline = f"Buffered for an outage of {outage}, but"
+        headline = f"Buffered for an outage of {outage}, with warnings"
     else:
         headline = f"Every flow is buffered for an outage of {outage}"
     return {

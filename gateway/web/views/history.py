@@ -13,7 +13,7 @@ Report = dict[str, Any]
 
 @final
 class Series:
-    """Values over time. It begins with a point a second; when it is full, two become one and the step doubles."""
+    """A time series that starts at one point per second and halves its resolution when full."""
 
     def __init__(self) -> None:
         self.step_s = STEP_S
@@ -21,7 +21,7 @@ class Series:
         self._begun = -1.0  # of the last point
 
     def add(self, value: float, at: float) -> None:
-        """``at`` in seconds of a clock that only goes forward; within a step the highest value counts."""
+        """Add a value at monotonic time ``at`` (seconds). Each step keeps its maximum."""
         if self._begun >= 0 and at < self._begun + self.step_s:
             self.points[-1] = max(self.points[-1], value)
             return
@@ -39,7 +39,7 @@ class Series:
 
 @final
 class History:
-    """Takes a broker's reports and keeps rates of the whole and queues of the sessions."""
+    """Tracks broker-wide rates and per-session queue lengths."""
 
     def __init__(self) -> None:
         self.rates: dict[str, float] = {}  # per second, between the last two reports
@@ -48,7 +48,7 @@ class History:
         self._last: tuple[float, int, dict[str, float]] | None = None
 
     def take(self, report: Report, at: float) -> None:
-        """``at`` in seconds of a clock that only goes forward."""
+        """Record a report at monotonic time ``at`` (seconds)."""
         totals = _totals(report)
         last, self._last = self._last, (at, report["pid"], totals)
         if last is None or last[1] != report["pid"] or at <= last[0]:

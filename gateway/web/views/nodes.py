@@ -1,4 +1,4 @@
-"""What the pages show of Sparkplug nodes."""
+"""Template values for Sparkplug nodes."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -13,23 +13,28 @@ from gateway.web.views.values import NodeValues
 NODES_MAX: Final = 200  # in the list
 DEVICES_MAX: Final = 20  # of each
 STEPS: Final = {
-    Step.DEVICE: "sends again by itself",
-    Step.NATIVE: "stores and forwards by itself",
-    Step.INGEST: "safe once it is here",
-    Step.REBIRTH: "holes closed by rebirth",
-    Step.KEEP_ALIVE: "only a dead link is noticed",
+    Step.DEVICE: "the device retransmits",
+    Step.NATIVE: "the device stores and forwards",
+    Step.INGEST: "messages are stored on arrival",
+    Step.REBIRTH: "rebirth after sequence gaps",
+    Step.KEEP_ALIVE: "link failure detection only",
 }
 VERDICTS: Final = {
     "qos1_persistent": "QoS 1, stored on the device",
-    "qos1_ram": "QoS 1, kept in its RAM",
-    "qos1_no_retry": "QoS 1, not sent again",
-    "qos0_native_sf": "QoS 0, own store and forward",
-    "qos0_lossy": "QoS 0, nothing kept",
-    "unknown": "not known yet",
+    "qos1_ram": "QoS 1, buffered in device RAM",
+    "qos1_no_retry": "QoS 1, no retransmission",
+    "qos0_native_sf": "QoS 0, native store and forward",
+    "qos0_lossy": "QoS 0, no buffering",
+    "unknown": "buffering unknown",
 }
-SOURCES: Final = {"probe": "a probe", "wire": "its messages", "profile": "its profile", "nothing": "nothing yet"}
+SOURCES: Final = {
+    "probe": "Based on a probe",
+    "wire": "Based on observed traffic",
+    "profile": "Based on the device profile",
+    "nothing": "Device buffering not tested",
+}
 WHY: Final = {
-    "seq_gap": "a gap in its sequence", "connection": "its connection ended", "restart": "the gateway was restarted",
+    "seq_gap": "sequence gap", "connection": "connection lost", "restart": "the gateway was restarted",
 }  # fmt: skip
 
 Row = dict[str, Any]
@@ -72,7 +77,7 @@ def node(row: Row, known: dict[str, Profile], host_id: str, values: NodeValues) 
         "advice": [advice.text for advice in stands.advice],
         "made": " ".join(filter(None, (row["make"], row["model"], row["firmware"]))),
         "version": {3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0"}.get(row["mqtt_version"], ""),
-        "clean": {None: "not seen", True: "clean", False: "kept"}[row["clean"]],
+        "clean": {None: "not seen", True: "clean", False: "persistent"}[row["clean"]],
         "keep_alive": "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
         "will": "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}",
         "bd_seq": row["bd_seq"], "next_seq": row["next_seq"], "connects": row["connects"],
@@ -99,10 +104,10 @@ def _online(row: Row) -> bool:
 def _state(row: Row) -> str:
     if _online(row):
         return "online"
-    return "connected, no birth yet" if row["connected"] else "away"
+    return "connected, no birth yet" if row["connected"] else "offline"
 
 
 def _qos(qos: dict[str, list[int]]) -> str:
-    """The QoS at which its data came."""
+    """List the QoS levels seen on data messages."""
     counts = [qos[kind] for kind in ("NDATA", "DDATA") if kind in qos]
     return ", ".join(str(level) for level in (0, 1, 2) if any(count[level] for count in counts)) or "-"

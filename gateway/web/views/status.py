@@ -1,4 +1,4 @@
-"""What the pages show, as plain values: reports of the broker in, words and numbers out."""
+"""Convert broker reports to template values."""
 
 import math
 from typing import Any, Final
@@ -16,34 +16,34 @@ SESSION_ROWS: Final = 50
 FILTERS_MAX: Final = 200  # shown of a session
 MEMBERS_MAX: Final = 100  # of a group
 LOG_ROWS: Final = 200
-FILL_WARNS: Final = 0.8  # of the disk budget
+FILL_WARNS: Final = 0.8  # of the disk quota
 BASIN_FLOOR: Final = 150  # of the drawing
 BASIN_DEPTH: Final = 118
 
 REASONS: Final = {
     counters.QUEUE_FULL: "the queue of a client was full",
-    counters.EXPIRED: "older than their expiry",
-    counters.QOS0_OFFLINE: "QoS 0, and the client was away",
-    counters.TOO_LARGE: "larger than the client takes",
+    counters.EXPIRED: "message expiry reached",
+    counters.QOS0_OFFLINE: "QoS 0, and the client was offline",
+    counters.TOO_LARGE: "larger than the client's maximum packet size",
     counters.SESSION_END: "their session ended",
     counters.DISK: "the disk failed",
-    counters.EVICTED: "the disk budget was used up",
-    counters.SHARED_QOS2: "QoS 2 given to a member that ended",
-    counters.CONGESTED: "QoS 0, and the connection had too much unsent",
-    counters.ACL: "not allowed",
+    counters.EVICTED: "the disk quota was reached",
+    counters.SHARED_QOS2: "QoS 2 in flight to a group member whose session ended",
+    counters.CONGESTED: "QoS 0, and the connection's output buffer was full",
+    counters.ACL: "denied by an ACL",
     counters.DISCARDED: "dropped by an operator: forebay queue drop",
-    counters.DAMAGED: "the log could not be read there",
-    counters.REFUSED: "refused for good by the broker of an uplink",
-    counters.NO_RULE: "their uplink has no rule for them any more",
-    counters.LOOP: "were here before, or came through too many gateways",
-    counters.DELAYED: "a malformed $delayed/ topic, or too many wait there",
+    counters.DAMAGED: "stored in a damaged part of the log",
+    counters.REFUSED: "permanently rejected by an uplink's remote broker",
+    counters.NO_RULE: "no longer matched by an uplink rule",
+    counters.LOOP: "routing loop, or too many hops",
+    counters.DELAYED: "a malformed $delayed/ topic, or too many delayed messages",
     counters.BACKPRESSURE: "discarded unacknowledged while the publisher was paused",
     counters.RETAINED_FULL: "not retained: retained messages are at their limit",
-    counters.RETENTION: "older or more than an application's log may hold",
+    counters.RETENTION: "beyond the application log's age or size limit",
 }
 UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
 STUCK: Final = ("waiting", "dialling", "refused", "stalled")
-STUCK_S: Final = 30  # shorter than that is no news
+STUCK_S: Final = 30  # shorter outages are not reported
 HARMLESS: Final = ("qos0_offline", "congested")  # QoS 0 promises nothing
 
 
@@ -54,32 +54,32 @@ def state(report: Report | None, error: str) -> Values:
     status = report["status"]
     store = status["store"]
     if status.get("read_only"):
-        return {"level": "bad", "text": f"Read-only: nothing can be kept: {status['read_only']}"}
+        return {"level": "bad", "text": f"Read-only: messages cannot be stored: {status['read_only']}"}
     if store["error"]:
-        return {"level": "bad", "text": f"The disk takes nothing: {store['error']}"}
+        return {"level": "bad", "text": f"Disk writes are failing: {store['error']}"}
     if store.get("read_errors"):
         return {"level": "bad", "text": "The disk returns read errors: messages are kept and retried"}
     if store.get("evicting"):
         names = ", ".join(store["evict_from"])
         return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {names}"}
     if store["full"]:
-        return {"level": "bad", "text": "Disk budget used up: publishers are held back"}
+        return {"level": "bad", "text": "Disk quota reached: publishers are paused"}
     if status.get("safe_mode"):
-        return {"level": "bad", "text": f"Safe mode after {status['safe_mode']['crashes']} crashes: uplinks are held"}
+        return {"level": "bad", "text": f"Safe mode after {status['safe_mode']['crashes']} crashes: uplinks are paused"}
     if lost(report):
         return {"level": "warn", "text": f"{count(lost(report))} messages dropped since the start"}
     stuck = [row for row in status.get("uplinks", []) if row["state"] in STUCK and row["since_s"] >= STUCK_S]
     if stuck:
-        return {"level": "warn", "text": f"Uplink {stuck[0]['name']} does not forward: {stuck[0]['state']}"}
+        return {"level": "warn", "text": f"Uplink {stuck[0]['name']} is not forwarding: {stuck[0]['state']}"}
     if store["max_bytes"] and store["used_bytes"] > FILL_WARNS * store["max_bytes"]:
-        return {"level": "warn", "text": f"Disk budget {percent(store['used_bytes'], store['max_bytes'])} used"}
+        return {"level": "warn", "text": f"Disk quota {percent(store['used_bytes'], store['max_bytes'])} used"}
     if status["queue"]["messages"]:
-        return {"level": "good", "text": "Holding messages, none lost"}
+        return {"level": "good", "text": "Messages queued, none lost"}
     return {"level": "good", "text": "All delivered, none lost"}
 
 
 def lost(report: Report) -> int:
-    """Messages dropped since the broker started that somebody was promised."""
+    """Count messages dropped since startup, except best-effort QoS 0 drops."""
     before = report["before"]["drops"]
     return sum(n - before.get(reason, 0) for reason, n in report["status"]["drops"].items() if reason not in HARMLESS)
 
@@ -96,7 +96,7 @@ def overview(report: Report, history: History) -> Values:
         for reason, n in sorted(status["drops"].items(), key=lambda item: -item[1]) if n
     ]  # fmt: skip
     fill = min(1.0, store["used_bytes"] / store["max_bytes"]) if store["max_bytes"] else 0.0
-    # a drawing, not a chart: the little that mostly is there could not be seen
+    # not to scale: a typical small backlog would be invisible
     level = max(math.sqrt(fill), 0.12 if queue["messages"] else 0.04)
     written = history.series.get("written")
     per_day = sum(written.points) / len(written.points) * 86_400 if written is not None and written.points else 0.0
@@ -181,19 +181,18 @@ def session(row: Report, history: History) -> Values:
 
 
 def uplinks(report: Report) -> Values:
-    """Links to other brokers, where there are some."""
     return {"uplinks": [_uplink(row) for row in report["status"].get("uplinks", [])]}
 
 
 def _uplink(row: Report) -> Values:
     state = row["state"]
     waits = row.get("queue_messages", 0) + row.get("inflight", 0)
-    facts = [("at", row["address"] or ", ".join(row["addresses"]))]
+    facts = [("address", row["address"] or ", ".join(row["addresses"]))]
     facts.append(("since", span(row["since_s"] * 1000)))
-    facts.append(("waiting", f"{count(waits)}, {size(row.get('queue_bytes', 0))}"))
+    facts.append(("queued", f"{count(waits)}, {size(row.get('queue_bytes', 0))}"))
     if row.get("oldest_ms") and waits:
         facts.append(("oldest", span(row["oldest_ms"])))
-    facts.append(("pace", f"{rate(row.get('rate_s', 0))}/s"))
+    facts.append(("rate", f"{rate(row.get('rate_s', 0))}/s"))
     if row.get("eta_s") is not None:
         facts.append(("backlog", eta(row["eta_s"])))
     drops = sum(row.get("drops", {}).values())
@@ -221,7 +220,7 @@ def percent(part: float, whole: float) -> str:
 
 
 def eta(seconds: int | None) -> str:
-    return "no end in sight" if seconds is None else f"empty in {span(seconds * 1000)}"
+    return "no estimate" if seconds is None else f"empty in {span(seconds * 1000)}"
 
 
 def _wear(wear: Report | None) -> str:
@@ -244,9 +243,9 @@ def _all(status: Report, prefix: str) -> str:
 
 def _ends(row: Report) -> str:
     if not row["persistent"]:
-        return "with its connection"
+        return "on disconnect"
     if row["expiry_s"] == "never" or (row["expires_in_ms"] is None and not row["connected"]):
         return "never"
     if row["connected"]:
-        return f"{span(row['expiry_s'] * 1000)} after it leaves" if row["expiry_s"] else "when it leaves"
+        return f"{span(row['expiry_s'] * 1000)} after disconnect" if row["expiry_s"] else "on disconnect"
     return f"in {span(row['expires_in_ms'])}"

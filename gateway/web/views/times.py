@@ -1,4 +1,4 @@
-"""Moments for people, in the time of this machine."""
+"""Timestamp formatting."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -7,7 +7,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def clock_of(ms: int) -> str:
-    """Date and time of day; the number where the calendar ends."""
+    """Format a timestamp in local time, or as a number if it is out of range."""
     try:
         return (_EPOCH + timedelta(milliseconds=ms)).astimezone().strftime("%Y-%m-%d %H:%M:%S")
     except (OverflowError, ValueError, OSError):

@@ -1,4 +1,4 @@
-"""The live values of a Sparkplug node, for who looks at its page."""
+"""Live metric values for a Sparkplug node's page."""
 
 import base64
 import binascii
@@ -19,7 +19,7 @@ Answer = dict[str, Any]
 
 @final
 class NodeValues:
-    """Takes the broker's answers to ``sparkplug_values``; ``number`` is the one to ask with next."""
+    """Accumulates ``sparkplug_values`` responses; ``number`` is the cursor for the next request."""
 
     def __init__(self, key: str) -> None:
         self.number = 0
@@ -30,7 +30,7 @@ class NodeValues:
         self._changes = 0
 
     def take(self, answer: Answer) -> None:
-        """Births first, then what was said in its order."""
+        """Apply births, then data messages in order."""
         if answer["fresh"]:
             self._names = Names()
             self._values.clear()

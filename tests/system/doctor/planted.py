@@ -207,7 +207,7 @@ CASES: Final = (
     Case("b09", "subscription_qos0", "qos = 1", "collector", plain(collector=telegraf(qos=0))),
     Case("b10", "subscription_qos0", "QoS 1 in the mqtt node", "collector",
          plain(collector=mqttjs("nodered_{}", qos=0))),
-    Case("b11", "duplicate_client_id", "a client id of its own", "collector", rivals),
+    Case("b11", "duplicate_client_id", "a unique client id", "collector", rivals),
     Case("b12", "collector_stuck", "max_undelivered_messages", "collector",
          plain(collector=telegraf(never_ack=True))),
     Case("b13", "keep_alive_off", "keep alive = 30 s", "collector", plain(collector=paho(keepalive=0))),

@@ -124,7 +124,7 @@ def test_a_store_that_takes_nothing(tmp_path: Path) -> None:
             for number in range(10):
                 plc.publish("t", bytes(60_000), qos=1, pid=number + 1)
             (found,) = wait_found(broker, "store_fails")["store_fails"]
-            assert found["setting"].startswith("the disk") and found["loses"] == ("always",)
+            assert found["setting"].startswith("replace the disk") and found["loses"] == ("always",)
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.skipif(PATH.exists(), reason="this machine is an applia
 def test_a_machine_without_an_image_is_left_alone(forebay: Forebay, command: tuple[str, ...]) -> None:
     result = forebay("appliance", *command)
     assert result.code == 1
-    assert result.err == "forebay: this machine was not started from an image\n"
+    assert result.err == "forebay: this machine was not booted from a Forebay image\n"
 
 
 def test_the_units_call_what_is_there(forebay: Forebay) -> None:

@@ -85,7 +85,7 @@ def test_a_backup_under_load_has_all_that_was_acknowledged_before(forebay: Foreb
     assert result.code == 0, result.err
     assert after > before, "it served meanwhile"
     assert next(iter(json.loads(result.out)["members"])) == "forebay.db"
-    assert forebay("backup", target, "--verify").out.startswith(f"{target}: sound")
+    assert forebay("backup", target, "--verify").out.startswith(f"{target}: valid")
     new = ("--data-dir", str(tmp_path / "new"))
     assert forebay("restore", target, *new, "--data-only").code == 0
     with Broker(tmp_path / "new") as broker:
@@ -176,13 +176,13 @@ def test_a_file_that_is_missing_is_named_and_one_that_cannot_be_read_ends_it(
     (tmp_path / "secrets").mkdir()
     (tmp_path / "secrets" / "users").touch()
     assert forebay("backup", "backup", "-c", "forebay.toml").err.splitlines() == [
-        f"forebay: {tmp_path / 'revoked'}: left out: the settings name it, but there is no such file"
+        f"forebay: {tmp_path / 'revoked'}: skipped: the settings name it, but there is no such file"
     ]
     monkeypatch.chdir(data)
     result = forebay("backup", "../backup", "-c", "../forebay.toml")
     assert (
         result.code == 0
-        and f"secrets/users: left out: the settings name it, but there is no such file in {data}" in result.err
+        and f"secrets/users: skipped: the settings name it, but there is no such file relative to {data}" in result.err
     )
     (data / "profiles").symlink_to(data / "profiles")  # not even root can read that
     code, _, err = forebay("backup", "../backup", "-c", str(tmp_path / "forebay.toml"))

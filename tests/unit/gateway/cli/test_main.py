@@ -83,7 +83,7 @@ def test_python_dash_m_is_the_same_command() -> None:
         env={**os.environ, "PYTHONPATH": str(root)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert (ended.returncode, ended.stdout) == (2, "")
-    assert ended.stderr == "forebay: mqtt.nothing is no setting; forebay config show lists them\n"
+    assert ended.stderr == "forebay: mqtt.nothing is not a setting; forebay config show lists them\n"
 
 
 def test_shells_complete_commands(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:

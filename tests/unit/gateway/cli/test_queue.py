@@ -48,7 +48,7 @@ def test_export(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
     assert forebay("queue", "export", "nobody", "new.jsonl", *data).code == 1
     assert not (tmp_path / "new.jsonl").exists(), "the corrected command would find it there"
     code, _, err = forebay("queue", "export", "s", str(file), *data)
-    assert (code, err) == (1, f"forebay: {file}: is there already\n")
+    assert (code, err) == (1, f"forebay: {file}: already exists\n")
 
 
 def test_no_such_queue_is_one_line(forebay: Forebay, broker: Broker) -> None:
@@ -62,7 +62,7 @@ def test_drop_asks_counts_and_leaves_who_is_there(forebay: Forebay, broker: Brok
     assert forebay("queue", "drop", "s", "--yes", *data).code == 3, "no gateway runs"
     with broker:
         assert forebay("queue", "drop", "s", *data, stdin=b"n\n") == (1, "", "forebay: stopped\n")
-        nobody = (2, "", "forebay: nobody is there to be asked: expected --yes\n")
+        nobody = (2, "", "forebay: cannot ask for confirmation without input: expected --yes\n")
         assert forebay("queue", "drop", "s", *data, "--json") == nobody
         assert forebay("queue", "drop", "s", *data, stdin=b"y\n").out == "s: 3 messages dropped\n"
         assert json.loads(forebay("sessions", "show", "s", *data, "--json").out)["drops"] == {"discarded": 3}
@@ -79,7 +79,11 @@ def test_replay_publishes_what_was_exported(forebay: Forebay, broker: Broker, tm
         wire.subscribe("replay/#", qos=1)
         replay = ("queue", "replay", str(file), "--prefix", "replay/", "--port", str(broker.port))
         assert forebay(*replay, stdin=b"n\n") == (1, "", "forebay: stopped\n")
-        assert forebay(*replay, "--json") == (2, "", "forebay: nobody is there to be asked: expected --yes\n")
+        assert forebay(*replay, "--json") == (
+            2,
+            "",
+            "forebay: cannot ask for confirmation without input: expected --yes\n",
+        )
         result = forebay(*replay, "--yes")
         assert (result.code, result.out) == (0, f"{file}: 3 messages published\n"), result.err
         got = wire.take(3)

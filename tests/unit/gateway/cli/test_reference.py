@@ -15,3 +15,10 @@ def test_the_page_is_as_generated() -> None:
 def test_every_setting_is_a_row() -> None:
     for entry in TABLE.values():
         assert f"| `{entry.name}` |" in PAGE.read_text()
+
+
+def test_pipes_are_escaped_and_http_examples_use_http_ports() -> None:
+    rows = {line.split("`")[1]: line for line in list(lines())[: len(TABLE) + 1] if line.startswith("| `")}
+    for name in TABLE:
+        assert rows[name].replace(r"\|", "").count("|") == 6, name
+    assert ":8080" in rows["http.listen"] and ":8443" in rows["http.listen_tls"]

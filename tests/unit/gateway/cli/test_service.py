@@ -22,7 +22,7 @@ needs_tools = pytest.mark.skipif(
 def test_without_systemd_it_says_so_in_one_line(forebay: Forebay, words: tuple[str, ...]) -> None:
     code, out, err = forebay("service", *words)
     assert (code, out) == (1, "")
-    assert err.startswith("forebay: systemd does not run here")
+    assert err.startswith("forebay: systemd is not running")
     assert err.count("\n") == 1
 
 

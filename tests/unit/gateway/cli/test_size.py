@@ -46,7 +46,7 @@ def test_the_flash_with_collectors_there_and_away(forebay: Forebay) -> None:
         other = json.loads(forebay("size", "--rate", "50", "--away", option, "--json").out)
         assert other["flash_year"] == pytest.approx(told[end])
     lines = forebay("size", "--rate", "50").out
-    assert "collectors there" in lines and "collectors away" in lines
+    assert "collectors online" in lines and "collectors offline" in lines
 
 
 def test_written_to_the_file(forebay: Forebay, tmp_path: Path) -> None:

@@ -46,7 +46,7 @@ def test_an_engine_that_is_down_is_named_with_what_waits_for_it(forebay: Forebay
         wire.publish_done("t/a", b"kept", qos=1)
         shown = forebay("status", "--data-dir", str(tmp_path / "data")).out
         line = " ".join(shown.partition("engine nats")[2].partition("\nclock")[0].split())
-        assert line.startswith(("down, 1 messages wait for it", "connecting, 1 messages wait for it"))
+        assert line.startswith(("down, 1 messages queued", "connecting, 1 messages queued"))
         assert address in line
 
 

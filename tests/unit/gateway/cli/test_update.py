@@ -94,7 +94,7 @@ def test_an_unhealthy_one_comes_back_by_itself(forebay: Forebay, root: Path, tmp
     assert (root / TRIAL).exists()  # should that not come to pass, the unit that watches sees to it
     boots(root, "a", "third")
     out = update(forebay, root, "status").out
-    assert "runs      1.2.0 (slot a)" in out and "next      slot a" in out
+    assert "running   1.2.0 (slot a)" in out and "next      slot a" in out
     assert "1.3.0: rolled back: the broker does not run" in out
 
 
@@ -137,7 +137,7 @@ def test_an_installation_that_fails_has_a_name(forebay: Forebay, root: Path, tmp
     (root / "stop-while-writing").touch()
     assert forebay("update", "install", str(file), "--root", str(root)).code == 1
     out = update(forebay, root, "status").out
-    assert "1.3.0: not installed" in out and "nothing that boots (slot b)" in out and "pending" not in out
+    assert "1.3.0: not installed" in out and "not bootable (slot b)" in out and "pending" not in out
     (root / "stop-while-writing").unlink()
     update(forebay, root, "install", str(file))
 

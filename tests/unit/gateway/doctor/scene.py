@@ -6,7 +6,7 @@ from typing import Any
 from gateway.doctor.case import Case
 from gateway.doctor.doctor import examine
 from gateway.doctor.finding import Finding, Report
-from gateway.doctor.snapshot import Ask, Client, Gateway, Keeper, Lead, Snapshot
+from gateway.doctor.snapshot import Ask, Client, Gateway, Route, Session, Snapshot
 
 PLC, HISTORIAN = "plc", "historian"
 
@@ -14,26 +14,24 @@ PLC, HISTORIAN = "plc", "historian"
 def scene(
     publisher: dict[str, Any] | None = None,
     collector: dict[str, Any] | None = None,
-    keeper: dict[str, Any] | None = None,
-    lead: dict[str, Any] | None = None,
+    session: dict[str, Any] | None = None,
+    route: dict[str, Any] | None = None,
     gateway: dict[str, Any] | None = None,
     **others: Any,
 ) -> Snapshot:
     """``plc`` publishes ``line/1`` at QoS 1, ``historian`` holds ``line/#`` at QoS 1; each argument changes fields."""
     plc = Client(client_id=PLC, peer="10.0.0.1:4711", publishes=True, largest=100)
     historian = Client(client_id=HISTORIAN, peer="10.0.0.2:4712", asked={"line/#": 1})
-    session = Keeper(client_id=HISTORIAN, subscriptions={"line/#": 1}, window=32)
-    topic = Lead(publisher=PLC, topic="line/1", qos=(1,), targets={HISTORIAN: 1})
+    held = Session(client_id=HISTORIAN, subscriptions={"line/#": 1}, window=32)
+    topic = Route(publisher=PLC, topic="line/1", qos=(1,), targets={HISTORIAN: 1})
     plc, historian = dataclasses.replace(plc, **publisher or {}), dataclasses.replace(historian, **collector or {})
-    session = dataclasses.replace(session, **{"client_id": historian.client_id, **(keeper or {})})
-    topic = dataclasses.replace(
-        topic, **{"publisher": plc.client_id, "targets": {session.client_id: 1}, **(lead or {})}
-    )
+    held = dataclasses.replace(held, **{"client_id": historian.client_id, **(session or {})})
+    topic = dataclasses.replace(topic, **{"publisher": plc.client_id, "targets": {held.client_id: 1}, **(route or {})})
     return Snapshot(
         gateway=dataclasses.replace(Gateway(message_bytes=60), **gateway or {}),
         clients={plc.client_id: plc, historian.client_id: historian, **others.get("clients", {})},
-        keepers={session.client_id: session, **others.get("keepers", {})},
-        leads=(topic, *others.get("leads", ())),
+        sessions={held.client_id: held, **others.get("sessions", {})},
+        routes=(topic, *others.get("routes", ())),
         nodes=others.get("nodes", ()),
         uplinks=others.get("uplinks", ()),
     )

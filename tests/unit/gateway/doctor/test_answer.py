@@ -59,7 +59,7 @@ def test_the_collectors_that_are_declared_come_along() -> None:
 
 def test_worn_storage_is_told() -> None:
     (finding,) = examined(clean=False, left=0.1)["findings"]
-    assert (finding["code"], finding["what"]) == ("flash_worn", "the storage is worn: 10 % of its life are left")
+    assert (finding["code"], finding["what"]) == ("flash_worn", "the storage is worn: 10 % of its life is left")
 
 
 def test_nodes_come_with_their_step() -> None:

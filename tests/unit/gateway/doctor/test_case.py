@@ -3,22 +3,22 @@
 import dataclasses
 
 from gateway.doctor.case import setting_span, span
-from gateway.doctor.snapshot import Client, Keeper
+from gateway.doctor.snapshot import Client, Session
 from gateway.settings.collector import CollectorRule
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, scene
 
 
 def test_a_device_that_waits_for_its_commands_is_no_collector() -> None:
-    held = Keeper(client_id=PLC, persistent=False, subscriptions={"cmd/plc": 0})
-    found = case(scene(keepers={PLC: held}))
-    assert [keeper.client_id for keeper in found.collectors] == [HISTORIAN]
+    held = Session(client_id=PLC, persistent=False, subscriptions={"cmd/plc": 0})
+    found = case(scene(sessions={PLC: held}))
+    assert [session.client_id for session in found.collectors] == [HISTORIAN]
     wide = dataclasses.replace(held, subscriptions={"cmd/#": 0})
-    assert len(case(scene(keepers={PLC: wide})).collectors) == 2
+    assert len(case(scene(sessions={PLC: wide})).collectors) == 2
 
 
 def test_tools_are_no_collectors() -> None:
-    tool = Keeper(client_id="mosq-2Ab3Cd4Ef5Gh6Ij7Kl", persistent=False, subscriptions={"#": 0})
-    assert len(case(scene(keepers={tool.client_id: tool})).collectors) == 1
+    tool = Session(client_id="mosq-2Ab3Cd4Ef5Gh6Ij7Kl", persistent=False, subscriptions={"#": 0})
+    assert len(case(scene(sessions={tool.client_id: tool})).collectors) == 1
 
 
 def test_declared_by_a_pattern() -> None:

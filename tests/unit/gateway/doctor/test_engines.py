@@ -27,8 +27,8 @@ def test_trouble_is_told() -> None:
 
 def test_what_waits_is_counted_and_what_it_costs_said() -> None:
     (finding,) = check({"name": "nats", "state": "down", "error": "no answer", "waiting": 3, "log": {}})
-    assert "3 messages wait in the store here" in finding.why
-    assert finding.only_while == "the store here has room"
+    assert "3 messages are queued locally" in finding.why
+    assert finding.only_while == "the local store has space"
 
 
 def test_what_may_be_lost_on_kafka() -> None:

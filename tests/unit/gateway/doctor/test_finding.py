@@ -4,16 +4,33 @@ import json
 import re
 from pathlib import Path
 
-from gateway.doctor.finding import LOSSES, SEVERITIES, Finding, Flow, Report, ranked
+from gateway.doctor.finding import SEVERITIES, Finding, Flow, Report, ranked
 
 ROOT = Path(__file__).parents[4]
+LOSSES = (
+    "always",
+    "collector_away",
+    "collector_away_too_long",
+    "gateway_down",
+    "gateway_killed",
+    "power_cut",
+    "dead_link",
+)
 FINDING = Finding("c", "warning", "what", "why", "a = 1", "gateway", "this gateway", loses=("power_cut",))
 
 
 def test_the_names_of_a_report_are_stable() -> None:
     flow = Flow("p", ("t",), 1, "c", (1,), 1, 1, "yes", "all is right")
     told = json.loads(json.dumps(Report(60, [flow], [FINDING]).as_dict()))
-    assert told.keys() == {"outage_s", "flows", "findings", "flows_left_out", "topics_left_out", "counts"}
+    assert told.keys() == {
+        "outage_s",
+        "flows",
+        "findings",
+        "flows_left_out",
+        "topics_left_out",
+        "topics_seen",
+        "counts",
+    }
     assert told["flows"][0].keys() == {
         "publisher", "topics", "topic_count", "collector", "publish_qos", "subscription_qos", "qos", "buffered",
         "because", "loses", "findings",

@@ -10,7 +10,7 @@ DEVICE = "mqtt.persistent-session.device.persisted-messages"
 
 
 @pytest.mark.parametrize(
-    ("gateway", "keeper", "code", "setting"),
+    ("gateway", "session", "code", "setting"),
     [
         ({"store_max": 50 << 20}, {"rate": 20.0}, "disk_budget", 'store.max_bytes = "113MiB"'),
         ({"store_free": 10 << 20}, {"rate": 20.0}, "disk_free", "data_dir on a larger disk"),
@@ -24,40 +24,40 @@ DEVICE = "mqtt.persistent-session.device.persisted-messages"
     ],
 )  # fmt: skip
 def test_a_limit_below_what_an_outage_brings(
-    gateway: dict[str, Any], keeper: dict[str, Any], code: str, setting: str
+    gateway: dict[str, Any], session: dict[str, Any], code: str, setting: str
 ) -> None:
-    found = only(scene(gateway=gateway, keeper=keeper))
+    found = only(scene(gateway=gateway, session=session))
     assert (found.code, found.setting, found.severity, found.where) == (code, setting, "error", "gateway")
     assert found.loses == ("collector_away_too_long",)
     assert found.only_while.endswith(found.why.split(" is ")[-1].split(" of ")[0]) or "less than" in found.only_while
 
 
 def test_limits_that_suffice() -> None:
-    assert codes(scene(gateway={"device_limit": 400_000, "device_ttl_s": 86_400}, keeper={"rate": 10.0})) == []
-    assert codes(scene(gateway={"device_limit": 1000, "device_ttl_s": 60}, keeper={"application": True})) == []
+    assert codes(scene(gateway={"device_limit": 400_000, "device_ttl_s": 86_400}, session={"rate": 10.0})) == []
+    assert codes(scene(gateway={"device_limit": 1000, "device_ttl_s": 60}, session={"application": True})) == []
 
 
 def test_nothing_is_said_of_sizes_without_a_rate() -> None:
-    assert codes(scene(gateway={"device_limit": 1, "store_max": 1 << 20}, keeper={"rate": None})) == []
+    assert codes(scene(gateway={"device_limit": 1, "store_max": 1 << 20}, session={"rate": None})) == []
 
 
 @pytest.mark.parametrize(
     ("gateway", "code", "severity", "setting"),
     [
         ({"durability": "os"}, "durability_os", "warning", 'durability = "fsync"'),
-        ({"store_error": "disk I/O error"}, "store_fails", "error", "the disk: replace it, or make room"),
+        ({"store_error": "disk I/O error"}, "store_fails", "error", "replace the disk, or free up space"),
         ({"flush_evicted": 4, "flush_max": 100}, "flush_evictions", "warning",
          "mqtt.buffered-delivery.session-cache-max-size = 1000"),
         ({"read_only": "/data: Read-only file system"}, "read_only", "error",
-         "the disk: repair or replace it; the gateway notices"),
+         "repair or replace the disk; the gateway detects this automatically"),
         ({"safe_mode": "after 5 crashes"}, "safe_mode", "error",
-         "what has changed last, then: forebay safe-mode leave"),
-        ({"flash_left": 0.1}, "flash_worn", "warning", "the storage: replace it, after forebay backup"),
-        ({"flash_left": 0.0}, "flash_failing", "error", "the storage: replace it, after forebay backup"),
+         "review the last change, then run: forebay safe-mode leave"),
+        ({"flash_left": 0.1}, "flash_worn", "warning", "run forebay backup, then replace the storage"),
+        ({"flash_left": 0.0}, "flash_failing", "error", "run forebay backup, then replace the storage"),
         ({"flash_left": 0.9, "flash_spares_low": True}, "flash_failing", "error",
-         "the storage: replace it, after forebay backup"),
+         "run forebay backup, then replace the storage"),
         ({"flash_left": 0.9, "flash_years": 0.5, "flash_day_bytes": 1 << 34}, "flash_wear", "warning",
-         "store.commit_interval_ms higher, or better storage"),
+         "a higher store.commit_interval_ms, or storage with more endurance"),
         ({"synchronised": False}, "clock_unsynchronised", "note", "an NTP server (systemd-timesyncd or chrony)"),
     ],
 )  # fmt: skip
@@ -72,10 +72,10 @@ def test_storage_that_lasts() -> None:
 
 
 def test_drops_that_nothing_else_explains() -> None:
-    found = only(scene(keeper={"drops": {"evicted": 3, "qos0_offline": 9}}))
+    found = only(scene(session={"drops": {"evicted": 3, "qos0_offline": 9}}))
     assert (found.code, found.setting) == ("messages_dropped", "store.max_bytes")
     assert "3 evicted" in found.what
-    assert codes(scene(keeper={"drops": {"qos0_offline": 9, "discarded": 5}})) == []
+    assert codes(scene(session={"drops": {"qos0_offline": 9, "discarded": 5}})) == []
 
 
 def test_uplinks_are_told_as_they_come() -> None:

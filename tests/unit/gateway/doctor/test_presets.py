@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from gateway.doctor.presets import Wanted, is_ours, limits, rows, typed_in
+from gateway.doctor.presets import Wanted, client_config, is_ours, limits, rows
 from gateway.settings.collector import PRODUCTS
 
 WANTED = Wanted("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.1", 1883, 8 * 3600)
@@ -13,13 +13,13 @@ WANTED = Wanted("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.
 
 @pytest.mark.parametrize("product", PRODUCTS)
 def test_name_password_topics_and_address_are_told(product: str) -> None:
-    text = "\n".join(typed_in(dataclasses.replace(WANTED, product=product), "pass-word"))
+    text = "\n".join(client_config(dataclasses.replace(WANTED, product=product), "pass-word"))
     for word in ("line1", "pass-word", "line/1/#", "energy/+", "10.0.0.1", "1883"):
         assert word in text, word
 
 
 def test_telegraf_s_lines_are_a_table_of_its_file() -> None:
-    lines = typed_in(WANTED, "p")
+    lines = client_config(WANTED, "p")
     (table,) = tomllib.loads("\n".join(lines[1:-1]))["inputs"]["mqtt_consumer"]
     assert table["persistent_session"] is True
     assert (table["qos"], table["client_id"], table["topics"]) == (1, "line1", ["line/1/#", "energy/+"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.doctor.products import QOS, is_made_up, product_of, stem
+from gateway.doctor.products import QOS, is_generated, product_of, stem
 from gateway.settings.collector import PRODUCTS
 
 
@@ -22,7 +22,7 @@ from gateway.settings.collector import PRODUCTS
     ],
 )
 def test_by_its_id(client_id: str, product: str, made_up: bool) -> None:
-    assert (product_of(client_id).name, is_made_up(client_id)) == (product, made_up)
+    assert (product_of(client_id).name, is_generated(client_id)) == (product, made_up)
 
 
 def test_what_is_declared_wins() -> None:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.snapshot import Lead
+from gateway.doctor.snapshot import Route
 from tests.unit.gateway.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
@@ -12,7 +12,7 @@ NDATA = "spBv1.0/g/NDATA/n"
 
 
 def test_qos_0() -> None:
-    found = only(scene(lead={"qos": (0,)}))
+    found = only(scene(route={"qos": (0,)}))
     assert (found.code, found.severity, found.setting, found.machine) == (
         "publish_qos0", "error", "QoS = 1", "plc at 10.0.0.1",
     )  # fmt: skip
@@ -20,41 +20,41 @@ def test_qos_0() -> None:
 
 
 def test_qos_0_that_the_gateway_raises_is_lost_on_the_link_alone() -> None:
-    found = only(scene(lead={"qos": (0,)}, gateway={"upgrade_qos": True}))
+    found = only(scene(route={"qos": (0,)}, gateway={"upgrade_qos": True}))
     assert (found.severity, found.loses) == ("warning", ("gateway_down", "dead_link"))
-    kept = only(scene(lead={"qos": (0,)}, gateway={"store_qos0": True}))
+    kept = only(scene(route={"qos": (0,)}, gateway={"store_qos0": True}))
     assert "collector_away" not in kept.loses
 
 
 def test_one_topic_of_several_at_qos_0() -> None:
-    other = Lead(publisher="plc", topic="line/2", qos=(0,), targets={HISTORIAN: 1})
-    found = report(scene(leads=(other,)))
+    other = Route(publisher="plc", topic="line/2", qos=(0,), targets={HISTORIAN: 1})
+    found = report(scene(routes=(other,)))
     assert [f.topic for f in found.findings] == ["line/2"]
     assert {flow.topics[0]: flow.buffered for flow in found.flows} == {"line/1": "yes", "line/2": "no"}
 
 
 def test_sparkplug_is_kept_from_its_arrival_on() -> None:
-    lead = {"topic": NDATA, "qos": (0,), "sparkplug": True}
-    found = only(scene(lead=lead))
+    route = {"topic": NDATA, "qos": (0,), "sparkplug": True}
+    found = only(scene(route=route))
     assert (found.code, found.severity, found.loses) == ("sparkplug_qos0", "note", ("gateway_down", "dead_link"))
-    (flow,) = report(scene(lead=lead)).flows
+    (flow,) = report(scene(route=route)).flows
     assert (flow.qos, flow.buffered) == (1, "only_while")
-    off = only(scene(lead={**lead, "sparkplug": False}, gateway={"bridge": False}))
+    off = only(scene(route={**route, "sparkplug": False}, gateway={"bridge": False}))
     assert (off.code, off.setting) == ("sparkplug_not_raised", "bridge.enabled = true")
-    assert codes(scene(lead=lead, gateway={"bridge_elide": True})) == ["bridge_elide", "sparkplug_qos0"]
+    assert codes(scene(route=route, gateway={"bridge_elide": True})) == ["bridge_elide", "sparkplug_qos0"]
 
 
 def test_what_the_ladder_says_of_a_node() -> None:
-    lead = {"topic": NDATA, "qos": (0,), "sparkplug": True}
+    route = {"topic": NDATA, "qos": (0,), "sparkplug": True}
     node = {
         "node": "g/n", "client_id": "n1", "step": "ingest", "remains": "up to 45 s", "why": (),
         "advice": ["run a probe"],
     }  # fmt: skip
-    found = only(scene(lead=lead, nodes=(node,)))
+    found = only(scene(route=route, nodes=(node,)))
     assert (found.why, found.setting) == ("may still be lost: up to 45 s", "run a probe")
-    stores = only(scene(lead=lead, nodes=({**node, "step": "native"},)))
+    stores = only(scene(route=route, nodes=({**node, "step": "native"},)))
     assert stores.loses == ()
-    other = only(scene(lead=lead, nodes=({**node, "node": "g/other"},)))
+    other = only(scene(route=route, nodes=({**node, "node": "g/other"},)))
     assert "ladder" in other.setting
 
 
@@ -96,7 +96,7 @@ def test_a_collector_that_takes_small_packets_only() -> None:
 
 
 def test_a_topic_that_nobody_subscribes_to_is_a_note() -> None:
-    other = Lead(publisher="plc", topic="spare/1", qos=(1,), targets={})
-    found = report(scene(leads=(other,)))
+    other = Route(publisher="plc", topic="spare/1", qos=(1,), targets={})
+    found = report(scene(routes=(other,)))
     assert [(f.code, f.severity) for f in found.findings] == [("no_subscriber", "note")]
     assert found.flows[0].buffered == "yes"

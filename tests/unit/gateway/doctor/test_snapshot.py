@@ -3,7 +3,7 @@
 from typing import Any
 
 from gateway.core.status.diagnostics import facts
-from gateway.doctor.snapshot import Client, clients_of, keepers_of, leads_of
+from gateway.doctor.snapshot import Client, clients_of, routes_of, sessions_of
 from tests.core_rig import broker, connect, core_of, fill
 
 
@@ -13,11 +13,11 @@ def test_all_rows_of_the_core_are_understood() -> None:
     connect(b, "g").subscribe("$share/x/t", qos=1)
     fill(b, "t", 2)
     rows: Any = facts(core_of(b), b.now)
-    clients, keepers = clients_of(rows["clients"]), keepers_of(rows["keepers"])
-    leads = leads_of(rows["flows"])
+    clients, sessions = clients_of(rows["clients"]), sessions_of(rows["keepers"])
+    routes = routes_of(rows["flows"])
     assert clients["s"].asked == {"t": 1}
-    assert (keepers["s"].persistent, keepers["$share/x/t"].members) == (True, ("g",))
-    assert [(lead.publisher, lead.topic, lead.qos, lead.targets) for lead in leads] == [
+    assert (sessions["s"].persistent, sessions["$share/x/t"].members) == (True, ("g",))
+    assert [(route.publisher, route.topic, route.qos, route.targets) for route in routes] == [
         ("filler", "t", (1,), {"s": 1, "$share/x/t": 1})
     ]
 

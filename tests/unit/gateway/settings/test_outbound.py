@@ -36,6 +36,7 @@ EMQX = {
     "mqtt.mqueue_priorities",
     "mqtt.mqueue_default_priority",
     "mqtt.max_waiting_bytes",
+    "mqtt.max_retained_bytes",
     "mqtt.max_subscriptions",
     "delayed.max_messages",
     "delayed.max_bytes",

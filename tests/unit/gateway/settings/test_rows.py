@@ -46,12 +46,12 @@ def test_into_an_empty_file_and_all_out() -> None:
 
 
 def test_a_list_in_one_line_is_left_alone() -> None:
-    with pytest.raises(SettingsError, match="by hand"):
+    with pytest.raises(SettingsError, match="manually"):
         with_rows(PATH, "client_type = []\n", {"client_type": ROWS["client_type"]})
 
 
 def test_what_is_no_table_is_refused() -> None:
-    with pytest.raises(SettingsError, match="by hand"):
+    with pytest.raises(SettingsError, match="manually"):
         with_rows(PATH, "[client_type]\nx = 1\n", {"client_type": ROWS["client_type"]})
 
 

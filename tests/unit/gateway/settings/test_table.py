@@ -23,7 +23,10 @@ def error_of(tmp_path: Path, text: str, *sets: str, **environ: str) -> str:
 
 
 def test_the_defaults_are_those_of_the_core() -> None:
-    assert vars_of(load(Sources(sets=("board=none",)), {}).limits()) == vars_of(Limits())
+    loaded, core = load(Sources(sets=("board=none",)), {}).limits(), Limits()
+    core.pending_bytes_max = core.waiting_bytes_max // 8  # derived, not a setting
+    core.users = loaded.users  # not a setting, and compared by identity
+    assert vars_of(loaded) == vars_of(core)
 
 
 def vars_of(limits: Limits) -> dict[str, object]:
@@ -115,7 +118,7 @@ def test_a_misspelt_variable_is_noted_and_a_foreign_one_is_not(tmp_path: Path) -
     notes = file_settings(
         tmp_path, "", FOREBAY_DATA_DIRR="x", FOREBAY_SERVICE_HOST="10.0.0.1", FOREBAY_PASSWORD="x"
     ).notes
-    assert notes == ["FOREBAY_DATA_DIRR is no setting and has no effect; did you mean FOREBAY_DATA_DIR?"]
+    assert notes == ["FOREBAY_DATA_DIRR is not a setting and has no effect; did you mean FOREBAY_DATA_DIR?"]
 
 
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
@@ -138,7 +141,7 @@ def test_files_of_strange_editors(tmp_path: Path) -> None:
 def test_a_file_of_tls_that_is_not_there_stops_nothing(tmp_path: Path) -> None:
     (tmp_path / "cert").touch()
     tls = f"listeners.tls = ['h:1']\ntls.cert = '{tmp_path}/cert'\ntls.key = '{tmp_path}/key'\n"
-    said = f'tls.key = "{tmp_path}/key": expected a PEM file, but there is none: what needs it waits for it'
+    said = f'tls.key = "{tmp_path}/key": expected a PEM file, but there is none: TLS listeners wait for it'
     assert file_settings(tmp_path, tls + "listeners.wss = ['h:2']\n").notes == [said]
     (tmp_path / "key").touch()
     assert file_settings(tmp_path, tls).notes == []

@@ -92,14 +92,17 @@ def test_in_the_file(tmp_path: Path) -> None:
         ({"password": "x"}, 'uplink.plant.user = "": expected a user name, since there is a password'),
         ({"password_file": "x"}, 'uplink.plant.user = "": expected a user name'),
         ({"user": "u", "password": 5}, 'uplink.plant.password = "***": expected a password'),
-        ({"user": "u", "password": "x", "password_file": "f"}, 'uplink.plant.password_file = "f": expected it without'),
+        (
+            {"user": "u", "password": "x", "password_file": "f"},
+            'uplink.plant.password_file = "f": expected either password',
+        ),
         ({"cert": "c"}, 'uplink.plant.key = "": expected a PEM file, since cert and key belong together'),
         ({"key": "c"}, 'uplink.plant.cert = "": expected a PEM file, since cert and key belong together'),
         (
             {"ca": "c", "addresses": ["mqtt://h"]},
             'uplink.plant.addresses = ["mqtt://h:1883"]: expected mqtts:// or wss://',
         ),
-        ({"version": "3.1.1", "rules": [BOTH]}, 'uplink.plant.version = "3.1.1": expected "5", whose No Local keeps'),
+        ({"version": "3.1.1", "rules": [BOTH]}, 'uplink.plant.version = "3.1.1": expected "5", whose No Local option'),
         ({"dead_letter": "a/#"}, 'uplink.plant.dead_letter = "a/#": expected a topic without wildcards'),
     ],
 )
@@ -108,7 +111,7 @@ def test_a_wrong_uplink_is_one_line(keys: dict[str, object], message: str) -> No
 
 
 def test_names_are_told_apart() -> None:
-    assert error_of(ROW, ROW).startswith('uplink[2].name = "plant": expected a name that no uplink before it has')
+    assert error_of(ROW, ROW).startswith('uplink[2].name = "plant": expected a unique name')
     assert error_of("x").startswith('uplink[1] = "x": expected tables with name')
     assert len(given(ROW, ROW | {"name": "other"})) == 2
 
@@ -130,7 +133,9 @@ def test_text_that_is_no_list_shows_no_secret(text: str) -> None:
 
 def test_two_uplinks_to_one_broker_are_two_clients() -> None:
     error = error_of(ROW | {"client_id": "gw"}, ROW | {"name": "other", "client_id": "gw"})
-    assert error == 'uplink.other.client_id = "gw": expected another than that of plant, to that broker'
+    assert (
+        error == 'uplink.other.client_id = "gw": expected a different client id from plant, which uses the same broker'
+    )
     given(ROW | {"client_id": "gw"}, ROW | {"name": "other", "client_id": "gw", "addresses": ["mqtt://b.example"]})
 
 
@@ -139,7 +144,7 @@ def test_rules_of_two_uplinks_to_one_broker_must_not_meet_by_3_1_1() -> None:
     given(ROW, back)
     for rows in ((ROW | {"version": "3.1.1"}, back), (ROW, back | {"version": "3.1.1"})):
         assert "uplink.back.rules = " in (error := error_of(*rows))
-        assert "those of plant, to the same broker, where one of both speaks 3.1.1" in error
+        assert "those of plant: both use the same broker, and one uses 3.1.1" in error
     given(ROW | {"version": "3.1.1"}, back | {"addresses": ["mqtts://b.example"]})
 
 

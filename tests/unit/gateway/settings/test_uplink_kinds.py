@@ -98,12 +98,12 @@ def test_rules_there_and_back() -> None:
         ({"direction": "in"}, "[1].filter = null: expected a topic filter"),
         (
             {"direction": "in", "filter": "$share/g/a"},
-            '[1].filter = "$share/g/a": expected a topic filter that is none',
+            '[1].filter = "$share/g/a": expected a topic filter without $share',
         ),
         ({"direction": "in", "filter": "a", "qos": 3}, "[1].qos = 3: expected an integer from 0 to 2"),
         ({"direction": "in", "filter": "a", "qos": True}, "[1].qos = true: expected an integer"),
         ({"direction": "in", "filter": "a", "live_first": 1}, "[1].live_first = 1: expected true or false"),
-        ({"direction": "in", "filter": "a", "local_prefix": "+/"}, '[1].local_prefix = "+/": expected the beginning'),
+        ({"direction": "in", "filter": "a", "local_prefix": "+/"}, '[1].local_prefix = "+/": expected a topic prefix'),
         (
             {"direction": "in", "filter": "#", "remote_prefix": "x"},
             '[1].remote_prefix = "x": expected a prefix that makes',

@@ -50,7 +50,7 @@ async def test_a_refusal_is_told_and_the_next_question_is_answered(tmp_path: Pat
 
 async def test_nobody_there_and_then_somebody(tmp_path: Path) -> None:
     control = Control(tmp_path / "s")
-    with pytest.raises(NoBrokerError, match="does not answer: No such file"):
+    with pytest.raises(NoBrokerError, match="is not responding: No such file"):
         await control.ask({"cmd": "x"})
     server = await ControlServer.start(tmp_path / "s", Answering())
     assert await control.ask({"cmd": "x", "echo": 1}) == 1

@@ -39,7 +39,7 @@ async def test_a_change_is_shown_before_it_is_made(tmp_path: Path) -> None:
         assert rig.config.read_text() == FILE
         form = {name: hidden(review.text, name) for name in ("changes", "base")}
         saved = await rig.post("/settings/save", form=form)
-        assert "In force now." in saved.text
+        assert "The changes are active." in saved.text
         assert rig.config.read_text() == FILE.replace("40", "50")
         assert {"cmd": "reload"} in rig.asked
         assert "settings mqtt.max_inflight changed from the status page by 127.0.0.1" in rig.text.getvalue()
@@ -58,7 +58,10 @@ async def test_what_the_broker_does_not_take_is_said(tmp_path: Path) -> None:
         rig.answers["reload"] = CommandError("tls.cert: gone; everything stays as it was")
         review = await rig.post("/settings/review", form={NAME: "50"})
         form = {name: hidden(review.text, name) for name in ("changes", "base")}
-        assert "The broker did not take it: tls.cert: gone" in (await rig.post("/settings/save", form=form)).text
+        assert (
+            "The broker could not apply the change: tls.cert: gone"
+            in (await rig.post("/settings/save", form=form)).text
+        )
 
 
 async def test_a_wrong_value_changes_nothing_and_is_kept_in_its_field(tmp_path: Path) -> None:

@@ -52,14 +52,14 @@ async def test_health_says_that_the_broker_answers(tmp_path: Path) -> None:
     async with Rig(tmp_path, broker=False) as rig:
         down = await rig.get("/healthz", **FAR)
         assert down.status == 503
-        assert "does not answer" in down.text
+        assert "is not responding" in down.text
         assert (await rig.get("/metrics")).status == 503
         assert (await rig.get("/readyz")).status == 503
 
 
 @pytest.mark.parametrize(
     ("store", "why"),
-    [({}, ""), ({"error": "No space left on device"}, "No space left"), ({"full": True}, "budget is used up")],
+    [({}, ""), ({"error": "No space left on device"}, "No space left"), ({"full": True}, "quota is reached")],
 )
 async def test_readiness_says_that_messages_are_kept(tmp_path: Path, store: dict[str, Any], why: str) -> None:
     async with Rig(tmp_path) as rig:

@@ -39,7 +39,7 @@ async def test_a_page_gets_its_view_at_once_and_again_when_it_changed(tmp_path: 
         stream = await opened(rig)
         assert (await after(stream)).startswith("event: state\n")
         assert "<b>70</b>" in await after(stream)
-        assert rig.site.poll.lookers == 1
+        assert rig.site.poll.viewers == 1
         next_one = asyncio.create_task(after(stream))
         await asyncio.sleep(0)
         await rig.site.poll.ask()  # says the same
@@ -47,7 +47,7 @@ async def test_a_page_gets_its_view_at_once_and_again_when_it_changed(tmp_path: 
         await rig.site.poll.ask()
         assert "<b>71</b>" in await next_one
         await stream.aclose()
-        assert rig.site.poll.lookers == 0
+        assert rig.site.poll.viewers == 0
 
 
 async def test_silence_is_filled(tmp_path: Path, monkeypatch: Any) -> None:
@@ -64,9 +64,9 @@ async def test_who_is_no_longer_let_in_is_told_so(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig, **FAR)
         assert await after(stream) == "event: bye\ndata: \n\n"
-        assert rig.site.poll.lookers == 1
+        assert rig.site.poll.viewers == 1
         await stream.aclose()
-        assert rig.site.poll.lookers == 0
+        assert rig.site.poll.viewers == 0
 
 
 async def test_a_view_that_is_none_and_too_many_pages_are_refused(tmp_path: Path) -> None:

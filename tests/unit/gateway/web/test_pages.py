@@ -38,9 +38,9 @@ async def test_a_wrong_password_is_told_and_logged_without_it(tmp_path: Path) ->
         for _ in range(5):
             said = await rig.post("/login", form={"user": "ann", "password": "a secret guess"}, **FAR)
             assert said.status == 401
-            assert "do not fit" in said.text
+            assert "Wrong user name or password" in said.text
         assert (await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)).status == 429
-        assert "10.0.0.5 did not get in" in rig.text.getvalue()
+        assert "10.0.0.5 failed to log in" in rig.text.getvalue()
         assert "guess" not in rig.text.getvalue()
 
 
@@ -88,7 +88,7 @@ async def test_a_session_is_ended_after_a_question(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers |= {"session": ROW, "remove": True}
         asks = await rig.get("/session/end?id=orphan")
-        assert "12 messages that wait for it are dropped" in asks.text
+        assert "12 queued messages will be deleted" in asks.text
         assert [one["cmd"] for one in rig.asked if one["cmd"] == "remove"] == []
         said = await rig.post("/session/end", form={"id": "orphan"})
         assert (said.status, said.headers["location"]) == (303, "/sessions")
@@ -114,7 +114,7 @@ async def test_a_rebirth_is_asked_for_and_logged_with_who_did(tmp_path: Path) ->
         said = await rig.post("/node/rebirth", form={"id": "g/e 1"}, **FAR)
         assert (said.status, said.headers["location"]) == (303, "/node?id=g/e%201&asked=1")
         assert {"cmd": "sparkplug_rebirth", "node": "g/e 1"} in rig.asked
-        assert "rebirth of g/e 1 asked for from the status page by ann from 10.0.0.5" in rig.text.getvalue()
+        assert "rebirth of g/e 1 requested from the status page by ann from 10.0.0.5" in rig.text.getvalue()
 
 
 async def test_a_form_without_end_is_refused(tmp_path: Path) -> None:
@@ -134,7 +134,7 @@ async def test_without_a_broker_every_page_says_so(tmp_path: Path) -> None:
         for path in ("/", "/sessions", "/session?id=x", "/flows", "/sparkplug", "/node?id=a/b", "/log", "/uplinks"):
             said = await rig.get(path)
             assert said.status == 200
-            assert "does not answer" in said.text
+            assert "is not responding" in said.text
 
 
 async def test_a_page_marks_where_one_is(tmp_path: Path) -> None:

@@ -79,7 +79,7 @@ async def test_no_broker_is_told_and_forgotten_when_there_is_one(tmp_path: Path)
     poll = Poll(control)
     with pytest.raises(NoBrokerError):
         await poll.fresh()
-    assert "does not answer" in poll.error
+    assert "is not responding" in poll.error
     server = await ControlServer.start(tmp_path / "s", Broker())
     await poll.ask()
     assert (poll.error, poll.report is None) == ("", False)

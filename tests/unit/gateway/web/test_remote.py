@@ -67,7 +67,7 @@ async def test_what_the_broker_refuses_and_a_broker_that_is_away(tmp_path: Path)
     async with Rig(tmp_path, broker=False) as rig:
         said = await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"})
         assert said.status == 503
-        assert "does not answer" in said.text
+        assert "is not responding" in said.text
 
 
 async def test_never_without_encryption(tmp_path: Path) -> None:

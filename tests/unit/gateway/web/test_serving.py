@@ -84,9 +84,9 @@ async def test_a_renewed_certificate_serves_the_next_handshake(tmp_path: Path, m
     async with Running(settings(tmp_path, f"http.listen_tls=127.0.0.1:{port}")) as running:
         assert await answer(Page(port, trusting(first))) == "up"
         (tmp_path / "cert.pem").write_bytes(b"nonsense")
-        await until(lambda: "the certificate of before stays" in running.text.getvalue(), "not told")
+        await until(lambda: "keeping the previous certificate" in running.text.getvalue(), "not told")
         other = certify(tmp_path, "127.0.0.1")
-        await until(lambda: "read again" in running.text.getvalue(), "not told")
+        await until(lambda: "reloaded" in running.text.getvalue(), "not told")
         assert await answer(Page(port, trusting(other))) == "up"
 
 

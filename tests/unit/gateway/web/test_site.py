@@ -61,7 +61,7 @@ async def test_a_view_is_made_once_for_each_report(tmp_path: Path) -> None:
 async def test_a_node_that_nobody_heard_of_is_told(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
-        assert "g/nobody was never heard of" in await rig.site.view("node", "g/nobody")
+        assert "g/nobody is not a known node" in await rig.site.view("node", "g/nobody")
 
 
 async def test_large_answers_are_not_asked_for_by_each_page(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.doctor.snapshot import Client, Gateway, Keeper
+from gateway.doctor.snapshot import Client, Gateway, Session
 from gateway.web.render import HERE
 from gateway.web.site import VIEWS
 from gateway.web.views.history import POINTS, History
@@ -40,7 +40,7 @@ def doctor() -> dict[str, Any]:
     publishers = [name(MANY + number) for number in range(MANY)]
     clients = [Client(client_id=one, peer="10.0.0.7:5123", clean=True) for one in collectors + publishers]
     keepers = [
-        Keeper(client_id=one, persistent=False, subscriptions={topic(number): 0})
+        Session(client_id=one, persistent=False, subscriptions={topic(number): 0})
         for number, one in enumerate(collectors)
     ]
     flows = [
@@ -109,7 +109,7 @@ async def test_a_page_that_is_full_is_small_and_says_what_is_left_out(tmp_path: 
     size = len(said.text.encode()) + loaded()
     assert size < BYTES_MAX
     assert size > BYTES_MAX // 3, "this page is not full"
-    assert re.search(r"[1-9]\d* (more|lines before)[^<]*<code>(forebay|journalctl) ", said.text)
+    assert re.search(r"[1-9]\d* (more|earlier lines)[^<]*<code>(forebay|journalctl) ", said.text)
 
 
 async def test_a_group_of_many_names_some_of_its_members(tmp_path: Path) -> None:

@@ -150,11 +150,11 @@ def test_a_session_that_the_broker_does_not_keep_is_said(forebay: Forebay, tmp_p
     with Broker(tmp_path / "data", {"mqtt.max_session_expiry_interval": "1m"}) as broker:
         to = ("collect", "t/#", "-o", "m.db", "-p", str(broker.port), "-n", "0")
         code, _, err = forebay(*to, "--expiry", "1h")
-        assert code == 0 and err == "forebay: the broker keeps what comes while this is away for 60 s only\n"
+        assert code == 0 and err == "forebay: the broker limits the session expiry interval to 60 s\n"
         assert forebay(*to, "--expiry", "1m") == (0, "", "")
     with Broker(tmp_path / "other") as broker:
         code, _, err = forebay("collect", "t/#", "-o", "m.db", "-p", str(broker.port), "-n", "0")
-        assert code == 0 and err.startswith("forebay: the broker knows no session of ours")
+        assert code == 0 and err.startswith("forebay: the broker has no session for this client")
 
 
 def test_mistakes_are_named(forebay: Forebay, tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ def test_a_refusal(tmp_path: Path) -> None:
 
 
 def test_half_an_answer(tmp_path: Path) -> None:
-    with answering(tmp_path / "s", b'{"ok": true'), pytest.raises(NoBrokerError, match="without an answer"):
+    with answering(tmp_path / "s", b'{"ok": true'), pytest.raises(NoBrokerError, match="without a response"):
         ask(tmp_path / "s", {"cmd": "status"})
 
 

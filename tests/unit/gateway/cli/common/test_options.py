@@ -21,5 +21,5 @@ def test_notes_go_to_the_error_output(monkeypatch: pytest.MonkeyPatch, capsys: p
     monkeypatch.setenv("FOREBAY_DURABILTY", "os")
     settings_from(None, None)
     assert capsys.readouterr().err == (
-        "forebay: FOREBAY_DURABILTY is no setting and has no effect; did you mean FOREBAY_DURABILITY?\n"
+        "forebay: FOREBAY_DURABILTY is not a setting and has no effect; did you mean FOREBAY_DURABILITY?\n"
     )

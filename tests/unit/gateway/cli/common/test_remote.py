@@ -110,11 +110,11 @@ def test_settings_are_read_and_changed_over_there(far: Far, forebay: Forebay) ->
     assert forebay(*operator, "config", "set", "mqtt.max_inflight=50", "--dry-run").out.endswith("+max_inflight = 50\n")
     code, out, _ = forebay(*operator, "config", "set", "mqtt.max_inflight=50")
     assert code == 0
-    assert out.endswith(f"{far.config}: written and in force\n")
+    assert out.endswith(f"{far.config}: saved and applied\n")
     assert forebay(*reader, "config", "show", "mqtt.max_inflight").out == "mqtt.max_inflight = 50\n"
     assert forebay(*reader, "config", "get", "mqtt.max_inflight").out == "50\n"
     assert "max_inflight = 50" in far.config.read_text()
-    assert "restart needed" in forebay(*operator, "config", "set", "durability=os").out
+    assert "Restart to apply durability" in forebay(*operator, "config", "set", "durability=os").out
     assert forebay(*operator, "config", "unset", "mqtt.max_inflight", "durability").code == 0
     assert "max_inflight" not in far.config.read_text()
     assert forebay(*reader, "config", "get", "mqtt.max_inflight", "--set", "a=1").code == 2
@@ -131,7 +131,7 @@ def test_settings_are_read_and_changed_over_there(far: Far, forebay: Forebay) ->
 def test_what_is_for_the_machine_itself_does_nothing_here(far: Far, forebay: Forebay, words: tuple[str, ...]) -> None:
     code, out, err = forebay(*far.at(OPERATOR), *words)
     assert (code, out) == (2, "")
-    assert "is for the machine itself; over HTTPS go status, doctor" in err
+    assert "only works locally; remote commands: status, doctor" in err
 
 
 def test_the_list_names_commands(forebay: Forebay) -> None:
@@ -172,7 +172,7 @@ def test_nobody_there(far: Far, forebay: Forebay) -> None:
         (("--url", "https://localhost:1"), "expected --token-file FILE as well"),
         (("--url", "https://localhost:1", "--token-file", "none"), "none: cannot be read"),
         (("--url", "https://localhost:1", "--token-file", "empty"), "expected a token on its first line"),
-        (("--url", "https://localhost:1", "--token-file", "open"), "others can read it too: expected mode 600"),
+        (("--url", "https://localhost:1", "--token-file", "open"), "readable by other users: expected mode 600"),
         (("--url", "https://localhost:1", "--token-file", "good", "--ca", "none"), "--ca: TLS CA none"),
         (("--token-file", "good"), "expected --url"),
         (("--ca", "none"), "expected --url"),

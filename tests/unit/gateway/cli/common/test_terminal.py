@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import complain, confirm, metric_value, shown, time_of
+from gateway.cli.common.terminal import confirm, metric_value, print_error, shown, time_of
 
 
 def test_nothing_that_a_terminal_would_act_on() -> None:
@@ -18,7 +18,7 @@ def test_nothing_that_a_terminal_would_act_on() -> None:
 
 
 def test_a_complaint_is_one_line(capfd: pytest.CaptureFixture[str]) -> None:
-    complain("a\x1b[2J\nb")
+    print_error("a\x1b[2J\nb")
     assert capfd.readouterr() == ("", "forebay: a\\x1b[2J\\nb\n")
 
 
@@ -68,5 +68,5 @@ def test_where_nobody_answers_the_option_is_named(monkeypatch: pytest.MonkeyPatc
     with open(os.devnull, encoding="utf-8") as nobody:
         for stdin in (nobody, None):
             monkeypatch.setattr(sys, "stdin", stdin)
-            with pytest.raises(UsageError, match=r"^nobody is there to be asked: expected --yes$"):
+            with pytest.raises(UsageError, match=r"^cannot ask for confirmation without input: expected --yes$"):
                 confirm("Go on?")

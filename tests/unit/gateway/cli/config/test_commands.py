@@ -14,7 +14,7 @@ def test_init_writes_what_check_accepts_and_show_shows(forebay: Forebay, tmp_pat
     assert tomllib.loads(commented) == {}
     settings = [line[2:] for line in commented.splitlines() if line[2:].partition(" = ")[0] in TABLE]
     path.write_text("\n".join(settings))
-    assert forebay("config", "check", "-c", "forebay.toml") == (0, "forebay.toml: sound\n", "")
+    assert forebay("config", "check", "-c", "forebay.toml") == (0, "Configuration is valid: forebay.toml\n", "")
     assert forebay("config", "show", "-c", "forebay.toml").out.splitlines() == settings
     usual = [line.replace('"auto"', '"none"') if line.startswith("board = ") else line for line in settings]
     assert forebay("config", "show", "--set", "board=none").out.splitlines() == usual
@@ -23,7 +23,7 @@ def test_init_writes_what_check_accepts_and_show_shows(forebay: Forebay, tmp_pat
 def test_init_does_not_write_over_a_file(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "mine.toml").write_text("x")
     code, _, err = forebay("config", "init", "mine.toml")
-    assert (code, err) == (1, "forebay: mine.toml: is there already; --force writes over it\n")
+    assert (code, err) == (1, "forebay: mine.toml: already exists; use --force to overwrite\n")
     assert (tmp_path / "mine.toml").read_text() == "x"
     assert forebay("config", "init", "--force", "mine.toml").code == 0
     assert forebay("config", "init", "none/mine.toml").err == (

@@ -19,7 +19,7 @@ def file(tmp_path: Path) -> Path:
 def test_without_a_gateway(forebay: Forebay, file: Path) -> None:
     code, out, err = forebay("config", "set", "mqtt.max_inflight=50", "sys_interval=5s", "-c", str(file))
     assert (code, err) == (0, "")
-    assert "+max_inflight = 50" in out and out.endswith("written; no gateway runs\n")
+    assert "+max_inflight = 50" in out and out.endswith("saved; the gateway is not running\n")
     assert file.read_text().startswith("# ours\n")
     assert forebay("config", "get", "mqtt.max_inflight", "-c", str(file)).out == "50\n"
     assert forebay("config", "unset", "sys_interval", "-c", str(file)).code == 0
@@ -36,9 +36,9 @@ def test_a_running_gateway_takes_over_what_it_can(forebay: Forebay, file: Path, 
     with Broker(tmp_path / "data", arguments=("-c", str(file))):
         assert forebay("config", "diff", "-c", str(file)).code == 1, "the harness listens elsewhere"
         out = forebay("config", "set", "mqtt.max_inflight=50", "-c", str(file)).out
-        assert out.endswith("written and in force\n")
+        assert out.endswith("saved and applied\n")
         out = forebay("config", "set", "durability=os", "-c", str(file)).out
-        assert out.endswith("written and in force; durability: restart needed\n")
+        assert out.endswith("saved. Restart to apply durability; other changes are active.\n")
         found = json.loads(forebay("config", "diff", "-c", str(file), "--json").out)
         assert found["durability"] == {"running": '"fsync"', "file": '"os"'}
         assert "mqtt.max_inflight" not in found
@@ -74,9 +74,9 @@ def test_a_dry_run_writes_nothing(forebay: Forebay, file: Path) -> None:
         (("set", "collector=" + "[" * 2000), "expected tables with name"),
         (("set", "uplink=" + "[" * 2000), "expected"),
         (("set", "uplink=" + "[" * 400 + "]" * 400), "nested too deeply"),
-        (("unset", "nothing.at.all"), "is no setting"),
-        (("get", "mqtt"), "is no setting"),
-        (("rollback",), "nothing to go back to"),
+        (("unset", "nothing.at.all"), "is not a setting"),
+        (("get", "mqtt"), "is not a setting"),
+        (("rollback",), "no earlier version to roll back to"),
     ],
 )
 def test_refused_in_one_line(forebay: Forebay, file: Path, words: tuple[str, ...], said: str) -> None:

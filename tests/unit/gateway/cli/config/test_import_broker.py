@@ -102,7 +102,7 @@ def test_settings_of_emqx_load_with_their_values(forebay: Forebay, tmp_path: Pat
     assert settings.mqtt_keepalive_multiplier == 250
     assert settings.mqtt_receive_maximum == 100
     assert out.splitlines()[:3] == [
-        "# Imported from emqx, only what differs from the defaults.",
+        "# Imported from emqx. Only settings that differ from the defaults are listed.",
         '# mqtt.max_inflight = "64" (line 3)',
         "mqtt.max_inflight = 64",
     ]
@@ -177,7 +177,7 @@ def test_files_that_cannot_be_read_or_written(forebay: Forebay, tmp_path: Path) 
     (tmp_path / "e.conf").write_text("mqtt.max_inflight = 64")
     (tmp_path / "f.toml").write_text("mine")
     code, _, err = forebay("config", "import", "emqx", "e.conf", "-o", "f.toml")
-    assert (code, err) == (1, "forebay: f.toml: is there already; --force writes over it\n")
+    assert (code, err) == (1, "forebay: f.toml: already exists; use --force to overwrite\n")
     assert (tmp_path / "f.toml").read_text() == "mine"
     assert forebay("config", "import", "emqx", "e.conf", "-o", "f.toml", "--force").code == 0
     assert "mqtt.max_inflight = 64" in (tmp_path / "f.toml").read_text()

@@ -36,7 +36,7 @@ def test_verify(forebay: Forebay, tmp_path: Path) -> None:
     manifest.write_text(describe(read_plan(TOP / "images", "rpi"), "1", 7, image, []))
     sign(signing, manifest, tmp_path / "f-1-rpi.manifest.sig")
     good = forebay("image", "verify", str(image), "--ca", str(signing.authority))
-    assert (good.code, good.out) == (0, f"{image}: as it was signed: Forebay 1 for rpi\n")
+    assert (good.code, good.out) == (0, f"{image}: signature valid: Forebay 1 for rpi\n")
     told = forebay("image", "verify", str(image), "--ca", str(signing.authority), "--json")
     assert json.loads(told.out)["board"] == "rpi"
     image.write_bytes(b"disc")

@@ -60,7 +60,7 @@ def test_check_says_which_rule_decides(forebay: Forebay) -> None:
         code, out, _ = forebay("acl", "check", *arguments)
         return code, out.strip()
 
-    assert check("write", "a") == (0, "allowed: no rule holds for this client")
+    assert check("write", "a") == (0, "allowed: no rule applies to this client")
     forebay("user", "role", "anna", "application")
     forebay("acl", "deny", "read", "secret/%u/#", "--user", "anna")
     assert check("write", "a", "--user", "anna") == (1, "denied: no rule allows it")

@@ -113,7 +113,7 @@ def test_who_comes_and_goes_is_shown_and_may_come_again(forebay: Forebay, tmp_pa
             assert sock.recv(100)[3] == 0x8A
             (row,) = json.loads(forebay("user", "bans", "--json", *data).out)
             assert row["client_id"] == "restless" and 3500 < row["left_s"] <= 3600
-            assert forebay("user", "bans", *data).out.startswith("client_id restless came too often from 127.0.0.1:")
+            assert forebay("user", "bans", *data).out.startswith("client_id restless flapping from 127.0.0.1:")
             assert "restless has connected more than 3 times within 60 s" in broker.log()
             out = forebay("user", "unban", "--client-id", "restless", *data).out
             assert out == "restless: no longer banned\n"

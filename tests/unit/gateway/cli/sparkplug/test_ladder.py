@@ -68,9 +68,9 @@ def test_a_node_stands_where_the_wire_shows_it(forebay: Forebay, edge: Wire, dat
 def test_a_live_node_is_matched(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     folder = ("--data-dir", str(data_dir))
     found = forebay("profile", "match", "g/e", *folder)
-    assert found == (0, "acme-press: unknown, confidence high, fits by topic\n", "")
+    assert found == (0, "acme-press: unknown, confidence high, matched by topic\n", "")
     code, _, err = forebay("profile", "match", "g/none", *folder)
-    assert (code, err) == (1, "forebay: g/none was never heard of\n")
+    assert (code, err) == (1, "forebay: g/none is not a known node\n")
 
 
 class Obedient(threading.Thread):
@@ -99,7 +99,7 @@ def test_an_upgrade_is_written_and_seen_on_the_wire(forebay: Forebay, edge: Wire
     assert out.splitlines() == [
         "g/e: write 1 to its metric QoS",
         "g/e: all 4 messages came at QoS 1 or 2",
-        "g/e: whether it sends again, only a probe tells: forebay sparkplug probe g/e",
+        "g/e: to test retransmission, run: forebay sparkplug probe g/e",
     ]
     (row,) = json.loads(forebay("sparkplug", "ladder", "--data-dir", str(data_dir), "--json").out)
     assert row["why"][0] == "data comes at QoS 1, but no message was seen to come again"
@@ -126,12 +126,12 @@ def test_what_can_only_be_set_by_hand_is_told(forebay: Forebay, edge: Wire, data
     upgrade = {"possible": True, "text": "Set QoS to 1."}
     (data_dir / "profiles" / "acme-press.toml").write_text(as_toml({**PROFILE, "upgrade": upgrade}))
     told = forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir))
-    assert told == (1, "g/e: set it by hand: Set QoS to 1.\n", "")
+    assert told == (1, "g/e: set it manually: Set QoS to 1.\n", "")
     told = forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir), "--json")
-    assert json.loads(told.out) == {"node": "g/e", "done": False, "why": "set it by hand: Set QoS to 1."}
+    assert json.loads(told.out) == {"node": "g/e", "done": False, "why": "set it manually: Set QoS to 1."}
     (data_dir / "profiles" / "acme-press.toml").unlink()
     told = forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir))
-    assert told == (1, "g/e: nothing to set is known\n", "")
+    assert told == (1, "g/e: no QoS setting is known\n", "")
 
 
 def test_a_metric_that_is_not_there_is_refused(forebay: Forebay, edge: Wire, data_dir: Path) -> None:

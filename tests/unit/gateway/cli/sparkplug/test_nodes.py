@@ -30,7 +30,7 @@ def test_nodes_and_rebirth(forebay: Forebay, tmp_path: Path) -> None:
             shown = forebay("sparkplug", "nodes", "g/e", *folder).out
             assert "will QoS 1" in shown
             assert "NDATA 0/1/0" in shown
-            assert forebay("sparkplug", "rebirth", "g/e", *folder) == (0, "g/e: asked\n", "")
+            assert forebay("sparkplug", "rebirth", "g/e", *folder) == (0, "g/e: rebirth requested\n", "")
             packet = edge.wait_for(PUBLISH)
             assert packet["topic"] == TOPIC.format("NCMD")
         code, out, err = forebay("sparkplug", "nodes", "g/none", *folder)

@@ -38,7 +38,7 @@ def data(broker: Broker) -> tuple[str, str]:
         (("plant",), "plant: expected GROUP/NODE"),
         (("plant/",), "plant/: expected GROUP/NODE"),
         (("plant/press", "--step", "explode"), "--step explode: expected one of acknowledge, outage"),
-        (("plant/press", "--out", "."), ".: is there already; --force writes over it"),
+        (("plant/press", "--out", "."), ".: already exists; use --force to overwrite"),
         (("plant/press", "--reconnect", "0"), "reconnect"),
         *(
             (("plant/press", option, value), f"'{option}'")
@@ -61,7 +61,7 @@ def test_a_profile_that_is_there_is_not_probed_for_in_vain(
 ) -> None:
     (tmp_path / "plant-press.toml").touch()
     code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
-    assert (code, err) == (2, "forebay: plant-press.toml: is there already; --force writes over it\n")
+    assert (code, err) == (2, "forebay: plant-press.toml: already exists; use --force to overwrite\n")
 
 
 def test_without_a_broker(forebay: Forebay, tmp_path: Path) -> None:

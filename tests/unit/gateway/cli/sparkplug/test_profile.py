@@ -34,7 +34,7 @@ def test_list_has_ours_and_the_operators_own(forebay: Forebay, tmp_path: Path) -
     assert (code, err) == (0, "")
     rows = {line.split()[0]: line for line in out.splitlines()[1:]}
     assert set(rows) == {path.stem for path in DEVICES.glob("*.toml")} | {"acme-press"}
-    assert "qos1_ram" in rows["acme-press"] and rows["acme-press"].split()[-1] == "own"
+    assert "qos1_ram" in rows["acme-press"] and rows["acme-press"].split()[-1] == "custom"
     assert "qos0_native_sf" in rows["cirruslink-mqtt-transmission"]
     listed = json.loads(forebay("profile", "list", *data, "--json").out)
     assert {row["name"]: row["own"] for row in listed}["acme-press"] is True
@@ -46,7 +46,7 @@ def test_a_faulty_own_profile_is_told_and_set_aside(forebay: Forebay, tmp_path: 
     code, out, err = forebay("profile", "list", "--data-dir", str(tmp_path / "data"))
     assert code == 0
     assert "acme-press" not in out
-    assert err == f'forebay: {path}: title: "": expected text of at least 1 character: set aside\n'
+    assert err == f'forebay: {path}: title: "": expected text of at least 1 character: ignored\n'
 
 
 def test_show_prints_the_file(forebay: Forebay) -> None:
@@ -57,15 +57,15 @@ def test_show_prints_the_file(forebay: Forebay) -> None:
     assert json.loads(forebay("profile", "show", "emqx-neuron", "--json").out)["native"]["available"] is True
     code, out, err = forebay("profile", "show", "none")
     assert (code, out) == (2, "")
-    assert "none is no profile: expected one of advantech-adam" in err
+    assert "none is not a profile: expected one of advantech-adam" in err
 
 
 def test_check_tells_each_fault_in_a_line(forebay: Forebay, tmp_path: Path) -> None:
     good = own(tmp_path, as_toml(OWN))
-    assert forebay("profile", "check", str(good)) == (0, f"{good}: sound\n", "")
+    assert forebay("profile", "check", str(good)) == (0, f"{good}: valid\n", "")
     bad = own(tmp_path, as_toml({**OWN, "name": "bad", "upgrade": {"possible": 1}}), "bad")
     code, out, err = forebay("profile", "check", str(bad), str(good))
-    assert (code, out) == (2, f"{good}: sound\n")
+    assert (code, out) == (2, f"{good}: valid\n")
     assert err.splitlines() == [
         f"forebay: {bad}: upgrade.text: missing: expected text of at least 1 character",
         f"forebay: {bad}: upgrade.possible: 1: expected true or false",
@@ -80,13 +80,13 @@ def test_match_finds_by_what_is_known(forebay: Forebay, tmp_path: Path) -> None:
     own(tmp_path, as_toml(OWN))
     data = ("--data-dir", str(tmp_path / "data"))
     found = forebay("profile", "match", "--topic", "spBv1.0/plant/DBIRTH/press-1/pump", *data)
-    assert found == (0, "acme-press: qos1_ram, confidence high, fits by topic\n", "")
+    assert found == (0, "acme-press: qos1_ram, confidence high, matched by topic\n", "")
     both = forebay("profile", "match", "--topic", "plant/press-1", "--make", "Moxa", *data, "--json")
     assert [(row["name"], row["by"]) for row in json.loads(both.out)] == [
         ("acme-press", ["topic"]),
         ("moxa-aig", ["make"]),
     ]
-    assert forebay("profile", "match", "--client-id", "nobody", *data) == (1, "", "forebay: no profile fits\n")
+    assert forebay("profile", "match", "--client-id", "nobody", *data) == (1, "", "forebay: no profile matches\n")
     assert forebay("profile", "match", *data).code == 2
     code, _, err = forebay("profile", "match", "--topic", "plant", *data)
     assert code == 2

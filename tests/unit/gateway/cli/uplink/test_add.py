@@ -54,7 +54,7 @@ def test_a_new_file_is_its_owners_alone(forebay: Forebay, tmp_path: Path) -> Non
         (("a", "mqtt://h", "--out", "#", "--set", "name"), "--set: name: expected KEY=VALUE"),
         (("a", "mqtt://h", "--out", "#", "--set", "keep_alive=x"), 'uplink.a.keep_alive = "x": expected seconds'),
         (("a", "mqtt://h", "--both", "#", "--set", "version=3.1.1"), 'uplink.a.version = "3.1.1": expected "5"'),
-        (("there", "mqtt://h", "--out", "#"), 'uplink[2].name = "there": expected a name that no uplink'),
+        (("there", "mqtt://h", "--out", "#"), 'uplink[2].name = "there": expected a unique name'),
     ],
 )
 def test_what_is_not_sound_changes_nothing(

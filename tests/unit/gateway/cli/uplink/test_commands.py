@@ -63,7 +63,7 @@ def test_paused_it_keeps_what_comes_and_resumed_it_drains(forebay: Forebay, pair
     assert (row["state"], row["queue_messages"]) == ("paused", 3)
     code, out, err = forebay("uplink", "drain", "far", "--timeout", "0.1", *data)
     assert (code, out) == (1, "")
-    assert "3 messages still wait" in err
+    assert "3 messages still queued" in err
     with Wire.connect(far.port, "sub") as sub:
         sub.subscribe("t/#", qos=1)
         assert forebay("uplink", "resume", "far", *data) == (0, "far: resumed\n", "")

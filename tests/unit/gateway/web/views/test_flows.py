@@ -29,9 +29,9 @@ def report(*findings: dict[str, Any], flow: bool = True) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("given", "headline"),
     [
-        (report(flow=False), "No flow was seen yet"),
+        (report(flow=False), "No flows to a collector yet"),
         (report(), "Every flow is buffered for an outage of 8 h 0 min"),
-        (report(FINDING | {"severity": "warning"}), "Buffered for an outage of 8 h 0 min, but"),
+        (report(FINDING | {"severity": "warning"}), "Buffered for an outage of 8 h 0 min, with warnings"),
         (report(FINDING), "Messages would be lost in an outage of 8 h 0 min"),
     ],
 )

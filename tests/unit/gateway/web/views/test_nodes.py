@@ -27,7 +27,7 @@ def test_the_tree_has_groups_nodes_and_devices() -> None:
     ]
     assert (found["online"], found["total"], found["more"]) == (1, 3, 0)
     states = [node["state"] for group in found["groups"] for node in group["nodes"]]
-    assert states == ["online", "away", "connected, no birth yet"]
+    assert states == ["online", "offline", "connected, no birth yet"]
     assert found["groups"][0]["nodes"][0]["devices"] == ["axis"]
 
 
@@ -43,5 +43,5 @@ def test_a_node_says_what_may_be_lost_and_how_it_connects() -> None:
     assert found["remains"]
     assert (found["version"], found["clean"], found["keep_alive"], found["qos"]) == ("MQTT 3.1.1", "clean", "30 s", "1")
     (window,) = found["windows"]
-    assert window["why"] == "its connection ended"
+    assert window["why"] == "connection lost"
     assert found["values"] == []

@@ -33,10 +33,10 @@ def test_no_broker_is_bad() -> None:
 @pytest.mark.parametrize(
     ("store", "level", "text"),
     [
-        ({}, "good", "Holding messages, none lost"),
-        ({"error": "I/O error"}, "bad", "The disk takes nothing: I/O error"),
-        ({"full": True}, "bad", "Disk budget used up: publishers are held back"),
-        ({"used_bytes": 850_000}, "warn", "Disk budget 85 % used"),
+        ({}, "good", "Messages queued, none lost"),
+        ({"error": "I/O error"}, "bad", "Disk writes are failing: I/O error"),
+        ({"full": True}, "bad", "Disk quota reached: publishers are paused"),
+        ({"used_bytes": 850_000}, "warn", "Disk quota 85 % used"),
     ],
 )
 def test_the_state_is_the_worst_that_is(store: dict[str, Any], level: str, text: str) -> None:
@@ -57,7 +57,7 @@ def test_an_uplink_that_is_stuck_is_said_once_it_is_no_longer_news() -> None:
         given["status"]["uplinks"] = [uplink(since_s=since_s, state=state)]
         assert status.state(given, "")["level"] == level
     given["status"]["uplinks"] = [uplink(state="stalled")]
-    assert status.state(given, "")["text"] == "Uplink cloud does not forward: stalled"
+    assert status.state(given, "")["text"] == "Uplink cloud is not forwarding: stalled"
 
 
 def test_all_delivered_is_said() -> None:
@@ -107,9 +107,9 @@ def test_sessions_are_listed_up_to_a_limit() -> None:
 @pytest.mark.parametrize(
     ("more", "ends"),
     [
-        ({"persistent": False}, "with its connection"),
+        ({"persistent": False}, "on disconnect"),
         ({"expiry_s": "never"}, "never"),
-        ({"expiry_s": 3600}, "1 h 0 min after it leaves"),
+        ({"expiry_s": 3600}, "1 h 0 min after disconnect"),
         ({"expiry_s": 3600, "connected": False, "expires_in_ms": 90_000}, "in 1 min"),
         ({"connected": False, "expires_in_ms": None}, "never"),
     ],
@@ -121,7 +121,7 @@ def test_when_a_session_ends(more: dict[str, Any], ends: str) -> None:
 
 def test_how_long_a_queue_takes() -> None:
     assert status.session_row(session(), EMPTY)["eta"] == "empty in 7.0 s"
-    assert status.session_row(session(eta_s=None), EMPTY)["eta"] == "no end in sight"
+    assert status.session_row(session(eta_s=None), EMPTY)["eta"] == "no estimate"
     assert status.session_row(session(drained_s=None), EMPTY)["eta"] == ""
 
 
@@ -137,8 +137,8 @@ def test_a_group_has_what_a_group_has() -> None:
 def test_uplinks_with_what_waits_for_them() -> None:
     (found,) = status.uplinks(report())["uplinks"]
     assert (found["level"], found["error"]) == ("warn", "refused: not authorised")
-    assert dict(found["facts"])["waiting"] == "12, 2.0 KiB"
-    assert dict(found["facts"])["at"] == "mqtts://a:8883, mqtt://b"
+    assert dict(found["facts"])["queued"] == "12, 2.0 KiB"
+    assert dict(found["facts"])["address"] == "mqtts://a:8883, mqtt://b"
     given = report()
     given["status"]["uplinks"] = [uplink(state="forwarding", eta_s=9, address="mqtt://b", error=None)]
     (found,) = status.uplinks(given)["uplinks"]
