@@ -41,7 +41,7 @@ def unpack(raw: bytes, datatype: int) -> list[Any]:
     letter, size, _ = _NUMBERS[datatype]
     count, rest = divmod(len(raw), size)
     if rest:
-        raise PayloadError(f"{len(raw)} bytes are no {type_name(datatype)}: {size} for each element")
+        raise PayloadError(f"{len(raw)} bytes are not a valid {type_name(datatype)}: each element takes {size}")
     return list(struct.unpack(f"<{count}{letter}", raw))
 
 
@@ -102,6 +102,6 @@ def _pack_strings(value: "list[Any] | tuple[Any, ...]") -> bytes:
         if not isinstance(string, str):
             raise wrong_type(string, DataType.String)
         if "\0" in string:
-            raise PayloadError("a string of a StringArray holds a NUL, which ends a string there")
+            raise PayloadError("a StringArray element contains a NUL, which is the terminator")
         packed += utf8(string, "a string") + b"\0"
     return bytes(packed)

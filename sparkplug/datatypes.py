@@ -1,4 +1,4 @@
-"""The datatypes of Sparkplug B: their numbers, and how a value of each lies in the fields of a message.
+"""The Sparkplug B datatypes and their protobuf encoding.
 
 Reading is lenient: a negative Int8 or Int16 may be masked to its width or sign-extended, and an integer may come in
 ``int_value`` or in ``long_value`` whatever its width. Writing is strict: one form for each type, and a value of another
@@ -11,6 +11,8 @@ from enum import IntEnum
 from typing import Any, Final
 
 from sparkplug.model import PayloadError
+
+__all__ = ["DataType"]
 
 Wire = int | float | bool | str | bytes
 Read = Callable[[Any], Any] | None
@@ -58,7 +60,7 @@ class DataType(IntEnum):
 
 
 BASIC: Final = frozenset(DataType(number) for number in range(1, 15))
-"""What a cell, a parameter and a property may hold (a property also sets of properties)."""
+"""The datatypes allowed in cells, parameters and properties. Properties may also hold property sets."""
 
 ARRAYS: Final = frozenset(DataType(number) for number in range(22, 35))
 
@@ -81,7 +83,7 @@ def _out_of_range(value: object, datatype: DataType) -> PayloadError:
 
 
 def _signed(datatype: DataType, bits: int) -> Callable[[int], int]:
-    """From its width (masked), or sign-extended to 32 or 64 bits."""
+    """Read a signed integer that is masked to its width or sign-extended to 32 or 64 bits."""
     half, whole = 1 << (bits - 1), 1 << bits
     low32, high32 = (1 << 32) - half, 1 << 32
     low64 = (1 << 64) - half
@@ -117,7 +119,7 @@ def _unsigned(datatype: DataType, bits: int) -> Callable[[int], int]:
 
 
 def _single(raw: float) -> float:
-    """A Float that came in the field of a Double is the nearest that a Float can say; beyond its range it stays."""
+    """Round a Float sent in double_value to single precision; leave out-of-range values unchanged."""
     try:
         nearest: float = struct.unpack("<f", struct.pack("<f", raw))[0]
     except OverflowError:
@@ -126,18 +128,18 @@ def _single(raw: float) -> float:
 
 
 def text(value: str) -> str:
-    """A string field; protobuf gives bytes where they are no UTF-8."""
+    """Validate a string field; protobuf returns bytes for invalid UTF-8."""
     if value.__class__ is not str:
         raise PayloadError(NO_UTF8)
     return value
 
 
 def utf8(value: str, what: str) -> bytes:
-    """Text as UTF-8, which holds no surrogates."""
+    """Encode text as UTF-8, rejecting surrogates."""
     try:
         return value.encode()
     except UnicodeEncodeError:
-        raise PayloadError(f"{what} holds a surrogate, which UTF-8 does not") from None
+        raise PayloadError(f"{what} contains a surrogate, which UTF-8 cannot encode") from None
 
 
 def _readers() -> dict[int, dict[str, Read]]:
@@ -165,10 +167,10 @@ READERS: Final[Mapping[int, Mapping[str, Read]]] = _readers()
 
 
 def read_scalar(field: str, raw: Any, datatype: int) -> Any:
-    """The value of a scalar datatype that came in a field.
+    """Read a scalar value from a protobuf field.
 
     Raises:
-        PayloadError: this datatype does not come in that field, or the value is out of its range.
+        PayloadError: this datatype is not allowed in that field, or the value is out of its range.
     """
     readers = READERS.get(datatype)
     if readers is None or field not in readers:
@@ -213,8 +215,8 @@ def _floating(datatype: DataType, highest: float) -> Write:
 
 
 def wrong_type(value: object, datatype: int) -> PayloadError:
-    """The error for a Python value that is not what the datatype holds."""
-    return PayloadError(f"a value of type {type(value).__name__} is no {type_name(datatype)}")
+    """Build the error for a Python value that does not match the datatype."""
+    return PayloadError(f"a value of type {type(value).__name__} is not a valid {type_name(datatype)}")
 
 
 def _writers() -> dict[int, tuple[str, Write]]:
@@ -241,10 +243,10 @@ WRITERS: Final[Mapping[int, tuple[str, Write]]] = _writers()
 
 
 def write_scalar(value: Any, datatype: int) -> tuple[str, Wire]:
-    """The field for a value of a scalar datatype and what to put there: signed integers sign-extended.
+    """Return the protobuf field and wire value for a scalar. Signed integers are sign-extended.
 
     Raises:
-        PayloadError: no scalar datatype, or a value of another type or out of range.
+        PayloadError: not a scalar datatype, or a value of another type or out of range.
     """
     found = WRITERS.get(datatype)
     if found is None:

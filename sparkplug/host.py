@@ -1,7 +1,7 @@
-"""A host application on one server, as a machine: STATE, subscriptions, the nodes, and what it asks of them.
+"""The state machine of a host application on one server: STATE, subscriptions, nodes and commands.
 
-Whoever drives it connects as ``connect()`` says, tells it what comes and does what it returns, in that order. Time is
-UTC in ms. With several servers there is one host for each: STATE has a timestamp of its own on each
+The caller connects as ``connect()`` specifies, passes in events, and performs the returned actions in order. Times are
+UTC in ms. Use one Host per server, because each server has its own STATE timestamp
 [tck-id-operational-behavior-host-application-multi-server-timestamp].
 """
 
@@ -18,17 +18,19 @@ from sparkplug.source import REBIRTH
 from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, TopicError, build, build_state, check_id, parse
 from sparkplug.view import NodeView
 
+__all__ = ["Host"]
+
 _DATA: Final = ("NBIRTH/+", "NDATA/+", "NDEATH/+", "DBIRTH/+/+", "DDATA/+/+", "DDEATH/+/+")
 
 
 @final
 class Host:
-    """One host application.
+    """A Sparkplug host application.
 
-    ``groups``: those it is for, all when empty. ``reorder_ms``: how long a message may be missing before a rebirth is
-    asked for [tck-id-operational-behavior-host-reordering-param]. ``rebirth_burst`` and ``rebirth_every_ms``: the
-    budget for rebirths of all nodes. ``nodes_max``: messages of more nodes than that are refused. ``legacy_state``:
-    STATE as in 2.2.
+    ``groups``: the groups to subscribe to; empty = all. ``reorder_ms``: how long to wait for a missing message before
+    requesting a rebirth [tck-id-operational-behavior-host-reordering-param]. ``rebirth_burst``, ``rebirth_every_ms``:
+    the rebirth rate limit shared by all nodes. ``nodes_max``: messages from further nodes are refused.
+    ``legacy_state``: use the Sparkplug 2.2 STATE format.
     """
 
     def __init__(
@@ -57,12 +59,12 @@ class Host:
     # What the connection does
 
     def connect(self, now: int) -> Connect:
-        """The next session: its will says offline with the time of now [tck-id-payloads-state-will-message-payload]."""
+        """Prepare a session whose will is an offline STATE dated now [tck-id-payloads-state-will-message-payload]."""
         self._timestamp = max(now, self._timestamp)
         return Connect(self._state(False))
 
     def connected(self, now: int) -> list[Action]:
-        """The server took the session: subscribe, then say online with the time of the will, then ask who is there."""
+        """Subscribe, publish an online STATE with the will's timestamp, then request rebirths."""
         self.connected_at = now
         filters = [(self._state_topic, 1)]
         filters += [(f"spBv1.0/{group}/{rest}", 1) for group in self._groups for rest in _DATA]
@@ -72,7 +74,7 @@ class Host:
         return [Subscribe(tuple(filters)), self._state(True)]
 
     def disconnected(self, now: int) -> list[Action]:
-        """The connection is gone: of no node is anything known any more."""
+        """Handle a lost connection, after which the state of every node is unknown."""
         self.connected_at = None
         actions: list[Action] = []
         for id, view in self.nodes.items():
@@ -85,7 +87,7 @@ class Host:
         return actions
 
     def leave(self, now: int) -> list[Action]:
-        """End the session on purpose: say offline, with the time of now [tck-id-host-topic-phid-death-...-clean]."""
+        """Publish an offline STATE dated now, and disconnect [tck-id-host-topic-phid-death-...-clean]."""
         if self.connected_at is None:
             return []
         self.connected_at = None
@@ -93,7 +95,7 @@ class Host:
         return [self._state(False), Disconnect()]
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Action]:
-        """A message came. What is wrong with it comes back as Refused."""
+        """Handle a received message. An invalid one yields a Refused action."""
         try:
             found = parse(topic)
             if isinstance(found, StateTopic):
@@ -107,7 +109,7 @@ class Host:
                 view = self.nodes[found.id] = NodeView(found.id, self._reorder_ms)
             if retained:
                 view.wants_rebirth |= not view.online
-                actions: list[Action] = [Refused(topic, "retained, so nobody knows of what time it is")]
+                actions: list[Action] = [Refused(topic, "retained, so its age is unknown")]
             else:
                 actions = view.receive(found, payload, now)
         except (TopicError, PayloadError, state.StateError) as error:
@@ -116,7 +118,7 @@ class Host:
         return actions
 
     def tick(self, now: int) -> list[Action]:
-        """Time passes: reorder timers, and the requests for rebirths. Every 100 ms or so will do."""
+        """Run the reorder timers and send due rebirth requests. Call about every 100 ms."""
         actions: list[Action] = []
         for id in list(self._armed):
             view = self.nodes[id]
@@ -134,7 +136,7 @@ class Host:
     def command(self, id: NodeId, device: str | None, values: Mapping[str, Value], now: int) -> list[Action]:
         """Ask a node (``device`` None) or a device to set metrics, by alias where the birth gave one.
 
-        Raises KeyError for what was not born, PayloadError for a value that the datatype does not hold.
+        Raises KeyError for a target without a birth, PayloadError for a value that does not fit the datatype.
         """
         source = self.nodes[id].node if device is None else self.nodes[id].devices[device]
         metrics = []
@@ -145,7 +147,7 @@ class Host:
         return [self._command(id, device, metrics, now)]
 
     def rebirth(self, id: NodeId) -> None:
-        """Ask a node for a rebirth when the budget allows it. Raises KeyError when the node was never heard of."""
+        """Request a rebirth, subject to the rate limit. Raises KeyError for an unknown node."""
         self.nodes[id].wants_rebirth = True
         self._settle(self.nodes[id])
 
@@ -173,8 +175,9 @@ class Host:
         return Publish(self._state_topic, state.encode(said), 1, True)
 
     def _on_state(self, topic: StateTopic, payload: bytes) -> list[Action]:
-        """Somebody says that this host is offline, and it is not: a will of before, or one that was kept
-        [tck-id-message-flow-hid-sparkplug-state-message-delivered]."""
+        """Correct a stale offline STATE for this host, from an earlier will or a retained message
+        [tck-id-message-flow-hid-sparkplug-state-message-delivered].
+        """
         if topic != self._topic or self.connected_at is None:
             return []
         said = state.decode(payload, legacy=topic.legacy)

@@ -1,23 +1,34 @@
-"""What a Sparkplug B payload says, as plain objects: what ``payload.decode`` returns and ``payload.encode`` takes.
+"""The Sparkplug B payload model, returned by ``payload.decode`` and accepted by ``payload.encode``.
 
-Times are milliseconds since 1970 (UTC). ``unknown`` holds fields that the schema does not know, as they came, so that
-they are still there when the payload is encoded again. ``wire`` is the number of the field in which a value came (0
-when there was none); it shows which of the allowed or tolerated forms a sender uses and keeps a value without a
-datatype in its field. Neither counts when two objects are compared, and those who build payloads leave both alone.
+Times are milliseconds since 1970 (UTC). ``unknown`` preserves fields outside the schema for re-encoding. ``wire`` is
+the number of the protobuf field that held the value (0 = none); it shows the sender's encoding and keeps an untyped
+value in its field. Comparisons ignore both; leave them unset when building a payload.
 """
 
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
+__all__ = [
+    "DataSet",
+    "MetaData",
+    "Metric",
+    "Parameter",
+    "Payload",
+    "PayloadError",
+    "PropertySet",
+    "PropertyValue",
+    "Template",
+]
+
 NESTING_MAX: Final = 16
-"""How deep templates may hold templates, and property sets property sets."""
+"""The maximum nesting depth of templates and property sets."""
 
 
 class PayloadError(ValueError):
-    """What is wrong with a payload, and where.
+    """An invalid payload.
 
-    ``reason`` says what; ``where`` names the place from outside to inside, like ``metric 'Motor', property 'p'``,
-    or is empty when the payload as a whole is bad.
+    ``reason`` describes the fault. ``where`` is its path, such as ``metric 'Motor', property 'p'``, or empty if the
+    whole payload is invalid.
     """
 
     def __init__(self, reason: str, where: str = "") -> None:
@@ -26,7 +37,7 @@ class PayloadError(ValueError):
         self.where = where
 
     def within(self, place: str) -> "PayloadError":
-        """The same error, said from one level further outside."""
+        """Return this error with an enclosing element prepended to its path."""
         return PayloadError(self.reason, f"{place}, {self.where}" if self.where else place)
 
 
@@ -51,7 +62,7 @@ class PropertyValue:
 
 @dataclass(slots=True)
 class MetaData:
-    """About a metric's value, for files above all. ``size`` in bytes; ``seq`` numbers the parts of a file."""
+    """Metadata of a metric's value, mainly for files. ``size`` is in bytes; ``seq`` numbers a file's parts."""
 
     is_multi_part: bool | None = None
     content_type: str | None = None
@@ -109,8 +120,8 @@ Value: TypeAlias = (
 class Metric:
     """A metric: its value has the Python type of its datatype, a list for arrays, None when it is null.
 
-    ``datatype`` is a ``DataType``, a number that none is, or 0 where neither the payload nor its reader knows it; the
-    value is then what its field holds, integers unsigned.
+    ``datatype`` is a ``DataType``, an unrecognized number, or 0 if unknown. Without a known datatype the value is
+    the raw field content, with integers unsigned.
     """
 
     name: str | None = None

@@ -1,7 +1,7 @@
-"""An edge node with its devices, as a machine: what happened goes in, what to do comes out.
+"""The state machine of an edge node and its devices.
 
-Whoever drives it connects as ``connect()`` says, tells it what comes and does what it returns, in that order. Time is
-UTC in ms. ``bd_seq`` is the caller's to keep over restarts: written down after ``connect()`` and before connecting.
+The caller connects as ``connect()`` specifies, passes in events, and performs the returned actions in order. Times are
+UTC in ms. The caller must persist ``bd_seq`` after ``connect()`` and before opening the connection.
 """
 
 from collections import deque
@@ -20,12 +20,12 @@ from sparkplug.sequence import SEQ_COUNT, due
 from sparkplug.source import BD_SEQ, REBIRTH, Source, asks_rebirth, name_fault, update
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, TopicError, build, build_state, parse
 
+__all__ = ["EdgeNode"]
+
 _BATCH: Final = 100  # metrics of the backlog in one message
 
 
 class Phase(Enum):
-    """How far the node is with its session."""
-
     OFFLINE = auto()
     CONNECTING = auto()
     WAITING = auto()  # for its primary host
@@ -35,12 +35,12 @@ class Phase(Enum):
 
 @final
 class EdgeNode:
-    """One edge node.
+    """A Sparkplug edge node.
 
-    ``bd_seq``: the last one used, -1 before the first. ``primary_host``: no birth before that host is online.
-    ``servers``: how many there are to walk through. ``aliases``: give each metric one. ``history_max``: how many values
-    of each source are kept while there is nobody to send them to; the oldest give way and are counted in ``dropped``.
-    ``host_wait_ms``: how long to wait for the primary host before the next server is tried.
+    ``bd_seq``: the last one used, or -1. ``primary_host``: births wait until this host is online. ``servers``: the
+    number of servers to cycle through. ``aliases``: assign metric aliases. ``history_max``: values buffered per source
+    while offline; on overflow the oldest are dropped and counted in ``dropped``. ``host_wait_ms``: how long to wait for
+    the primary host before trying the next server.
     """
 
     def __init__(
@@ -81,10 +81,10 @@ class EdgeNode:
     # What the program does
 
     def add_device(self, device: str, metrics: Iterable[Metric], now: int) -> list[Action]:
-        """A device is there. Raises TopicError for its id, ValueError for its metrics or when it is known already."""
+        """Add a device. Raises TopicError for an invalid id, ValueError for invalid metrics or a duplicate."""
         build(MessageType.DBIRTH, self.id, device)
         if device in self.devices:
-            raise ValueError(f"device {device!r} is known already")
+            raise ValueError(f"device {device!r} already exists")
         source = Source(device)
         self._define(source, metrics)
         self.devices[device] = source
@@ -92,7 +92,7 @@ class EdgeNode:
         return [self._birth(source, now)] if self.phase is Phase.BORN else []
 
     def device_lost(self, device: str, now: int) -> list[Action]:
-        """The device does not answer; what is written for it waits [tck-id-operational-behavior-device-ddeath]."""
+        """Mark a device offline and buffer its writes [tck-id-operational-behavior-device-ddeath]."""
         source = self.devices[device]
         was, source.online = source.online, False
         if not was or self.phase is not Phase.BORN:
@@ -105,7 +105,7 @@ class EdgeNode:
         return [self._birth(source, now)] if not was and self.phase is Phase.BORN else []
 
     def define(self, device: str | None, metric: Metric, now: int) -> list[Action]:
-        """One more metric, which takes a new birth [tck-id-topics-nbirth-metric-reqs]. Raises ValueError."""
+        """Add a metric, which requires a new birth [tck-id-topics-nbirth-metric-reqs]. Raises ValueError."""
         source = self.source(device)
         self._define(source, [metric])
         if self.phase is not Phase.BORN or not source.online:
@@ -113,10 +113,7 @@ class EdgeNode:
         return self._births(now) if device is None else [self._birth(source, now)]
 
     def redefine(self, device: str | None, metrics: Iterable[Metric], now: int) -> list[Action]:
-        """These metrics in place of the former ones, by a new birth; names that stay keep their alias.
-
-        Raises ValueError.
-        """
+        """Replace the metrics with a new birth; unchanged names keep their aliases. Raises ValueError."""
         source, fresh = self.source(device), Source(device)
         self._define(fresh, metrics, {name: known.alias for name, known in source.metrics.items()})
         source.replace(fresh.metrics.values())
@@ -125,7 +122,7 @@ class EdgeNode:
         return self._births(now) if device is None else [self._birth(source, now)]
 
     def learn(self, device: str | None, metrics: Iterable[Metric], now: int) -> None:
-        """The next birth has these values, unless it has newer ones; nothing is said of them until then."""
+        """Record values for the next birth, unless newer ones exist. Publishes nothing."""
         source = self.source(device)
         for metric in metrics:
             known = source.metrics[metric.name or ""]
@@ -133,10 +130,10 @@ class EdgeNode:
                 update(known, metric, now)
 
     def report(self, device: str | None, metrics: Iterable[Metric], now: int) -> list[Action]:
-        """Say these values in one message, as they are, historical or live, changed or not; live ones are learnt.
+        """Publish the values as given in one message, changed or not. Live values are recorded for the next birth.
 
-        Nothing is said and [] returned while the source is not born. Raises KeyError for a device or metric that is
-        not known, PayloadError for a value that its datatype does not hold.
+        Returns [] before the source's birth. Raises KeyError for an unknown device or metric, PayloadError for a value
+        that does not fit its datatype.
         """
         source = self.source(device)
         if self.phase is not Phase.BORN or not source.online:
@@ -152,10 +149,10 @@ class EdgeNode:
     def write(
         self, device: str | None, values: Mapping[str, Value], now: int, *, at: int | None = None
     ) -> list[Action]:
-        """Metrics have these values, since ``at`` (now when None); what did not change is not reported.
+        """Set metric values as of ``at`` (default: now), and report those that changed.
 
         Values that cannot be sent now are sent later as historical; one older than the latest is historical too.
-        Raises KeyError for an unknown device or metric, PayloadError for a value that its datatype does not hold.
+        Raises KeyError for an unknown device or metric, PayloadError for a value that does not fit its datatype.
         """
         source = self.source(device)
         online = self.phase is Phase.BORN and source.online
@@ -184,19 +181,19 @@ class EdgeNode:
 
     @property
     def backlog(self) -> int:
-        """How many values wait."""
+        """The number of buffered values."""
         return sum(map(len, self._backlogs.values()))
 
     # What the connection does
 
     def connect(self, now: int) -> Connect:
-        """The next session: its will and the server to connect to. ``bd_seq`` is the one to write down."""
+        """Return the will and server for the next session. Persist ``bd_seq`` afterwards."""
         self.bd_seq = (self.bd_seq + 1) % SEQ_COUNT
         self.phase = Phase.CONNECTING
         return Connect(self._death(now), self.server)
 
     def connected(self, now: int) -> list[Action]:
-        """The server took the session."""
+        """Start the session after the server accepted the connection."""
         self._since = now
         self._host = None
         filters = [(self._topics[MessageType.NCMD], 1), (build(MessageType.DCMD, self.id, "x")[:-1] + "#", 1)]
@@ -206,14 +203,14 @@ class EdgeNode:
         return [Subscribe(tuple(filters)), *self._births(now)]
 
     def disconnected(self, now: int) -> None:
-        """The connection is closed or could not be made; the next server comes next, unless the node left by itself."""
+        """Handle a closed or failed connection. Moves to the next server unless the node chose to disconnect."""
         if self.phase is not Phase.OFFLINE:
             self.server = (self.server + 1) % self._servers
         self.phase = Phase.OFFLINE
         self._since = now
 
     def leave(self, now: int) -> list[Action]:
-        """End the session on purpose [tck-id-operational-behavior-edge-node-intentional-disconnect-ndeath]."""
+        """Disconnect gracefully [tck-id-operational-behavior-edge-node-intentional-disconnect-ndeath]."""
         if self.phase is Phase.OFFLINE:
             return []
         actions = self._goodbye(now)
@@ -221,7 +218,7 @@ class EdgeNode:
         return actions
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Action]:
-        """A message came. What is wrong with it comes back as Refused."""
+        """Handle a received message. An invalid one yields a Refused action."""
         try:
             found = parse(topic)
             if isinstance(found, StateTopic):
@@ -231,7 +228,7 @@ class EdgeNode:
             return [Refused(topic, str(error))]
 
     def tick(self, now: int) -> list[Action]:
-        """Time passes: one message of the backlog, or away from a server where the primary host does not come."""
+        """Send one backlog message, or leave a server on which the wait for the primary host timed out."""
         if self.phase is Phase.WAITING and self._servers > 1 and due(self._since, self._wait_ms, now):
             return self._goodbye(now)
         if self.phase is not Phase.BORN:
@@ -251,14 +248,14 @@ class EdgeNode:
     def _define(
         self, source: Source, metrics: Iterable[Metric], aliases: Mapping[str, int | None] = MappingProxyType({})
     ) -> None:
-        """``aliases``: those to give again."""
+        """Define metrics, reusing the given ``aliases``."""
         metrics = [replace(metric, alias=None) for metric in metrics]
         fault = name_fault([*source.metrics.values(), *metrics])
         if fault is not None:
             raise ValueError(fault)
         for metric in metrics:
             if source.device is None and metric.name in (BD_SEQ, REBIRTH):
-                raise ValueError(f"{metric.name!r} is the node's own")
+                raise ValueError(f"{metric.name!r} is reserved for the node")
             if source.device is not None and _is_definition(metric):
                 raise ValueError(f"{metric.name!r}: templates are defined by the node")
             if self._aliases and not _is_definition(metric):
@@ -295,7 +292,7 @@ class EdgeNode:
         return self._publish(type, source.device, metrics, now)
 
     def _publish(self, type: MessageType, device: str | None, metrics: list[Metric], now: int) -> Publish:
-        """The next message of the session: seq is given here, where the message goes out."""
+        """Build the session's next message, assigning seq at send time."""
         born = type in (MessageType.NBIRTH, MessageType.DBIRTH)
         payload = encode(Payload(now, metrics, self._seq), with_datatypes=born)
         self._seq = (self._seq + 1) % SEQ_COUNT
@@ -306,7 +303,7 @@ class EdgeNode:
         return Publish(self._topics[MessageType.NDEATH], encode(Payload(now, [metric])), 1, False)
 
     def _goodbye(self, now: int) -> list[Action]:
-        """NDEATH is for a node that was born; the will says it once more to a 5.0 server, which is harmless."""
+        """Disconnect, with an NDEATH if a birth was sent. On 5.0 the will repeats it, which is harmless."""
         born = self.phase is Phase.BORN
         self.phase = Phase.LEAVING
         return [self._death(now), Disconnect(with_will=True)] if born else [Disconnect()]
@@ -321,7 +318,7 @@ class EdgeNode:
         if said is None:
             return []
         if not said.follows(self._host):
-            return [Refused(str(topic), "older than what the host said before")]
+            return [Refused(str(topic), "older than the host's previous STATE")]
         self._host = said
         if said.online:
             return self._births(now) if self.phase is Phase.WAITING else []
@@ -334,7 +331,7 @@ class EdgeNode:
             return []
         source = self._node if topic.device is None else self.devices.get(topic.device)
         if retained or self.phase is not Phase.BORN or source is None or not source.online:
-            reason = "a retained command is of another time" if retained else "nothing is born that could take it"
+            reason = "a retained command is outdated" if retained else "the target has not published a birth"
             return [Refused(str(topic), reason)]
         metrics = decode(payload, types=source.types).metrics
         if topic.device is None and asks_rebirth(metrics):

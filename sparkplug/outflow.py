@@ -150,7 +150,9 @@ class Outflow:
             one = known.get(metric.name or "")
             said = sayable(metric) if one is not None and one.datatype == metric.datatype else None
             if said is None:
-                actions.append(self.refuse(target.name, f"{metric.name!r}: not a value of the metric that was born"))
+                actions.append(
+                    self.refuse(target.name, f"{metric.name!r}: the value does not match the metric in the birth")
+                )
             else:
                 metrics.append(said)
         if metrics:

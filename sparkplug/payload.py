@@ -1,10 +1,9 @@
-"""Sparkplug B payloads: bytes to the model and back.
+"""Decode and encode Sparkplug B payloads.
 
     payload = decode(data, types={7: DataType.Double})
     data = encode(payload)
 
-Nothing but ``PayloadError`` is raised for what a peer or a caller gives. protobuf is loaded with the first payload: it
-takes some megabytes, and many who import this never see one.
+Invalid input raises only ``PayloadError``. protobuf is imported on first use, because it takes several megabytes.
 """
 
 from collections.abc import Mapping
@@ -13,11 +12,10 @@ from typing import Final, TypeAlias
 from sparkplug.datatypes import text
 from sparkplug.model import Payload, PayloadError
 
-ITEMS_MAX: Final = 30_000
-"""How many metrics, properties, parameters and cells a payload may hold, unless the caller allows more.
+__all__ = ["decode", "encode"]
 
-A mebibyte of metrics with names holds fewer.
-"""
+ITEMS_MAX: Final = 30_000
+"""The default limit on metrics, properties, parameters and cells per payload; more than 1 MiB of named metrics."""
 
 SEQ_MAX: Final = 255
 _LARGE_BYTES: Final = 131_072
@@ -28,15 +26,15 @@ Types: TypeAlias = Mapping[int | str, int] | Mapping[int, int] | Mapping[str, in
 
 
 def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MAX) -> Payload:
-    """What a payload says.
+    """Decode a Sparkplug 2.2 or 3.0 payload.
 
     Args:
-        data: the payload; no bytes at all are an empty payload.
+        data: the encoded payload, which may be empty.
         types: the datatype of metrics that carry none, by alias or by name, as their birth gave it.
         items_max: a payload with more metrics, properties, parameters and cells is refused.
 
     Raises:
-        PayloadError: what is wrong, and with which metric.
+        PayloadError: the payload is invalid; the error names the metric.
     """
     from sparkplug.reading import TOO_MANY, Reader, parse
 
@@ -68,16 +66,16 @@ def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MA
 
 
 def encode(payload: Payload, *, uint32_as_long: bool = False, with_datatypes: bool = True) -> bytes:
-    """The bytes of a payload: a metric without a value is a null.
+    """Encode a Sparkplug 3.0 payload. A metric without a value is encoded as null.
 
     Args:
-        payload: what to say.
+        payload: the payload to encode.
         uint32_as_long: for peers that expect a UInt32 in long_value, where the specification has it in int_value.
         with_datatypes: False leaves them off the metrics, as DATA and commands should
             [tck-id-payloads-metric-datatype-not-req]; the members of templates keep theirs.
 
     Raises:
-        PayloadError: what is wrong, and with which metric.
+        PayloadError: the payload is invalid; the error names the metric.
     """
     from sparkplug.sparkplug_b_pb2 import Payload as Pb
     from sparkplug.writing import Writer, number, put_back, string

@@ -41,13 +41,13 @@ def _of_payload(payload: Payload) -> Iterator[str]:
 def _of(metric: Metric) -> Iterator[str]:
     datatype, field = metric.datatype, _FIELDS.get(metric.wire)
     if metric.name is None and metric.alias is None:
-        yield "no alias either"
+        yield "neither a name nor an alias"
     if datatype and datatype not in _USUAL:
-        yield f"{type_name(datatype)} is no datatype of a metric"
+        yield f"{type_name(datatype)} is not a metric datatype"
     elif field is not None and not metric.is_null and datatype and field != _USUAL[datatype]:
         yield f"{type_name(datatype)} in {field}"
     if metric.is_null and field is not None:
-        yield f"is_null, and yet a {field}"
+        yield f"is_null is set together with {field}"
     elif not metric.is_null and field is None:
         yield "no value, and not is_null"
     if metric.unknown:

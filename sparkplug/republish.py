@@ -1,8 +1,8 @@
-"""Republishes what edge nodes said as one edge node of its own: their messages go in, what to publish comes out.
+"""A state machine that republishes the data of many edge nodes as a single edge node.
 
-The sources' nodes and devices become devices of ours (``mapping``). Births go first, then what is live at once, then
-the backlog as historical values with their own timestamps, so many messages a second. A message's key comes back from
-``settled()`` when all that came of it is out and confirmed. Times are UTC in ms.
+Source nodes and devices become its devices (``mapping``). Births go first, live data at once, and the backlog at a
+limited rate as historical values with their original timestamps. ``settled()`` returns a message's key once all its
+output is confirmed. Times are UTC in ms.
 """
 
 from collections.abc import Hashable, Iterable
@@ -21,17 +21,19 @@ from sparkplug.sequence import due
 from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of, update
 from sparkplug.topic import CERTIFICATES, MessageType, NodeId, Topic, TopicError, build, parse
 
+__all__ = ["Republisher"]
+
 _ASK_MS: Final = 30_000
 _BORN_AGAIN_MS: Final = 10_000  # within that time after NBIRTH a device is born again or counts as dead
 
 
 @final
 class Republisher:
-    """``rate``: messages of the backlog a second, 0 = all at once.
+    """Republishes source messages through one EdgeNode, which receives the arguments not listed here.
 
-    ``live_ms``: what was received longer ago is backlog. ``settle_ms``: when no backlog came for that long, births say
-    the newest values that were sent as historical only. ``commands``: pass them on to the sources. The rest is
-    EdgeNode's.
+    ``rate``: backlog messages per second; 0 = unlimited. ``live_ms``: older messages count as backlog. ``settle_ms``:
+    after this long without backlog, new births publish the latest values that were sent only as historical.
+    ``commands``: forward commands to the sources.
     """
 
     def __init__(
@@ -56,22 +58,22 @@ class Republisher:
 
     @property
     def waiting(self) -> int:
-        """Entries that are not out yet, births and deaths included."""
+        """The number of unsent entries, including births and deaths."""
         return sum(len(target.queue) for target in self._out.targets.values())
 
     @property
     def unconfirmed(self) -> int:
-        """Of those that are out."""
+        """The number of entries sent but not confirmed."""
         return self._out.unconfirmed
 
     @property
     def sent(self) -> int:
-        """What ``confirmed`` takes."""
+        """The current send position, to pass to ``confirmed``."""
         return self._out.sent
 
     @property
     def refused(self) -> int:
-        """Messages and values that could not be passed on."""
+        """The number of messages and values that could not be forwarded."""
         return self._out.refused
 
     # The sources
@@ -79,9 +81,9 @@ class Republisher:
     def take(
         self, key: Hashable, topic: str, data: bytes, now: int, *, late: bool = False, received: int | None = None
     ) -> list[Told]:
-        """A message of a source. ``key`` is its own for ever; one that came before is not taken twice.
+        """Accept a source message. ``key`` identifies it permanently; duplicates are ignored.
 
-        ``late``: not part of the live stream; ``received``: when the gateway took it in.
+        ``late``: not part of the live stream. ``received``: its arrival time at the gateway.
         """
         if not self._out.begin(key):
             return []
@@ -95,11 +97,11 @@ class Republisher:
         return actions
 
     def settled(self) -> list[Hashable]:
-        """Keys of messages that may be acknowledged, since the last call."""
+        """Return the keys of the messages that became safe to acknowledge since the last call."""
         return self._out.settled()
 
     def ask_all(self, now: int) -> list[Told]:
-        """Ask the nodes that are online for their births: what was restored may be old."""
+        """Request rebirths from all online nodes, because restored births may be outdated."""
         return [action for node in self._nodes.values() if node.alive for action in self._ask(node, now)]
 
     # The destination
@@ -111,16 +113,16 @@ class Republisher:
         return [*self.node.connected(now), *self._out.advance(now)]
 
     def disconnected(self, now: int) -> None:
-        """What was not confirmed goes out again, as history; what births and deaths said, the next births say."""
+        """Requeue unconfirmed data as historical. The next births replace unconfirmed births and deaths."""
         self.node.disconnected(now)
         self._out.lost()
 
     def confirmed(self, mark: int) -> None:
-        """The destination has all that was said up to ``sent`` == mark."""
+        """Record that the destination has received everything up to ``mark``, an earlier value of ``sent``."""
         self._out.confirmed(mark)
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Told]:
-        """A message of the destination: commands and the primary host's STATE."""
+        """Handle a command or the primary host's STATE from the destination."""
         actions = [
             self._command(action, topic, now) if isinstance(action, Command) else action
             for action in self.node.message(topic, payload, now, retained=retained)
@@ -128,7 +130,7 @@ class Republisher:
         return [*actions, *self._out.advance(now)]
 
     def tick(self, now: int) -> list[Told]:
-        """Time passes: the backlog, devices that were not born again, births after the backlog."""
+        """Drain the backlog, time out devices without a new birth, and refresh births after the backlog."""
         actions: list[Told] = [*self.node.tick(now)]
         for target in self._out.targets.values():
             if target.doubt_since is not None and due(target.doubt_since, _BORN_AGAIN_MS, now):
@@ -149,7 +151,7 @@ class Republisher:
     # What outlives a restart
 
     def snapshot(self) -> list[Kept]:
-        """The births that are kept, those in force last of their source."""
+        """Return the stored births, with each source's current birth last."""
         kept = []
         for node in self._nodes.values():
             for birth in node.epochs:
@@ -159,7 +161,7 @@ class Republisher:
         return kept
 
     def restore(self, births: Iterable[Kept], now: int) -> None:
-        """The births of a snapshot, before anything else. Raises TopicError, PayloadError."""
+        """Load the births of a snapshot; call this first. Raises TopicError or PayloadError."""
         for kept in births:
             topic = parse(kept.topic)
             if not isinstance(topic, Topic):
@@ -198,7 +200,7 @@ class Republisher:
     def _birth(
         self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool
     ) -> list[Told]:
-        """A birth; one that is not ``current`` gives names to late data and nothing else."""
+        """Handle a birth. One that is not ``current`` only supplies metric names for late data."""
         payload = decode(data)
         at = payload.timestamp or received or now
         node = self._nodes.setdefault(topic.id, Node(topic.id))
@@ -234,7 +236,7 @@ class Republisher:
         return actions
 
     def _own(self, topic: Topic, source: Source) -> tuple[dict[str, Metric], list[Told]]:
-        """The metrics of a birth as ours has them, and what ours cannot have."""
+        """Convert a source birth's metrics, and report those that cannot be republished."""
         metrics: dict[str, Metric] = {}
         refused: list[Told] = []
         for name, metric in source.metrics.items():
@@ -242,13 +244,13 @@ class Republisher:
                 continue
             own = sayable(replace(to_own(metric, topic.id), alias=None, is_historical=False))
             if own is None:
-                refused.append(self._out.refuse(str(topic), f"metric {name!r} cannot be said as it is"))
+                refused.append(self._out.refuse(str(topic), f"metric {name!r} cannot be republished unchanged"))
             else:
                 metrics[name] = own
         return metrics, refused
 
     def _define(self, id: NodeId, metrics: Iterable[Metric], now: int) -> list[Told]:
-        """Template definitions stand in the birth of our node."""
+        """Add template definitions to our NBIRTH."""
         found = [replace(to_own(metric, id), timestamp=None) for metric in metrics if is_definition(metric)]
         new = {metric.name: metric for metric in found if metric.name and sayable(metric) is not None}
         if all(self._definitions.get(name) == metric for name, metric in new.items()):
@@ -261,7 +263,7 @@ class Republisher:
         source = node.epochs.then(topic.device, decode(data).timestamp if late else None)
         payload = decode(data, types=None if source is None else source.types)
         if source is None:
-            return [self._out.refuse(str(topic), "no birth is known that names its metrics"), *self._ask(node, now)]
+            return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
         target = self._target(node, topic.device)
         actions: list[Told] = []
         node.alive = node.alive or not late
@@ -291,7 +293,7 @@ class Republisher:
     def _values(
         self, key: Hashable | None, target: Target, metrics: list[Metric], now: int, late: bool, received: int | None
     ) -> list[Told]:
-        """Values: live ones at once, history in the queue."""
+        """Publish live values at once and queue historical ones."""
         aged = received is not None and now - received > self._live_ms
         direct = not (late or aged) and self._out.online(target) and not target.barriers
         live = []
@@ -321,7 +323,7 @@ class Republisher:
         if topic.device is None:
             said = bd_seq_of(decode(data).metrics)
             if None not in (said, node.bd_seq) and said != node.bd_seq:
-                return [self._out.refuse(str(topic), f"bdSeq {said} is not that of the birth in force, {node.bd_seq}")]
+                return [self._out.refuse(str(topic), f"bdSeq {said} does not match the current birth's {node.bd_seq}")]
             node.alive = False
         for target in self._out.targets.values():
             if target.id == topic.id and topic.device in (None, target.device) and target.alive:
@@ -334,12 +336,12 @@ class Republisher:
         self._out.queue(Entry(Kind.DEATH, target, key, []))
 
     def _command(self, command: Command, topic: str, now: int) -> Told:
-        """A command for a metric of a source, by the name and the alias that it has there."""
+        """Forward a command, using the source's metric name and alias."""
         target = self._out.targets.get(command.device or "")
         birth = None if target is None else self._nodes[target.id].epochs.current(target.device)
         known = None if birth is None else birth.source.metrics.get(command.name)
         if target is None or known is None or not self._commands:
-            return self._out.refuse(topic, "commands are not passed on" if not self._commands else "no such metric")
+            return self._out.refuse(topic, "command forwarding is disabled" if not self._commands else "no such metric")
         value: object = command.value
         metric = replace(known, timestamp=now, properties=None, metadata=None, is_historical=False)
         metric.value, metric.is_null = value, value is None  # type: ignore[assignment]
@@ -367,7 +369,7 @@ class Republisher:
 
 
 def _differs(metric: Metric, latest: Metric) -> bool:
-    """A birth says the value once more, or another; an older one says nothing."""
+    """Return whether a birth changes the value; an older birth never does."""
     if (metric.timestamp or 0) < (latest.timestamp or 0):
         return False
     return metric.timestamp != latest.timestamp or metric.value != latest.value

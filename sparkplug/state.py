@@ -45,7 +45,7 @@ def decode(payload: bytes, *, legacy: bool = False) -> State | None:
     try:
         found = json.loads(payload)
     except (ValueError, RecursionError):
-        raise StateError("neither JSON nor a word of 2.2" if legacy else "not JSON") from None
+        raise StateError("neither JSON nor a Sparkplug 2.2 state" if legacy else "not JSON") from None
     if not isinstance(found, dict):
         raise StateError("not a JSON object")
     online, timestamp = found.get("online"), found.get("timestamp")

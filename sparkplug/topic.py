@@ -80,13 +80,13 @@ def check_id(what: str, value: str) -> str:
         raise TopicError(f"{what} is empty")
     for char in "+/#\0":
         if char in value:
-            raise TopicError(f"{what} {value!r} holds {char!r}")
+            raise TopicError(f"{what} {value!r} contains {char!r}")
     try:
         length = len(value.encode())
     except UnicodeEncodeError:
         raise TopicError(f"{what} {value!r} is not UTF-8") from None
     if length > _TOPIC_BYTES_MAX:
-        raise TopicError(f"{what} has {length} bytes, more than a topic takes")
+        raise TopicError(f"{what} has {length} bytes, too long for a topic")
     return value
 
 
@@ -119,7 +119,7 @@ def parse(topic: str) -> Topic | StateTopic:
         raise TopicError(f"{len(levels)} levels, not 4 or 5")
     type = _TYPES.get(levels[2])
     if type is None:
-        raise TopicError(f"no message type {levels[2]!r}")
+        raise TopicError(f"unknown message type {levels[2]!r}")
     device = levels[4] if len(levels) == 5 else None
     if (device is None) == (type in OF_DEVICES):
         raise TopicError(f"{type} {'needs a' if device is None else 'takes no'} device id")

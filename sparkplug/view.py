@@ -130,9 +130,9 @@ class NodeView:
         if seq >= SEQ_COUNT:
             return f"seq {seq} is out of range"
         if self.node.online and at < self._birth_at:
-            return "an older birth than the one in force"
+            return "an older birth than the current one"
         if digest == self._birth_digest:
-            reason = "a repetition of the last birth"
+            reason = "a duplicate of the last birth"
         elif at < self._birth_at:
             reason = "an older birth than the last one"
         elif bd_seq is not None and bd_seq in self._dead:
@@ -154,7 +154,7 @@ class NodeView:
             # Of an earlier session. Or the node gives its will another number than its births: it must show itself.
             self._doubt_since = now
             self.wants_rebirth = True
-            return [Refused(str(topic), f"bdSeq {bd_seq} is not that of the birth in force, {self.bd_seq}")]
+            return [Refused(str(topic), f"bdSeq {bd_seq} does not match the current birth's {self.bd_seq}")]
         return self._go_offline(now)
 
     def _go_offline(self, now: int) -> list[Action]:
@@ -261,7 +261,7 @@ class NodeView:
         found = self.source(device)
         if found is None or not found.online:
             self.wants_rebirth |= type is not MessageType.DDEATH
-            return [Refused(str(topic), "the device was not born")]
+            return [Refused(str(topic), "the device has not published a birth")]
         if type is MessageType.DDEATH:
             found.online = False
             found.at = now if payload.timestamp is None else payload.timestamp
@@ -319,7 +319,7 @@ class NodeView:
         """History, whatever its metrics say of themselves; births and deaths of another time change nothing."""
         topic = raw.topic
         if topic.type in (MessageType.DBIRTH, MessageType.DDEATH):
-            return Refused(str(topic), "of an earlier time")
+            return Refused(str(topic), "belongs to an earlier session")
         try:
             source = self._source_then(topic.device, decode(raw.data).timestamp)
             payload = decode(raw.data, types=None if source is None else source.types)

@@ -102,7 +102,7 @@ class Writer:
         if metric.properties is not None:
             self._properties(message.properties, metric.properties, 1)
         if metric.is_null and metric.value is not None:
-            raise PayloadError("is_null, and yet a value")
+            raise PayloadError("is_null is set together with a value")
         if metric.value is not None:
             self._value(message, metric, depth)
         elif metric.is_null or not metric.unknown:
@@ -130,7 +130,7 @@ class Writer:
 
     def _datatype(self, message: Any, field: str, datatype: object, with_datatype: bool = True) -> None:
         if not isinstance(datatype, int) or not 0 <= datatype <= 0xFFFFFFFF:
-            raise PayloadError(f"{datatype!r} is no datatype")
+            raise PayloadError(f"{datatype!r} is not a datatype")
         if datatype and with_datatype:
             setattr(message, field, datatype)
 
@@ -173,9 +173,9 @@ class Writer:
         datatype, value = entry.type, entry.value
         self._datatype(message, "type", datatype)
         if entry.is_null and value is not None:
-            raise PayloadError("is_null, and yet a value")
+            raise PayloadError("is_null is set together with a value")
         if key == "Quality" and (datatype not in (DataType.Int32, 0) or value not in (*_QUALITIES, None)):
-            raise PayloadError("Quality is an Int32 of 0 (bad), 192 (good) or 500 (stale)")
+            raise PayloadError("Quality must be an Int32 of 0 (bad), 192 (good) or 500 (stale)")
         if value is None:
             if entry.is_null or not entry.unknown:
                 message.is_null = True
@@ -228,7 +228,7 @@ class Writer:
         if depth > NESTING_MAX:
             raise PayloadError(f"templates are nested deeper than {NESTING_MAX}")
         if template.is_definition and template.template_ref:
-            raise PayloadError("a template's definition has no template_ref")
+            raise PayloadError("a template definition must not have a template_ref")
         if not template.is_definition and not template.template_ref:
             raise PayloadError("a template's instance needs the name of its definition as template_ref")
         if template.version is not None:
@@ -260,4 +260,4 @@ def put_back(message: Any, unknown: bytes) -> None:
     try:
         message.MergeFromString(unknown)
     except DecodeError:
-        raise PayloadError("what was kept as unknown is no protobuf") from None
+        raise PayloadError("the preserved unknown fields are not valid protobuf") from None

@@ -56,7 +56,7 @@ def read_bmap(path: Path) -> Bmap:
     except OSError as error:
         raise BmapError(f"{path}: {error.strerror}") from None
     except (ElementTree.ParseError, LookupError, ValueError) as error:  # the latter two: of its encoding
-        raise BmapError(f"{path}: no block map (bmaptool's XML): {error}") from None
+        raise BmapError(f"{path}: not a block map (bmaptool XML): {error}") from None
     version = root.get("version", "")
     if root.tag != "bmap" or version.partition(".")[0] not in ("1", "2"):
         raise BmapError(f'{path}: format version "{version}", expected 1.3 to 2.x of bmaptool')
@@ -66,10 +66,10 @@ def read_bmap(path: Path) -> Bmap:
             raise BmapError(f'{path}: ChecksumType "{hash_name}", expected one of {", ".join(_HASHES)}')
         own = (root.findtext("BmapFileChecksum") or root.findtext("BmapFileSHA1") or "").strip()
         if own and hashlib.new(hash_name, text.replace(own.encode(), b"0" * len(own))).hexdigest() != own:
-            raise BmapError(f"{path}: damaged, its own checksum does not fit")
+            raise BmapError(f"{path}: damaged, checksum mismatch")
         return _parsed(root, hash_name)
     except (ValueError, TypeError) as error:
-        raise BmapError(f"{path}: no block map that can be used: {error}") from None
+        raise BmapError(f"{path}: invalid block map: {error}") from None
 
 
 def _parsed(root: ElementTree.Element, hash_name: str) -> Bmap:
@@ -88,9 +88,9 @@ def _parsed(root: ElementTree.Element, hash_name: str) -> Bmap:
         end = min((int(last or first) + 1) * block, image_bytes)
         extents.append(Extent(start, end, element.get("chksum") or element.get("sha1") or ""))
     if not 0 < image_bytes < 1 << 63 or block <= 0:
-        raise ValueError("ImageSize and BlockSize must be above 0, and of 63 bits at most")
+        raise ValueError("ImageSize and BlockSize must be above 0 and fit in 63 bits")
     if not extents:
-        raise ValueError("no Range in it")
+        raise ValueError("no Range element")
     return Bmap(image_bytes, extents, hash_name)
 
 

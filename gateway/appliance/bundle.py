@@ -51,7 +51,7 @@ def read_bundle(path: Path, trust: Sequence[str]) -> Bundle:
     said = dict(_LINE.findall(done.stdout))
     build = _BUILD.fullmatch(said.get("Build", ""))
     if build is None or "Verity Hash" not in said:
-        raise BundleError(f"{path}: signed, but no bundle of Forebay")
+        raise BundleError(f"{path}: signed, but not a Forebay bundle")
     try:
         with path.open("rb") as source:
             source.seek(tail - _TAIL_BYTES)
@@ -61,7 +61,7 @@ def read_bundle(path: Path, trust: Sequence[str]) -> Bundle:
     except (OSError, ValueError) as error:
         raise BundleError(f"{path}: {error}") from None
     if found.hex() != said["Verity Hash"]:
-        raise BundleError(f"{path}: damaged or tampered with: its payload is not what was signed")
+        raise BundleError(f"{path}: damaged or tampered with: the payload does not match the signature")
     return Bundle(path, said["Compatible"], Version(said["Version"], int(build[1]), int(build[2])))
 
 
@@ -69,16 +69,17 @@ def require_fit(bundle: Bundle, compatible: str, running: Version, data_min_read
     """Raise BundleError when the bundle is for another board, or the data and the programs would not fit together."""
     new = bundle.holds
     if bundle.compatible != compatible:
-        raise BundleError(f"{bundle.path}: for the board {bundle.compatible}, this one is {compatible}")
+        raise BundleError(f"{bundle.path}: built for the board {bundle.compatible}, this one is {compatible}")
     if new.schema < data_min_reader:
         raise BundleError(
-            f"{bundle.path}: version {new.version} cannot read the data that are here"
-            f" (it knows schema {new.schema}, they need {data_min_reader})"
+            f"{bundle.path}: version {new.version} cannot read the data on this gateway (it supports schema "
+            f"{new.schema}, the data needs {data_min_reader})"
         )
     if new.min_reader > running.schema and not no_rollback:
         raise BundleError(
-            f"{bundle.path}: version {new.version} changes the data so that {running.version} could not read them any"
-            f" more (schema {new.min_reader}, it knows {running.schema}): no way back, which --no-rollback accepts"
+            f"{bundle.path}: version {new.version} migrates the data to schema {new.min_reader}, but version "
+            f"{running.version} supports only {running.schema}: rollback would be impossible; use --no-rollback to "
+            "accept this"
         )
 
 

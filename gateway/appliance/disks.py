@@ -54,7 +54,7 @@ def disks(text: str) -> list[Disk]:
     try:
         return [_disk(row) for row in json.loads(text)["blockdevices"]]
     except (ValueError, KeyError, TypeError) as error:
-        raise DiskError(f"lsblk gave no list of devices: {error}") from None
+        raise DiskError(f"lsblk returned no device list: {error}") from None
 
 
 def ask_lsblk(device: Path | None = None) -> list[Disk]:
@@ -74,7 +74,7 @@ def facts(device: Path) -> Disk:
     real = device.resolve()  # by-id names are links
     found = [disk for disk in ask_lsblk(real) if disk.path == real] or ask_lsblk(real)
     if not found:
-        raise DiskError(f"{device}: lsblk does not know it")
+        raise DiskError(f"{device}: not listed by lsblk")
     return found[0]
 
 
@@ -103,7 +103,7 @@ def refuse(disk: Disk, image_bytes: int | None, forced: bool, command_line: str)
     """
     where = disk.path
     if disk.type not in _WHOLE:
-        whole = f"/dev/{disk.parent}" if disk.parent else "the disk that it is on"
+        whole = f"/dev/{disk.parent}" if disk.parent else "its parent disk"
         raise DiskError(
             f"{where}: a {'partition' if disk.type == 'part' else disk.type}, expected a whole disk: {whole}"
         )
@@ -111,15 +111,15 @@ def refuse(disk: Disk, image_bytes: int | None, forced: bool, command_line: str)
     if any(mount in _SYSTEM for mount in disk.mounts) or disk.uuids & named:
         raise DiskError(f"{where}: this system runs from it ({disk.shown()})")
     if disk.read_only:
-        raise DiskError(f"{where}: write-protected ({disk.shown()}); a card may have a switch at its side")
+        raise DiskError(f"{where}: write-protected ({disk.shown()}); check the card's lock switch")
     if image_bytes is not None and disk.bytes < image_bytes:
         raise DiskError(f"{where}: too small, {size(disk.bytes)} for an image of {size(image_bytes)}")
     if forced:
         return
     if disk.mounts:
-        raise DiskError(f"{where}: in use, mounted at {disk.mounts[0]}; umount it, or --force {disk.name}")
+        raise DiskError(f"{where}: in use, mounted at {disk.mounts[0]}; unmount it, or use --force {disk.name}")
     if not disk.removable:
-        raise DiskError(f"{where}: a fixed disk ({disk.shown()}); if it is the right one: --force {disk.name}")
+        raise DiskError(f"{where}: a fixed disk ({disk.shown()}); to overwrite it, use --force {disk.name}")
 
 
 def candidates(found: list[Disk], command_line: str) -> list[Disk]:

@@ -52,7 +52,7 @@ class _Target:
         try:
             self.descriptor = os.open(path, flags, 0o644)
         except OSError as error:
-            reason = "in use: mounted, or part of something that is" if error.errno == errno.EBUSY else error.strerror
+            reason = "in use: mounted, or part of a mounted volume" if error.errno == errno.EBUSY else error.strerror
             raise FlashError(f"{path}: {reason}") from None
         self.room = device_bytes(self.descriptor) if is_disk else None
         self.written: list[tuple[int, bytes, int]] = []  # offset, digest, bytes
@@ -78,7 +78,7 @@ class _Target:
     def write(self, offset: int, data: bytes) -> None:
         """Raises FlashError when there is no more room, OSError for what the disk says."""
         if self.room is not None and offset + len(data) > self.room:
-            raise FlashError(f"{self.path}: too small, {size(self.room)}: the image does not end there")
+            raise FlashError(f"{self.path}: too small, {size(self.room)}: the image does not fit")
         rest = memoryview(data)
         while rest:
             done = os.pwrite(self.descriptor, rest, offset)
@@ -123,7 +123,7 @@ def flash(source: Unpacked, bmap: Bmap | None, target: Path, is_disk: bool, prog
                 disk.wipe()
                 raise FlashError(bad)
         except OSError as error:
-            raise FlashError(f"{target}: {error.strerror}; what is on it now cannot be used") from None
+            raise FlashError(f"{target}: {error.strerror}; its contents are now unusable") from None
         count = sum(length for _, _, length in disk.written)
         return Flashed(image_bytes, count, wrote - started, time.monotonic() - wrote)
 
@@ -200,8 +200,8 @@ def _some(source: Unpacked, want: int, offset: int, bmap: Bmap) -> bytes:
 def _compare(path: Path, extent: Extent, found: str) -> None:
     if extent.checksum and found != extent.checksum:
         raise ImageError(
-            f"{path}: damaged, or its block map is of another image: bytes {extent.start} to {extent.end}"
-            f" have the checksum {found[:16]}, expected {extent.checksum[:16]}"
+            f"{path}: damaged, or the block map belongs to another image: bytes {extent.start} to {extent.end} have "
+            f"the checksum {found[:16]}, expected {extent.checksum[:16]}"
         )
 
 
@@ -215,8 +215,8 @@ def _verify(disk: _Target, progress: Progress) -> str:
             data += part
         if hashlib.sha256(data).digest() != digest:
             return (
-                f"{disk.path}: bytes {offset} to {offset + length} were not read back as they were written:"
-                " the disk or its reader is bad, or not as large as it says"
+                f"{disk.path}: bytes {offset} to {offset + length} failed read-back verification: the disk or card "
+                "reader is faulty, or the disk reports a false capacity"
             )
         done += length
         progress("verify", done, total)

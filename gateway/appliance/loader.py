@@ -62,7 +62,7 @@ class SystemdBoot:
         """The slot that boots next."""
         found = self.entries()
         if not found:
-            raise LoaderError(f"{self._boot / FOLDER}: no entry of a slot in it")
+            raise LoaderError(f"{self._boot / FOLDER}: no boot entry for any slot")
         return found[0].slot
 
     def is_there(self, slot: str) -> bool:

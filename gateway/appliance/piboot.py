@@ -82,7 +82,7 @@ class PiBoot:
 
     def _try(self, slot: str, config: str) -> None:
         if _PREFIX.search(config) is None:
-            raise LoaderError(f"{CONFIG}: no line os_prefix=a/ or os_prefix=b/ in it")
+            raise LoaderError(f"{CONFIG}: no line os_prefix=a/ or os_prefix=b/ found")
         put_file(self._boot / TRIAL, _PREFIX.sub(f"os_prefix={slot}/", config))
         if not (self._boot / BEFORE).exists():
             put_file(self._boot / BEFORE, (self._boot / CONFIG).read_text())
@@ -104,5 +104,5 @@ class PiBoot:
     def _named(self, name: str) -> str:
         found = _PREFIX.search((self._boot / name).read_text())
         if found is None:
-            raise LoaderError(f"{self._boot / name}: no line os_prefix=a/ or os_prefix=b/ in it")
+            raise LoaderError(f"{self._boot / name}: no line os_prefix=a/ or os_prefix=b/ found")
         return found[1]

@@ -69,13 +69,13 @@ def appliance(root: Path) -> Appliance:
     try:
         facts = read(env)
     except (OSError, ValueError) as error:
-        raise NoApplianceError(f"no appliance with two systems: {env}: {error}") from None
+        raise NoApplianceError(f"not an appliance with A/B slots: {env}: {error}") from None
     if facts is None or facts.slot not in SLOTS or not (facts.root_a and facts.root_b):
-        raise NoApplianceError(f"no appliance with two systems: {env} does not say which of two runs")
+        raise NoApplianceError(f"not an appliance with A/B slots: {env} does not name the running slot")
     image = about(root / ABOUT)
     compatible, version = image.get("compatible"), image.get("version")
     if not isinstance(compatible, str) or not isinstance(version, str):
-        raise NoApplianceError(f"{root / ABOUT}: does not say what image this is")
+        raise NoApplianceError(f"{root / ABOUT}: missing or invalid image description")
     return Appliance(root, facts, {"a": Path(facts.root_a), "b": Path(facts.root_b)}, compatible, version)
 
 
@@ -84,7 +84,7 @@ def require_own_disk(where: Appliance) -> None:
     for device in where.devices.values():
         found = where.root / "sys/class/block" / device.name
         if not (found / "partition").exists() or found.resolve().parent.name != where.disk.name:
-            raise NoApplianceError(f"{device}: no partition of {where.disk}, which this system was booted from")
+            raise NoApplianceError(f"{device}: not a partition of the boot disk {where.disk}")
 
 
 def require_data(where: Appliance) -> None:

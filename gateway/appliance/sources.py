@@ -66,10 +66,10 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
         told = json.loads(text)
         bundle = urllib.parse.urljoin(address, told["bundle"])
         if not is_web(bundle):
-            raise ValueError(f"bundle {bundle}: expected a place on a web server")
+            raise ValueError(f"bundle {bundle}: expected an HTTP or HTTPS URL")
         return {**told, "version": str(told["version"]), "bundle": bundle}
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise SourceError(f"{address}: no index of updates: {type(error).__name__}: {error}") from None
+        raise SourceError(f"{address}: invalid update index: {type(error).__name__}: {error}") from None
 
 
 def download(url: str, target: Path, progress: Progress) -> None:
@@ -102,7 +102,9 @@ def _require_room(url: str, folder: Path, count: int) -> None:
     there = os.statvfs(folder)
     left = there.f_bavail * there.f_frsize
     if count + ROOM_BYTES > left:
-        raise SourceError(f"{url}: {size(count)}, but {folder} has {size(left)} left, and {size(ROOM_BYTES)} must stay")
+        raise SourceError(
+            f"{url}: needs {size(count)}, but {folder} has {size(left)} left, and {size(ROOM_BYTES)} must stay free"
+        )
 
 
 @contextmanager
@@ -116,7 +118,7 @@ def stick(compatible: str) -> Iterator[Path]:
             if found is not None:
                 yield found
                 return
-    where = f"none of {', '.join(looked)} has one" if looked else "no removable disk is here"
+    where = f"searched {', '.join(looked)}" if looked else "no removable disk found"
     raise SourceError(f"no update for {compatible} on a USB stick: {where}")
 
 
@@ -168,7 +170,7 @@ def _open(url: str) -> http.client.HTTPResponse:
         return cast(http.client.HTTPResponse, urllib.request.urlopen(url, timeout=_TIMEOUT_S))
     except urllib.error.HTTPError as error:
         error.close()
-        raise SourceError(f"{url}: the server answers {error.code} {error.reason}") from None
+        raise SourceError(f"{url}: the server returned {error.code} {error.reason}") from None
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise _trouble(url, getattr(error, "reason", error)) from None
 

@@ -70,7 +70,7 @@ class Unpacked:
                 parts.append(part)
                 count -= len(part)
         except (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile) as error:
-            raise ImageError(f"{self.path}: damaged or cut short: {error}") from None
+            raise ImageError(f"{self.path}: damaged or truncated: {error}") from None
         except OSError as error:
             raise ImageError(f"{self.path}: {error.strerror}") from None
         if count and self._process is not None:
@@ -88,9 +88,9 @@ class Unpacked:
         """A process of its own: it unpacks while this one writes, and Python before 3.14 has nothing for it."""
         program = shutil.which("zstd")
         if program is None:
-            raise self._refusal("packed with zstd, which is not installed: apt-get install zstd")
+            raise self._refusal("compressed with zstd, which is not installed: apt-get install zstd")
         if not self.packed_bytes:
-            raise self._refusal("zstd through a pipe, expected a file")
+            raise self._refusal("cannot read zstd from a pipe, expected a file")
         os.lseek(self._raw.fileno(), 0, os.SEEK_SET)
         self._process = subprocess.Popen(
             [program, "-dcq", "--no-progress"], stdin=self._raw, stdout=subprocess.PIPE, stderr=subprocess.PIPE
@@ -106,7 +106,7 @@ class Unpacked:
         assert process.stderr is not None
         said = process.stderr.read().decode(errors="replace").strip()
         if process.wait():
-            raise ImageError(f"{self.path}: damaged or cut short: {said.splitlines()[-1] if said else 'zstd failed'}")
+            raise ImageError(f"{self.path}: damaged or truncated: {said.splitlines()[-1] if said else 'zstd failed'}")
 
 
 def zstd_content_bytes(head: bytes) -> int | None:

@@ -65,7 +65,7 @@ class Updates:
         require_data(self.where)
         if self.loader.is_on_trial(self.where.slot):
             raise NoApplianceError(
-                "this version is on trial still: forebay update confirm, or wait until it is confirmed"
+                "this version is still on trial: run forebay update confirm, or wait until it is confirmed"
             )
 
     def require_fit(self, bundle: Bundle, data_min_reader: int, no_rollback: bool) -> None:
@@ -95,13 +95,13 @@ class Updates:
         slot = other(self.where.slot)
         before = self.journal.slots.get(slot)
         if not self.loader.is_good(slot):
-            raise LoaderError("there is no version to go back to")
+            raise LoaderError("there is no version to roll back to")
         if before is not None and before.schema < data_min_reader:
             raise LoaderError(
-                f"version {before.version} cannot read the data any more"
-                f" (it knows schema {before.schema}, they need {data_min_reader})"
+                f"version {before.version} cannot read the data any more (it supports schema {before.schema}, the "
+                f"data needs {data_min_reader})"
             )
-        version = before.version if before is not None else "of before"
+        version = before.version if before is not None else "(unknown)"
         with writable(self.where.boot):
             self.loader.set_primary(slot)
         self.journal.pending = Pending(slot, version, self.where.boot_id, asked=True)
@@ -124,7 +124,7 @@ class Updates:
             self._keep(KEPT, reason)
             return Verdict(UNHEALTHY, reason)
         if not self.loader.is_good(other(slot)):
-            return Verdict(UNHEALTHY, f"{reason}; there is no version to go back to")
+            return Verdict(UNHEALTHY, f"{reason}; there is no version to roll back to")
         return self._leave(reason)
 
     def fail(self, reason: str) -> Verdict:
@@ -204,15 +204,15 @@ class Updates:
     def _came_back(self, pending: Pending) -> Verdict:
         """What was to boot did not come so far as to say why."""
         if not self.loader.is_there(pending.slot):
-            self._failed(pending.version, "the installation was cut short")
-            return Verdict(DONE, f"version {pending.version}: the installation was cut short")
+            self._failed(pending.version, "the installation was interrupted")
+            return Verdict(DONE, f"version {pending.version}: the installation was interrupted")
         words = self._last_words()
-        tried = f"it could not be confirmed: {words}" if words else "it did not come up, in none of its tries"
+        tried = f"it could not be confirmed: {words}" if words else "every boot attempt failed"
         self.journal.end(pending.version, ROLLED_BACK, tried, self._now())
         self.journal.write()
         with writable(self.where.boot):
             self.loader.set_bad(pending.slot)
-        return Verdict(DONE, f"version {pending.version} was left: {tried}")
+        return Verdict(DONE, f"version {pending.version} was rolled back: {tried}")
 
 
 def download_path(where: Appliance) -> Path:

@@ -20,7 +20,7 @@ def root_hash(path: Path, count: int, salt: bytes) -> bytes:
         while count > 0:
             chunk = source.read(min(_READ, count))
             if not chunk or len(chunk) % _BLOCK:
-                raise ValueError(f"{path}: ends within its payload")
+                raise ValueError(f"{path}: the payload is truncated")
             count -= len(chunk)
             hashes += [_digest(salted, chunk[at : at + _BLOCK]) for at in range(0, len(chunk), _BLOCK)]
     while len(hashes) > 1:

@@ -118,7 +118,7 @@ class Bridge:
         """
         node = self._port.node(key)
         if node is None:
-            raise BridgeError(f"{key} was never heard of: forebay sparkplug nodes lists the nodes")
+            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
         self._looked_at[key] = node, now + LOOKING_MS
         if node.tap is None:
             node.tap = Tap()
@@ -140,24 +140,26 @@ class Bridge:
         """Ask a node now, budget or not: somebody wants it. Raises BridgeError."""
         node = self._port.node(key)
         if node is None:
-            raise BridgeError(f"{key} was never heard of: forebay sparkplug nodes lists the nodes")
+            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
         if not can_rebirth(node):
-            raise BridgeError(f"{key} has no Node Control/Rebirth in its birth, so it would not answer")
+            raise BridgeError(
+                f"{key} has no Node Control/Rebirth in its birth, so it does not support rebirth requests"
+            )
         if not self._asking.ask(key, now):
-            raise BridgeError(f"{key} is not connected, or listens to no command")
+            raise BridgeError(f"{key} is not connected, or not subscribed to commands")
         self.run(now)
 
     def write(self, key: str, name: object, datatype: object, value: object, now: int) -> None:
         """Write a value to a metric of a node, as its profile says. Raises BridgeError."""
         node = self._port.node(key)
         if node is None:
-            raise BridgeError(f"{key} was never heard of: forebay sparkplug nodes lists the nodes")
+            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
         topic = f"spBv1.0/{node.group}/NCMD/{node.edge}"
         try:
             payload = write(node, name, datatype, value, self._port.utc_ms(now))
         except WriteError as e:
             raise BridgeError(str(e)) from e
         if not self._port.listens(node, topic):
-            raise BridgeError(f"{key} is not connected, or listens to no command")
+            raise BridgeError(f"{key} is not connected, or not subscribed to commands")
         self._port.publish(topic, payload, 0, False, now)
         self.observer.mark(node)

@@ -21,9 +21,9 @@ def write(node: Node, name: object, datatype: object, value: object, utc_ms: int
     Raises WriteError, also when the birth has no such metric.
     """
     if not isinstance(name, str) or not isinstance(value, VALUES):
-        raise WriteError("expected the name of a metric and a number, a truth value or a text")
+        raise WriteError("expected the name of a metric and a number, boolean or string")
     if not isinstance(datatype, str) or datatype not in DataType.__members__:
-        raise WriteError(f"{datatype} is no datatype: expected one like Int32")
+        raise WriteError(f"{datatype} is not a datatype: expected a name such as Int32")
     metric = Metric(name, None, utc_ms, DataType[datatype], value)
     births = [source.births[-1] for source in node.sources if source.kind == NBIRTH and source.births]
     try:

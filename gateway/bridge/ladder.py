@@ -99,11 +99,11 @@ def _verdict(
         if qos == 0 and facts.historical:
             return "qos0_native_sf", "wire"
     if profile is None:
-        why.append("no profile fits and nothing was probed")
+        why.append("no profile matches and the node has not been probed")
         return "unknown", "nothing"
     if profile.expired(firmware):
         seen = profile.evidence.firmware_seen
-        why.append(f"profile {profile.name} speaks of firmware {seen}, now it is {firmware}")
+        why.append(f"profile {profile.name} describes firmware {seen}, now it is {firmware}")
         return "unknown", "nothing"
     return profile.evidence.verdict, "profile"
 
@@ -111,41 +111,45 @@ def _verdict(
 def _device(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) -> bool:
     qos = facts.data_qos() if facts is not None else None
     if qos == 0:
-        why.append("data comes at QoS 0, so the device has nothing to send again")
+        why.append("data arrives at QoS 0, so the device does not retransmit")
         return False
     if verdict not in RESENT:
         if qos:
-            why.append(f"data comes at QoS {qos}, but no message was seen to come again")
+            why.append(f"data arrives at QoS {qos}, but no retransmission was observed")
         return False
     if source == "profile":
-        why.append("only the profile says that it sends again")
+        why.append("the profile claims retransmission, but this is unverified")
         return False
-    why.append("it sends again what was not acknowledged: " + ("probed" if source == "probe" else "seen on the wire"))
+    why.append(
+        "the device retransmits unacknowledged messages: " + ("probed" if source == "probe" else "seen on the wire")
+    )
     return True
 
 
 def _native(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) -> bool:
     if verdict == "qos0_native_sf" and source != "profile":
-        why.append("it stores and forwards by itself: " + ("probed" if source == "probe" else "seen on the wire"))
+        why.append(
+            "the device has its own store-and-forward: " + ("probed" if source == "probe" else "seen on the wire")
+        )
         return True
     if facts is not None and facts.historical:
-        why.append("it stores and forwards by itself: seen on the wire")
+        why.append("the device has its own store-and-forward: seen on the wire")
         return True
     if verdict == "qos0_native_sf":
-        why.append("only the profile says that it stores and forwards by itself")
+        why.append("the profile claims store-and-forward, but this is unverified")
     return False
 
 
 def _below(profile: Profile | None, facts: NodeFacts | None, why: list[str]) -> Step:
     if facts is not None and facts.loss_windows:
-        why.append(f"stretches of time in which messages may have been lost: {len(facts.loss_windows)}")
+        why.append(f"periods in which messages may have been lost: {len(facts.loss_windows)}")
     if facts is None or not facts.seq_gaps:
-        why.append("what arrives is made durable on arrival, and no hole in seq was seen")
+        why.append("messages are stored on arrival, and no sequence gap was seen")
         return Step.INGEST
-    why.append(f"{facts.seq_gaps} holes in seq: messages were lost on the way to the gateway")
+    why.append(f"{facts.seq_gaps} sequence gaps: messages were lost on the way to the gateway")
     silent = facts.rebirths_asked > 0 and facts.rebirths_answered == 0
     if silent or (profile is not None and profile.session.rebirth is False and not facts.rebirths_answered):
-        why.append("it answers no rebirth")
+        why.append("the device does not respond to rebirth requests")
         return Step.KEEP_ALIVE
     return Step.REBIRTH
 
@@ -164,7 +168,7 @@ def _advise_device(
 def _advise_native(profile: Profile | None, host_id: str, advice: list[Advice]) -> None:
     if profile is None or not profile.native.available:
         return
-    text = profile.native.how or "switch its own store-and-forward on"
+    text = profile.native.how or "enable the device's store-and-forward"
     if host_id and ("primary_host" in profile.native.trigger or not profile.native.trigger):
         text += f" The gateway's id is {host_id}."
     advice.append(Advice(Step.NATIVE, text))
@@ -175,23 +179,23 @@ def _advise_keep_alive(profile: Profile | None, facts: NodeFacts | None, advice:
     least = profile.transport.keep_alive_min_s if profile is not None else None
     if seconds is None or (seconds and seconds <= max(least or 0, 5)):
         return
-    window = f"up to {seconds * 1.5:g} s of data go" if seconds else "data goes without end"
+    window = f"up to {seconds * 1.5:g} s of data" if seconds else "an unlimited amount of data"
     goal = f"{max(least or 5, 5)} s"
     advice.append(
-        Advice(Step.KEEP_ALIVE, f"set its keep alive to {goal}: {window} into a dead link before it is known")
+        Advice(Step.KEEP_ALIVE, f"set its keep alive to {goal}: {window} can be lost before a link failure is detected")
     )
 
 
 def _remains(step: Step, verdict: str, profile: Profile | None, facts: NodeFacts | None) -> str:
     if step is Step.DEVICE:
-        return "nothing but by a reboot in an outage" if verdict == "qos1_ram" else "nothing known"
+        return "nothing, unless the device reboots during an outage" if verdict == "qos1_ram" else "nothing known"
     seconds = facts.keep_alive_s if facts is not None else None
-    window = f"up to {seconds * 1.5:g} s (1.5 x keep alive)" if seconds else "what it sends"
+    window = f"up to {seconds * 1.5:g} s (1.5 x keep alive) of data" if seconds else "data sent"
     if step is Step.NATIVE:
         if profile is not None and profile.native.covers_keep_alive:
-            return "what its store has no room for"
-        return f"{window} into a dead link before the device knows of it, and what its store has no room for"
-    return f"{window} into a dead link, and all that it makes while it is away"
+            return "data that overflows the device's buffer"
+        return f"{window} before a link failure is detected, plus data that overflows the device's buffer"
+    return f"{window} before a link failure is detected, plus all data produced offline"
 
 
 def outcome(before: NodeFacts, after: NodeFacts, least: int = 1) -> tuple[bool | None, str]:
@@ -204,7 +208,7 @@ def outcome(before: NodeFacts, after: NodeFacts, least: int = 1) -> tuple[bool |
         was, now = before.qos.get(name, [0, 0, 0]), after.qos.get(name, [0, 0, 0])
         at = [sum_ + b - a for sum_, a, b in zip(at, was, now, strict=True)]
     if sum(at) < least:
-        return None, f"{sum(at)} of {least} messages came since"
+        return None, f"{sum(at)} of {least} messages received so far"
     if at[0]:
-        return False, f"{at[0]} of {sum(at)} messages still came at QoS 0"
-    return True, f"all {sum(at)} messages came at QoS 1 or 2"
+        return False, f"{at[0]} of {sum(at)} messages still arrived at QoS 0"
+    return True, f"all {sum(at)} messages arrived at QoS 1 or 2"

@@ -89,7 +89,7 @@ class Observer:
                     self.changed.add(found.facts.node)
                 counts = {device: dict(types) for device, types in row["counts"].items()}
             except (ValueError, TypeError, KeyError, AttributeError):
-                bad.append(f"what was known of Sparkplug node {key[len(KEY) :]} makes no sense: left out")
+                bad.append(f"ignoring invalid stored state of Sparkplug node {key[len(KEY) :]}")
                 continue
             found.counts = counts
             found.resends, found.historical = found.facts.resends, found.facts.historical

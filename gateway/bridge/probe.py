@@ -105,7 +105,6 @@ class Probe:
         self._connected = True
         self._connections: list[Connected] = []
         self._messages: list[Message] = []
-        self._moved = 0  # when the last message came that was new to the step
         self._output: list[Output] = []
         self._asking = False
         self._said = False  # the last answer
@@ -184,7 +183,7 @@ class Probe:
         count = len(self._connections)
         came = yield from self._until(lambda: len(self._connections) > count, self._plan.reconnect_ms)
         if not came:
-            self.findings.failed = f"it did not come back within {self._plan.reconnect_ms // 1000} s"
+            self.findings.failed = f"the node did not reconnect within {self._plan.reconnect_ms // 1000} s"
         return came
 
     def _data(self, start: int = 0) -> list[Message]:
@@ -218,11 +217,11 @@ class Probe:
 
     def _run(self) -> Script:
         go = yield from self._ask(
-            f"{self._node} will be disconnected several times and kept away for a while; hosts see its death and birth,"
-            " and data may be lost. Go on?"
+            f"{self._node} will be disconnected several times and kept offline for a while; hosts will see its death "
+            "and birth, and data may be lost. Continue?"
         )
         if not go:
-            self.findings.failed = "it was not allowed"
+            self.findings.failed = "declined by the user"
             return
         steps: dict[str, Callable[[], Script]] = {
             "acknowledge": self._acknowledge, "outage": self._long_outage, "half_open": self._half_open,
@@ -238,7 +237,7 @@ class Probe:
 
     def _baseline(self) -> Script:
         """One whole session from its CONNECT on: facts of the connection, births, QoS, interval, the counter."""
-        self._tell("cutting the link once, to see a whole session")
+        self._tell("disconnecting the node once to observe a full session")
         self._do("cut")
         if not (yield from self._back()):
             return
@@ -256,17 +255,17 @@ class Probe:
         yield from self._until(enough, plan.samples_ms)
         data = self._data(start)
         if len(data) < 2:
-            self.findings.failed = f"{len(data)} data messages in {plan.samples_ms // 1000} s are too few to go by"
+            self.findings.failed = f"{len(data)} data messages in {plan.samples_ms // 1000} s are too few to evaluate"
             return
         counter = plan.counter or _counter(data)
         counted = [message for message in data if counter is None or counter in message.integers]
         if len(counted) < 2:
-            self.findings.failed = f"no data with the counter {counter} came"
+            self.findings.failed = f"no data with the counter {counter} arrived"
             return
         self.findings.counter = counter
         self.findings.interval_ms = _interval(counted, counter)
-        told = f"counter {counter}" if counter else "no metric counts up: judged by time stamps, less surely"
-        self._tell(f"data at QoS {self.findings.data_qos()} each {self.findings.interval_ms} ms, {told}")
+        told = f"counter {counter}" if counter else "no counter metric: using timestamps, which is less reliable"
+        self._tell(f"data at QoS {self.findings.data_qos()} every {self.findings.interval_ms} ms, {told}")
 
     def _counting(self, data: list[Message]) -> bool:
         """Whether the counter is known by now."""
@@ -281,14 +280,14 @@ class Probe:
         if not findings.data_qos():
             findings.skipped["acknowledge"] = "data at QoS 0 is never acknowledged"
             return
-        self._tell("keeping back acknowledgements, then cutting the link")
+        self._tell("withholding acknowledgements, then disconnecting the node")
         start = len(self._messages)
         self._do("withhold")
         wait = max(plan.settle_ms, 3 * UNACKED * findings.interval_ms)
         yield from self._until(lambda: len(self._data(start)) >= UNACKED, wait)
         waiting = [message.digest for message in self._data(start) if message.qos > 0]
         if not waiting:
-            findings.skipped["acknowledge"] = "no data came"
+            findings.skipped["acknowledge"] = "no data arrived"
             self._do("release")
             return
         again = len(self._messages)
@@ -318,7 +317,7 @@ class Probe:
         if found:
             findings.resent_dup = all(message.dup for message in found)
             findings.replay_order = self._against_birth(found, again)
-        self._tell(f"{findings.resent} of {findings.unacked} came again")
+        self._tell(f"{findings.resent} of {findings.unacked} were retransmitted")
 
     def _against_birth(self, found: list[Message], start: int) -> str | None:
         born = next((n for n, message in enumerate(self._messages[start:]) if message.type == "NBIRTH"), None)
@@ -330,7 +329,7 @@ class Probe:
     def _long_outage(self) -> Script:
         alive = self.findings.connect.keep_alive_s if self.findings.connect is not None else 0
         away = max(alive * 1500 + self._plan.margin_ms, self._plan.outage_ms, 3 * self.findings.interval_ms)
-        self._tell(f"turning it away for {away // 1000} s")
+        self._tell(f"refusing the node's connections for {away // 1000} s")
         self.findings.outage = yield from self._away(lambda: self._sleep(away))
 
     def _sleep(self, ms: int) -> Generator[None, None, bool]:
@@ -359,7 +358,7 @@ class Probe:
         """Nothing is read or written any more, nothing closed: when does it notice, and what is lost till then?"""
         findings, plan = self.findings, self._plan
         alive = findings.connect.keep_alive_s if findings.connect is not None else 0
-        self._tell("letting the link go dead without closing it")
+        self._tell("simulating a half-open connection")
         start, dead_at = len(self._messages), self._now
         count = len(self._connections)
         self._do("deaden")
@@ -367,7 +366,7 @@ class Probe:
         came = yield from self._until(lambda: len(self._connections) > count, wait)
         self._do("revive")
         if not came:
-            findings.skipped["half_open"] = f"it did not notice a dead link within {wait // 1000} s"
+            findings.skipped["half_open"] = f"the node did not detect the link failure within {wait // 1000} s"
             yield from self._back()
             return
         findings.noticed_ms = self._connections[-1].at - dead_at
@@ -381,20 +380,20 @@ class Probe:
             yield from self._sleep(gather)
             return (
                 yield from self._ask(
-                    "The device is turned away. Switch it off and on again now, and say yes once it runs (no = leave"
-                    " this step out)",
+                    "The device's connections are being refused. Power-cycle it now, and answer yes once it is "
+                    "running (no = skip this step)",
                     by_hand=True,
                 )
             )
 
         findings.reboot = yield from self._away(wait, gather)
         if not self._said:
-            findings.skipped["reboot"] = "nobody restarted the device"
+            findings.skipped["reboot"] = "the device was not restarted"
 
     def _overflow(self) -> Script:
         seconds = self._plan.overflow_ms // 1000
-        if not (yield from self._ask(f"Turn it away for {seconds} s, to see how much it keeps?")):
-            self.findings.skipped["overflow"] = "it was not allowed"
+        if not (yield from self._ask(f"Keep the node offline for {seconds} s to measure its buffer?")):
+            self.findings.skipped["overflow"] = "declined by the user"
             return
         self.findings.overflow = yield from self._away(lambda: self._sleep(self._plan.overflow_ms))
 

@@ -66,10 +66,10 @@ def _evidence(findings: Findings) -> tuple[str, ...]:
     lines = []
     qos = findings.data_qos()
     if qos is not None:
-        by = f"counter {findings.counter}" if findings.counter else "time stamps, as no metric counts up"
-        lines.append(f"data at QoS {qos}, usually each {findings.interval_ms} ms; judged by {by}")
+        by = f"counter {findings.counter}" if findings.counter else "timestamps (no counter metric)"
+        lines.append(f"data at QoS {qos}, usually every {findings.interval_ms} ms; judged by {by}")
     if findings.unacked is not None:
-        again = f"{findings.resent} of {findings.unacked} unacknowledged messages came again"
+        again = f"{findings.resent} of {findings.unacked} unacknowledged messages were retransmitted"
         if findings.resent:
             place = (findings.replay_order or "without a birth").replace("_", " ")
             again += f", {'with' if findings.resent_dup else 'without'} DUP, {place}"
@@ -78,14 +78,14 @@ def _evidence(findings: Findings) -> tuple[str, ...]:
         if outage is not None:
             lines.append(f"{name} of {outage.away_ms / 1000:.1f} s: {_told(outage)}")
     if findings.noticed_ms is not None:
-        lines.append(f"it left a dead link after {findings.noticed_ms / 1000:.1f} s")
+        lines.append(f"link failure detected after {findings.noticed_ms / 1000:.1f} s")
     if findings.reboot is not None:
-        survived = {True: "what was stored", False: "nothing of what was stored", None: "not certain what"}
-        lines.append(f"restart in an outage: {survived[_survived(findings)]} came afterwards")
+        survived = {True: "buffered data", False: "no buffered data", None: ("an unknown part of the buffered data")}
+        lines.append(f"restart in an outage: {survived[_survived(findings)]} arrived afterwards")
     if findings.overflow is not None:
         dropped = f", the {findings.overflow.dropped} were dropped" if findings.overflow.dropped else ""
         lines.append(f"outage of {findings.overflow.away_ms / 1000:.0f} s: {findings.overflow.late} kept{dropped}")
-    lines += [f"{step.replace('_', '-')} not tried: {why}" for step, why in findings.skipped.items()]
+    lines += [f"{step.replace('_', '-')} skipped: {why}" for step, why in findings.skipped.items()]
     if findings.failed:
         lines.append(f"ended early: {findings.failed}")
     return tuple(lines)
@@ -93,9 +93,9 @@ def _evidence(findings: Findings) -> tuple[str, ...]:
 
 def _told(outage: Outage) -> str:
     if outage.idle:
-        return "the counter stood still meanwhile, so nothing can be said: name one that goes on"
+        return "inconclusive, the counter did not advance: choose one that keeps counting offline"
     if outage.made is None or outage.missing is None:
-        return f"{outage.late} messages of it came afterwards, of an unknown number"
+        return f"{outage.late} messages arrived afterwards, of an unknown total"
     text = f"{outage.missing} of {outage.made} lost"
     if outage.historical:
         text += f", {outage.historical} marked is_historical"
@@ -190,7 +190,7 @@ def _native(findings: Findings, judged: Judged) -> dict[str, Any]:
     return {
         "available": True, "trigger": ["link"], "is_historical": outage.historical > 0,
         "original_timestamps": outage.original_timestamps, "order": outage.order, "covers_keep_alive": covers,
-        "how": "It is switched on.",
+        "how": "Already enabled.",
     }  # fmt: skip
 
 
@@ -206,7 +206,7 @@ def _session(findings: Findings) -> dict[str, Any]:
 
 def _upgrade(findings: Findings, judged: Judged) -> dict[str, Any]:
     if findings.data_qos():
-        return {"possible": True, "text": f"It publishes data at QoS {findings.data_qos()} already."}
+        return {"possible": True, "text": f"The device already publishes data at QoS {findings.data_qos()}."}
     return {
         "possible": False,
         "text": "Not known: look for a QoS setting of the device, and probe again once it is set.",

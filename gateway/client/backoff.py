@@ -1,32 +1,28 @@
-"""Connecting again: with pauses of 100 ms to 30 s that grow, and not the same for all that lost the same broker."""
+"""Reconnect with jittered exponential backoff, from 100 ms to 30 s."""
 
 import asyncio
-import random
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, stop_after_delay, stop_never
+from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential, wait_random_exponential
 
 from gateway.client.types import LostError
 
-_PAUSE_MIN_S: Final = 0.1
-_PAUSE_MAX_S: Final = 30.0
+# Up to 25% jitter, so that clients that lost the same broker do not reconnect together.
+_WAIT: Final = wait_exponential(multiplier=0.1, max=24) + wait_random_exponential(multiplier=0.025, max=6)
 
 
-async def for_a_time(attempt: Callable[[], Awaitable[None]], seconds: float) -> None:
-    """Try until one succeeds. Raises the last LostError when that takes longer, and what else an attempt raises."""
+async def retry_for(attempt: Callable[[], Awaitable[None]], seconds: float) -> None:
+    """Retry ``attempt`` on LostError. Raises the last one after ``seconds``; other errors propagate at once."""
     async for trial in AsyncRetrying(
-        wait=_pause, stop=stop_after_delay(seconds), retry=retry_if_exception_type(LostError), reraise=True
+        wait=_WAIT, stop=stop_after_delay(seconds), retry=retry_if_exception_type(LostError), reraise=True
     ):
         with trial:
             await attempt()
 
 
 async def until_closed(stay: Callable[[], Awaitable[None]], closing: asyncio.Event) -> None:
-    """Call ``stay`` again and again: at once after it returned, after a pause when it raised LostError.
-
-    Raises what else it raises.
-    """
+    """Call ``stay`` until ``closing`` is set, backing off after a LostError. Other errors propagate."""
 
     async def sleep(seconds: float) -> None:
         try:
@@ -37,13 +33,7 @@ async def until_closed(stay: Callable[[], Awaitable[None]], closing: asyncio.Eve
 
     while not closing.is_set():
         async for trial in AsyncRetrying(
-            wait=_pause, stop=stop_never, retry=retry_if_exception_type(LostError), sleep=sleep, reraise=True
+            wait=_WAIT, retry=retry_if_exception_type(LostError), sleep=sleep, reraise=True
         ):
             with trial:
                 await stay()
-
-
-def _pause(state: RetryCallState) -> float:
-    """Before the next attempt, in seconds."""
-    pause: float = _PAUSE_MIN_S * 2 ** min(state.attempt_number - 1, 16) * random.uniform(0.75, 1.25)
-    return min(_PAUSE_MAX_S, max(_PAUSE_MIN_S, pause))

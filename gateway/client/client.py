@@ -1,8 +1,7 @@
-"""The client for everything that is not the broker: MQTT 5.0 and 3.1.1, deliveries settled later, nothing lost.
+"""An MQTT 5.0 and 3.1.1 client with manual acknowledgements.
 
-gmqtt keeps the connection; what it leaves to its user or gets wrong is in ``gateway.link``
-(docs/decisions/0001-client.md). A message is acknowledged when its delivery was, and not before; a message that was
-taken for sending is sent until the broker has it.
+gmqtt manages the connection; this package handles message flow (docs/design/client.md). An incoming message is
+acknowledged only on ``Delivery.ack``. An outgoing one is retransmitted until the broker acknowledges it.
 """
 
 import asyncio
@@ -11,7 +10,7 @@ import uuid
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, final
 
-from gateway.client.backoff import for_a_time, until_closed
+from gateway.client.backoff import retry_for, until_closed
 from gateway.client.gmqtt_session import Session
 from gateway.client.inbound import Delivery as Delivery
 from gateway.client.inbound import Incoming
@@ -28,24 +27,25 @@ from gateway.mqtt import reasons
 from gateway.mqtt.packets import V5, Connack
 from gateway.mqtt.packets import Properties as Properties
 
-_ANSWER_TIMEOUT_S: Final = 20.0
-_LEAVE_S: Final = 1.0
-_STEADY_S: Final = 10.0  # a connection that lasted so long was a good one
+_RESPONSE_TIMEOUT_S: Final = 20.0
+_CLOSE_TIMEOUT_S: Final = 1.0
+_STEADY_S: Final = 10.0  # a connection that lasts this long resets the backoff
 _UNLIMITED: Final = 65535
 
 
 @final
 class Client:
-    """One client, over as many connections as it takes.
+    """An MQTT client whose session spans reconnects.
 
-    Either ``open`` each connection oneself (and ``reopen`` after ``lost``), or let ``run`` stay connected.
+    Either call ``open`` (and ``reopen`` after ``lost``), or let ``run`` reconnect automatically.
 
-    ``deliver`` gets each message as a Delivery, in the order of receipt, and settles it then or later. ``on_connected``
-    is called with session present before the first of them, ``on_lost`` with the reason, for people, when a connection
-    is lost or ``run`` cannot make one. None of them may block.
-    ``receive_maximum`` messages may be unsettled at once (5.0 only; 0 = 65535); ``max_inflight`` is our own window
-    towards the broker, within its Receive Maximum. With an ``outbox`` messages that are not acknowledged survive this
-    process. ``clean`` is for the first connection; those after it resume the session, where the broker keeps one.
+    ``deliver`` receives each Delivery in order and may settle it later. ``on_connected`` receives Session Present
+    before the first delivery. ``on_lost`` receives a readable reason when a connection is lost or ``run`` fails to
+    connect. Callbacks must not block.
+
+    ``receive_maximum`` limits unsettled deliveries (5.0 only; 0 = 65535). ``max_inflight`` limits outgoing messages,
+    within the broker's Receive Maximum. An ``outbox`` persists them across restarts. ``clean`` applies only to the
+    first connection; later ones resume the session if the broker still has it.
     """
 
     def __init__(
@@ -74,11 +74,11 @@ class Client:
         self.where: str = f"{host}:{port}"
         self.client_id: str = client_id or f"forebay-{uuid.uuid4().hex[:16]}"
         self.version: int = version
-        self.lost: asyncio.Event = asyncio.Event()  # the connection that was open is over
-        self.connected: asyncio.Event = asyncio.Event()  # one is open, and its subscriptions are made
+        self.lost: asyncio.Event = asyncio.Event()  # the connection has ended
+        self.connected: asyncio.Event = asyncio.Event()  # connected and subscribed
         self.session_present: bool = False  # on this connection
         self.peer: Peer = Peer()  # of this connection
-        self.connections: int = 0  # that were open, since the beginning
+        self.connections: int = 0  # total established
         self._address, self._tls, self._keepalive_s = (host, port), tls, keepalive_s
         self._expiry_s, self._clean = expiry_s, clean
         self._on_connected, self._on_lost = on_connected, on_lost
@@ -87,8 +87,8 @@ class Client:
         self._connack: asyncio.Future[Connack] | None = None
         self._connecting: asyncio.Future[None] | None = None
         self._reason, self._text = 0, ""
-        self._is_up = False  # CONNACK said yes, and it is not over
-        self._is_told = False  # its end
+        self._is_up = False  # accepted by CONNACK and still open
+        self._loss_reported = False
         self._incoming = Incoming(version, receive_maximum or _UNLIMITED, deliver)
         properties: dict[str, Any] = {}
         if expiry_s:
@@ -113,10 +113,10 @@ class Client:
     # Connections
 
     async def open(self) -> None:
-        """Connect once, and take up what was under way. Raises LostError or RefusedError."""
+        """Connect once and resume inflight messages. Raises LostError or RefusedError."""
         self._closing.clear()
         self.lost.clear()
-        self._reason, self._text, self._is_told = 0, "", False
+        self._reason, self._text, self._loss_reported = 0, "", False
         answer = self._connack = asyncio.get_running_loop().create_future()
         connecting = self._connecting = asyncio.ensure_future(
             self._session.connect(
@@ -124,13 +124,13 @@ class Client:
             )
         )
         try:
-            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
+            async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
                 waiting: set[asyncio.Future[Any]] = {connecting, answer}
                 await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
                 if connecting.done() and not connecting.cancelled():
                     connecting.result()
                 if not connecting.cancelled():
-                    self._judge(await answer)
+                    self._check_connack(await answer)
                 await connecting
             await self._subscriptions.restore(self.peer)
             self._sending.ready()
@@ -140,7 +140,7 @@ class Client:
             self._session.abort()
             self.lost.set()
             if isinstance(error, TimeoutError):
-                raise LostError(f"{self.where}: no answer to CONNECT") from None
+                raise LostError(f"{self.where}: no response to CONNECT") from None
             if isinstance(error, asyncio.CancelledError) and not _is_cancelled():
                 raise LostError(f"{self.where}: closed while connecting") from None
             if isinstance(error, OSError):
@@ -153,8 +153,8 @@ class Client:
             self._connack = self._connecting = None
         self.connected.set()
 
-    def _judge(self, connack: Connack) -> None:
-        """Raises RefusedError, or LostError where a refusal is for a time."""
+    def _check_connack(self, connack: Connack) -> None:
+        """Raise RefusedError for a permanent refusal, LostError for a temporary one."""
         code = reason_of(connack, self.version)
         if code:
             said = connack.properties.reason_string if connack.properties is not None else None
@@ -162,7 +162,7 @@ class Client:
             raise RefusedError(text, code) if code in PERMANENT else LostError(text)
 
     def _begin(self, connack: Connack) -> None:
-        """CONNACK is here; what follows it must find everything in its place."""
+        """Set up the connection's state on CONNACK, before the next packet is handled."""
         if connack.reason == 0:
             assert self._session.wire is not None
             self.peer = peer_of(connack, self.version)
@@ -181,7 +181,6 @@ class Client:
             self._connack.set_result(connack)
 
     def _end(self, reason: int, text: str) -> None:
-        """A connection is over."""
         self._reason, self._text = reason, text
         was_up, self._is_up = self._is_up, False
         self._incoming.disconnected()
@@ -191,31 +190,31 @@ class Client:
         self._changed.set()
         if self._connack is not None and not self._connack.done():
             refused = f"{self.where}: connection refused ({named(reason)}{': ' + text if text else ''})"
-            no_answer = LostError(f"{self.where}: no answer to CONNECT")
+            no_answer = LostError(f"{self.where}: no response to CONNECT")
             self._connack.set_exception(RefusedError(refused, reason) if reason in ENDED_FOR_GOOD else no_answer)
         elif was_up:
-            self._tell(self.lost_reason())
+            self._report_loss(self.lost_reason())
 
-    def _tell(self, why: str) -> None:
-        """Once for each connection."""
-        if self._on_lost is not None and not self._is_told and not self._closing.is_set():
-            self._is_told = True
+    def _report_loss(self, why: str) -> None:
+        """Report the loss, once per connection."""
+        if self._on_lost is not None and not self._loss_reported and not self._closing.is_set():
+            self._loss_reported = True
             self._on_lost(why)
 
     async def reopen(self, retry_s: float) -> None:
-        """Connect again, with growing pauses, for at most ``retry_s``. Raises LostError or RefusedError."""
-        await for_a_time(self.open, retry_s)
+        """Reconnect with backoff for at most ``retry_s``. Raises LostError or RefusedError."""
+        await retry_for(self.open, retry_s)
 
     async def run(self) -> None:
-        """Connect and stay connected until ``close``, with pauses of 100 ms to 30 s that grow while it fails.
+        """Stay connected until ``close``, reconnecting with a backoff of 100 ms to 30 s.
 
-        Raises RefusedError where trying again does not help; that another client took the session over is such a
-        refusal, since two that take it from each other for ever would be worse.
+        Raises RefusedError on a permanent error. Session takeover counts as one: otherwise two clients with the same id
+        would disconnect each other for ever.
         """
-        await until_closed(self._stay, self._closing)
+        await until_closed(self._run_connection, self._closing)
 
-    async def _stay(self) -> None:
-        """One connection. Raises LostError when it was a short one, RefusedError."""
+    async def _run_connection(self) -> None:
+        """Run one connection. Raises LostError if it was short-lived, or RefusedError."""
         loop = asyncio.get_running_loop()
         if self._closing.is_set():
             return
@@ -223,7 +222,7 @@ class Client:
             await self.open()
         except LostError as error:
             if not self._closing.is_set():
-                self._tell(str(error))
+                self._report_loss(str(error))
             raise
         began = loop.time()
         await self.lost.wait()
@@ -238,7 +237,7 @@ class Client:
         return LostError(self.lost_reason())
 
     def lost_reason(self) -> str:
-        """Why the connection ended, for people."""
+        """Describe why the connection ended."""
         code = f" ({named(self._reason)}{': ' + self._text if self._text else ''})" if self._reason else ""
         return f"{self.where}: connection lost{code}"
 
@@ -247,20 +246,20 @@ class Client:
     async def send(
         self, topic: str, payload: bytes, qos: int = 1, retain: bool = False, properties: Properties | None = None
     ) -> "asyncio.Future[int]":
-        """Send when the window has room; the future's result is the broker's reason code, once it has the message.
+        """Wait for room in the inflight window, send, and return a future of the broker's reason code.
 
-        0x10 (nobody subscribed) is success, 0x80 and more a failure; the future ends in LostError when this is closed
-        before. QoS 1 and 2 are taken while there is no connection too, as many as the window holds. Raises
-        RefusedError for what the broker said it does not take, ValueError for what cannot be encoded.
+        0x10 (no subscribers) is success; 0x80 and above is failure. The future fails with LostError if the client is
+        closed first. QoS 1 and 2 are accepted while offline, up to the window size. Raises RefusedError if the message
+        exceeds the broker's announced limits, ValueError if it cannot be encoded.
         """
         return await self._sending.publish(topic, payload, qos, retain, properties)
 
     async def publish(
         self, topic: str, payload: bytes, qos: int = 1, retain: bool = False, properties: Properties | None = None
     ) -> int:
-        """Send, and wait until the broker has it: its reason code, 0 or 0x10.
+        """Send, wait for the acknowledgement, and return its reason code (0 or 0x10).
 
-        Raises RefusedError with the broker's code when it did not take it; otherwise as ``send``.
+        Raises RefusedError with the broker's code if the message is rejected; otherwise like ``send``.
         """
         code = await (await self._sending.publish(topic, payload, qos, retain, properties))
         if code >= 0x80:
@@ -270,45 +269,45 @@ class Client:
     # Subscribing
 
     async def subscribe(self, subscriptions: Iterable[Subscription]) -> list[int]:
-        """Subscribe now, and again whenever a connection finds no session; the granted reason codes.
+        """Subscribe, now and in every new session, and return the granted reason codes.
 
-        Without a connection it is done at the next one, and the list is empty. Raises RefusedError, which names the
-        filter, and LostError when the connection breaks meanwhile; then too it is done at the next one.
+        Returns [] while offline, and raises LostError if the connection breaks; in both cases the next connection
+        subscribes. Raises RefusedError, naming the filter, if the broker rejects one.
         """
         return await self._subscriptions.add(list(subscriptions), self.peer)
 
     async def unsubscribe(self, filters: Sequence[str]) -> None:
-        """No more of these. Raises LostError."""
+        """Remove the subscriptions. Raises LostError."""
         await self._subscriptions.remove(filters, self.peer)
 
     # State
 
     @property
     def received(self) -> int:
-        """Deliveries, since the beginning."""
+        """The total number of deliveries."""
         return self._incoming.received
 
     @property
     def unsettled(self) -> int:
-        """Deliveries of QoS 1 and 2 of this connection that are not answered: they or one before are not settled."""
+        """The number of QoS 1 and 2 deliveries on this connection that are unsettled or wait behind one that is."""
         return self._incoming.unsettled
 
     @property
     def left(self) -> int:
-        """Deliveries of this connection that will not be answered; each holds a slot of ``receive_maximum``."""
+        """The number of deliveries left unacknowledged on this connection; each uses a ``receive_maximum`` slot."""
         return self._incoming.left
 
     @property
     def under_way(self) -> int:
-        """Messages that were taken for sending and are not acknowledged."""
+        """The number of outgoing QoS 1 and 2 messages not yet acknowledged."""
         return self._sending.under_way
 
     def hold(self, is_held: bool) -> None:
-        """Read no more of this connection, or again: for what no Receive Maximum bounds, QoS 0 and 3.1.1."""
+        """Pause or resume reading: backpressure for QoS 0 and 3.1.1, which Receive Maximum does not limit."""
         self._session.hold(is_held)
 
     async def passed(self) -> None:
-        """The broker has read all that was sent, QoS 0 too: it answers a ping after that. Raises LostError."""
+        """Ping the broker to confirm that it has read everything sent, including QoS 0. Raises LostError."""
         if not self._session.is_open:
             raise LostError(self.lost_reason())
         wire, wanted = self._session.wire, self._session.ping()
@@ -319,9 +318,9 @@ class Client:
             raise LostError(self.lost_reason())
 
     async def close(self, *, end_session: bool = False, with_will: bool = False) -> None:
-        """Disconnect once what was settled is answered; the rest stays with the broker, where it keeps the session.
+        """Flush acknowledgements, disconnect and end ``run``. Unsettled messages stay in a persistent session.
 
-        ``end_session``: it need not (5.0 only). ``with_will``: it is to publish the will all the same. ``run`` ends.
+        ``end_session`` discards the session (5.0 only). ``with_will`` makes the broker publish the will.
         """
         self._closing.set()
         if self._connecting is not None:
@@ -329,25 +328,25 @@ class Client:
         session = self._session
         if session.is_open:
             try:
-                async with asyncio.timeout(_LEAVE_S):
-                    await self._all_read()
+                async with asyncio.timeout(_CLOSE_TIMEOUT_S):
+                    await self._flush_acks()
             except (TimeoutError, LostError):
                 pass
         if session.is_open and not (with_will and self.version != V5):
             end = {"session_expiry_interval": 0} if end_session and self._expiry_s else {}
             code = reasons.DISCONNECT_WITH_WILL_MESSAGE if with_will else 0
             try:
-                async with asyncio.timeout(_LEAVE_S):
+                async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                     await session.disconnect(reason_code=code, **end)
             except TimeoutError:
                 pass
         session.abort()
         await self._sending.close()
 
-    async def _all_read(self) -> None:
-        """The broker has read our last answers, and QoS 2 is at its end.
+    async def _flush_acks(self) -> None:
+        """Wait until the broker has read the last acknowledgements and QoS 2 flows are complete.
 
-        A close with deliveries unread is a reset, and what a broker has not read when it comes may be lost.
+        Closing a socket with unread data sends a TCP reset, which may discard data that the broker has not read.
         """
         if self._incoming.received:
             await self.passed()
@@ -357,6 +356,6 @@ class Client:
 
 
 def _is_cancelled() -> bool:
-    """Whether it is this task that is cancelled, and not one that it waits for."""
+    """Return whether this task was cancelled, rather than one that it awaits."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0

@@ -1,4 +1,4 @@
-"""One connection's bytes, under gmqtt: received ones go to our codec, messages and their answers stay with us."""
+"""The transport under gmqtt: decodes with our codec, and handles messages and acknowledgements itself."""
 
 import asyncio
 import time
@@ -15,14 +15,14 @@ from gateway.mqtt.errors import PacketError
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import Ack, Packet, Publish
 
-_OLD_REFUSAL: Final = b"\x20\x02\x00\x01"  # a broker of before 5.0 does not know our version
+_OLD_REFUSAL: Final = b"\x20\x02\x00\x01"  # a pre-5.0 broker rejects the protocol version
 _DEAD: Final = 1.5  # keep alive intervals without a byte
-_PING: Final = 0.7  # and without one in one of the directions
-_WATCHES: Final = 5  # looks at it in one interval
+_PING: Final = 0.7  # idle intervals, in either direction, before a PINGREQ
+_CHECKS_PER_INTERVAL: Final = 5
 
 
 class Owner(Protocol):
-    """The session that a connection is of."""
+    """The session that owns a connection."""
 
     packet_bytes_max: int
     incoming: Incoming
@@ -32,7 +32,7 @@ class Owner(Protocol):
     wire: "Wire | None"
 
     def managed(self, packet: Packet) -> None:
-        """What is neither a message nor its acknowledgement. Raises PacketError."""
+        """Handle a packet that is not part of a publish flow. Raises PacketError."""
 
     def ping(self) -> int: ...
     def note(self, reason: int, text: str) -> None: ...
@@ -43,13 +43,13 @@ class Owner(Protocol):
 
 @final
 class Wire(MQTTProtocol):  # type: ignore[misc]
-    """One connection's bytes. What is put is written at the end of the loop's turn, or of what was just read."""
+    """One connection's I/O. Writes are coalesced until the end of the current read or event-loop iteration."""
 
     def __init__(self, session: Owner, version: int, **settings: Any) -> None:
         super().__init__(**settings)
         self._session = session
         self._decoder = Decoder(session.packet_bytes_max, version)
-        self._decoder.passes_over = version != packets.V5  # who cannot be told of the limit would send it for ever
+        self._decoder.passes_over = version != packets.V5  # a 3.1.1 broker would resend oversized packets for ever
         self._version = version
         self._out = Outgoing()
         self._is_due = False
@@ -68,7 +68,6 @@ class Wire(MQTTProtocol):  # type: ignore[misc]
             self._loop.call_soon(self.flush)
 
     def flush(self) -> None:
-        """Write what was put."""
         self._is_due = False
         if self._out.size and self._transport is not None and not self._transport.is_closing():
             self._connection._last_data_out = time.monotonic()
@@ -132,7 +131,7 @@ class Wire(MQTTProtocol):  # type: ignore[misc]
 
 @final
 class Connection(MQTTConnection):  # type: ignore[misc]
-    """Keeps alive; gmqtt alone waits twice the interval, and then for a full buffer to drain into a dead link."""
+    """Enforces keep alive. gmqtt would wait two intervals, then wait for its buffer to drain into a dead link."""
 
     def __init__(self, session: Owner, *arguments: Any, **settings: Any) -> None:
         self._session = session
@@ -145,11 +144,11 @@ class Connection(MQTTConnection):  # type: ignore[misc]
         if self._session.is_held:
             self._last_data_in = now
         if now - self._last_data_in >= _DEAD * self._keepalive:
-            self._session.note(reasons.KEEP_ALIVE_TIMEOUT, "the broker is silent")
+            self._session.note(reasons.KEEP_ALIVE_TIMEOUT, "keep alive timeout")
             self._session.abort()
             return
         if now - min(self._last_data_in, self._last_data_out) >= _PING * self._keepalive:
             self._session.ping()
         self._keep_connection_callback = asyncio.get_running_loop().call_later(
-            self._keepalive / _WATCHES, self._keep_connection
+            self._keepalive / _CHECKS_PER_INTERVAL, self._keep_connection
         )

@@ -1,8 +1,7 @@
-"""gmqtt's client with our hand on its wire: this and ``wire`` are the modules that know gmqtt's ways.
+"""The gmqtt client, adapted. Only this module and ``gmqtt_protocol`` depend on gmqtt's internals.
 
-gmqtt connects, says CONNECT, SUBSCRIBE, UNSUBSCRIBE and DISCONNECT, hands out packet ids and keeps the connection
-alive. Every byte that comes is decoded by our codec; messages and their acknowledgements stay with us, the rest is
-given to gmqtt as it likes it.
+gmqtt connects, sends CONNECT, SUBSCRIBE, UNSUBSCRIBE and DISCONNECT, allocates packet ids and sends pings. Our codec
+decodes all input; packets outside the publish flows are then passed to gmqtt.
 """
 
 import asyncio
@@ -25,15 +24,15 @@ from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import V5, Connack, Disconnect, Packet, Pingresp
 
 _IDS_MAX: Final = 65536  # gmqtt hands out less than this
-_GOODBYE_S: Final = 1.0  # for what is written to leave
+_FLUSH_TIMEOUT_S: Final = 1.0
 
-_log = logging.getLogger("gmqtt")  # what matters of it comes back as an exception
+_log = logging.getLogger("gmqtt")  # relevant errors surface as exceptions
 _log.propagate = False
 _log.addHandler(logging.NullHandler())
 
 
 class _Ids:
-    """gmqtt's packet ids. A peer's Receive Maximum limits what is under way, not which ids there are."""
+    """gmqtt's packet ids. Receive Maximum limits the inflight count, not the range of ids."""
 
     def __init__(self, generator: Any) -> None:
         self._generator = generator
@@ -54,11 +53,10 @@ class _Ids:
 
 @final
 class Session(gmqtt.Client):  # type: ignore[misc]
-    """One client's session, a connection at a time.
+    """A client session, with one connection at a time.
 
-    ``on_connack`` gets the answer to CONNECT before any message of the connection is delivered; ``on_over`` the end of
-    each connection, with the reason code that the peer or we gave (0 = none) and a text; ``on_pong`` is called after
-    each PINGRESP.
+    ``on_connack`` is called before the connection's first delivery, and ``on_pong`` after each PINGRESP. ``on_over`` is
+    called when a connection ends, with either side's reason code (0 = none) and a description.
     """
 
     def __init__(
@@ -85,7 +83,7 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         self.on_over: Callable[[int, str], None]
         self.on_pong: Callable[[], None]
         self.is_open = False  # CONNACK came
-        self.is_held = False  # we do not read
+        self.is_held = False  # reads are paused
         self.wire: Wire | None = None
         self.pings = self.answers = 0  # PINGREQ sent, PINGRESP received, on this connection
         self._reason, self._text = 0, ""
@@ -111,10 +109,9 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         )
 
     async def reconnect(self, delay: bool = False) -> None:
-        """Not gmqtt's own: whoever owns this knows when."""
+        """Disable gmqtt's automatic reconnect; the owner decides when to reconnect."""
 
     def managed(self, packet: Packet) -> None:
-        """What is neither a message nor its acknowledgement."""
         if isinstance(packet, Pingresp):
             self.answers += 1
             self.on_pong()
@@ -127,15 +124,15 @@ class Session(gmqtt.Client):  # type: ignore[misc]
             self.is_open = packet.reason == 0
             self.on_connack(packet)
             if self.is_open:
-                self._give(packet)
+                self._pass_to_gmqtt(packet)
                 self.ids.lift_limit()
         elif packet.type in (packets.SUBACK, packets.UNSUBACK):
-            self._give(packet)
+            self._pass_to_gmqtt(packet)
         else:
-            raise PacketError(reasons.PROTOCOL_ERROR, f"packet type {packet.type} at this place")
+            raise PacketError(reasons.PROTOCOL_ERROR, f"unexpected packet type {packet.type}")
 
-    def _give(self, packet: Packet) -> None:
-        """To gmqtt, as it wants it: without the fixed header."""
+    def _pass_to_gmqtt(self, packet: Packet) -> None:
+        """Pass a packet to gmqtt, without the fixed header."""
         frame = encode(packet, self.version)
         start = 2
         while frame[start - 1] & 0x80:
@@ -148,7 +145,7 @@ class Session(gmqtt.Client):  # type: ignore[misc]
             answer.set_result(codes)
 
     def ask(self, subscriptions: Sequence[Subscription]) -> "asyncio.Future[Sequence[int]]":
-        """SUBSCRIBE, all with the same identifier; the result are the reason codes of its SUBACK."""
+        """Send a SUBSCRIBE for filters that share an identifier; the result is the SUBACK's reason codes."""
         self.subscriptions.clear()
         is_5 = self.version == V5
         wanted = [
@@ -161,7 +158,7 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         return self._answer(self.subscribe(wanted, subscription_identifier=subscriptions[0].identifier or None))
 
     def forget(self, filters: Sequence[str]) -> "asyncio.Future[Sequence[int]]":
-        """UNSUBSCRIBE; the result are the reason codes of its UNSUBACK, none on 3.1.1."""
+        """Send an UNSUBSCRIBE; the result is the UNSUBACK's reason codes (none on 3.1.1)."""
         return self._answer(self.unsubscribe([name.encode() for name in filters]))
 
     def _answer(self, packet_id: int) -> "asyncio.Future[Sequence[int]]":
@@ -170,13 +167,13 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         return answer
 
     def ping(self) -> int:
-        """PINGREQ; the count of answers that says that this one is answered."""
+        """Send a PINGREQ and return the PINGRESP count at which it has been answered."""
         self.pings += 1
         self._connection._send_ping_request()
         return self.pings
 
     def hold(self, is_held: bool) -> None:
-        """Read no more, or again."""
+        """Pause or resume reading."""
         if self.wire is None or self.is_held == is_held or self.wire._transport is None:
             return
         self.is_held = is_held
@@ -186,11 +183,11 @@ class Session(gmqtt.Client):  # type: ignore[misc]
             self.wire._transport.resume_reading()
 
     def note(self, reason: int, text: str) -> None:
-        """Why the connection is about to end."""
+        """Record why the connection is about to end."""
         self._reason, self._text = reason, text
 
     def broken(self, reason: int, text: str) -> None:
-        """End the connection for what the peer did, and tell it [MQTT-4.13.1-1]."""
+        """Report a protocol violation to the peer and disconnect [MQTT-4.13.1-1]."""
         self.note(reason, text)
         if not self.is_open or self.wire is None:
             self.abort()
@@ -201,10 +198,10 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         transport = self.wire._transport
         if transport is not None:
             transport.close()
-            asyncio.get_running_loop().call_later(_GOODBYE_S, transport.abort)
+            asyncio.get_running_loop().call_later(_FLUSH_TIMEOUT_S, transport.abort)
 
     def abort(self) -> None:
-        """End the connection at once, whatever waits to be written."""
+        """Close the connection at once, discarding unwritten data."""
         wire = self.wire
         if wire is None:
             return
@@ -215,7 +212,6 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         self.ended(wire)
 
     def ended(self, wire: Wire) -> None:
-        """The connection is over."""
         if wire is not self.wire:
             return
         self.wire = None

@@ -1,4 +1,4 @@
-"""What comes in: deliveries that are settled later, their answers in order, QoS 2 once."""
+"""Incoming messages: manual settlement, ordered acknowledgements and QoS 2 deduplication."""
 
 import logging
 from collections import deque
@@ -13,42 +13,53 @@ from gateway.mqtt.packets import V5, Properties, Publish
 from gateway.mqtt.properties import decode_properties
 from gateway.mqtt.reasons import RECEIVE_MAXIMUM_EXCEEDED, TOPIC_ALIAS_INVALID
 
-_TOPICS_MAX: Final = 4096  # names remembered as text
+_TOPICS_MAX: Final = 4096  # size of the decoded-topic cache
 _EXCESS: Final = 10  # mosquitto 2.0 loses count of the Receive Maximum where answers come out of order
 _OPEN: Final = 0
-_ANSWERED: Final = 1
+_ACKED: Final = 1
 _LEFT: Final = 2
 
 _log = logging.getLogger("forebay.client")
 
 
-class Answers(Protocol):
-    """Where answers are written: a connection."""
+class AckWriter(Protocol):
+    """The connection that acknowledgements are written to."""
 
     def put(self, data: bytes) -> None:
-        """Write soon, after all that was put before."""
+        """Queue data for writing, in order."""
 
     def put_puback(self, packet_id: int) -> None:
-        """The commonest answer."""
+        """Queue a PUBACK (the fast path)."""
 
 
 @final
 class Delivery:
-    """One message as it came. Whoever has it settles it, from any task of the loop, once: ``ack`` or ``leave``.
+    """A received message. Settle it once with ``ack`` or ``leave``, from any task of the event loop.
 
-    ``packet_id`` is 0 at QoS 0. ``dup`` says that the broker sent it before.
+    ``packet_id`` is 0 at QoS 0. ``dup`` marks a redelivery.
     """
 
-    __slots__ = ("_code", "_lane", "_properties", "_publish", "_state", "dup", "packet_id", "qos", "retain", "topic")
+    __slots__ = (
+        "_ack_queue",
+        "_code",
+        "_properties",
+        "_publish",
+        "_state",
+        "dup",
+        "packet_id",
+        "qos",
+        "retain",
+        "topic",
+    )
 
-    def __init__(self, publish: Publish, topic: str, lane: "_Lane | None") -> None:
+    def __init__(self, publish: Publish, topic: str, lane: "_AckQueue | None") -> None:
         self.topic: str = topic
         self.qos: int = publish.qos
         self.retain: bool = publish.retain
         self.dup: bool = publish.dup
         self.packet_id: int = publish.packet_id
         self._publish = publish
-        self._lane = lane
+        self._ack_queue = lane
         self._state = _OPEN
         self._code = 0
         self._properties: Properties | None = None
@@ -59,17 +70,17 @@ class Delivery:
 
     @property
     def expiry_s(self) -> int:
-        """What was left of the message's life when it came, in seconds; -1 = it does not end."""
+        """The remaining Message Expiry Interval on arrival, in seconds; -1 = no expiry."""
         return self._publish.expiry
 
     @property
     def subscription_identifiers(self) -> list[int]:
-        """Those of all subscriptions that it came for; none on 3.1.1."""
+        """The identifiers of all matching subscriptions; empty on 3.1.1."""
         return self._publish.subscription_identifiers or []
 
     @property
     def properties(self) -> Properties:
-        """All properties of MQTT 5.0, user properties in their order; what is absent is -1 or None."""
+        """All MQTT 5.0 properties, with user properties in order. Absent ones are -1 or None."""
         if self._properties is None:
             props = self._publish.props
             self._properties = decode_properties(props, 0, len(props), packets.PUBLISH)
@@ -79,64 +90,64 @@ class Delivery:
 
     @property
     def user_properties(self) -> list[tuple[str, str]]:
-        """In the order in which the publisher wrote them, repeats kept."""
+        """The user properties in the publisher's order, including duplicates; empty on 3.1.1."""
         return self.properties.user_properties if self._publish.props else []
 
     @property
     def settled(self) -> bool:
-        """``ack`` or ``leave`` was said."""
+        """Whether ``ack`` or ``leave`` was called."""
         return self._state != _OPEN
 
     @property
     def lost(self) -> bool:
-        """The connection that it came on is over: an answer cannot leave, the broker sends it again."""
-        return self._lane is not None and self._lane.wire is None
+        """Whether its connection has ended. It can then no longer be acknowledged, and the broker redelivers it."""
+        return self._ack_queue is not None and self._ack_queue.wire is None
 
     def ack(self, code: int = 0) -> bool:
-        """The message is done: PUBACK or PUBREC, in the order of receipt [MQTT-4.6.0-2] [MQTT-4.6.0-3].
+        """Acknowledge with PUBACK or PUBREC, in the order of receipt [MQTT-4.6.0-2] [MQTT-4.6.0-3].
 
-        It leaves when all that came before at the same QoS is settled. A ``code`` of 0x80 and more says that it was
-        not taken; brokers do not send it again for that. 3.1.1 cannot say it: ValueError. False: no answer will
-        leave, since this is QoS 0, settled already, or came on a connection that is over.
+        The packet is sent once all earlier deliveries of the same QoS are settled. A ``code`` of 0x80 or above rejects
+        the message without causing redelivery; on 3.1.1 it raises ValueError. Returns False if nothing will be sent:
+        the delivery is QoS 0, is already settled, or its connection has ended.
         """
         if self._state != _OPEN:
             return False
-        lane = self._lane
+        lane = self._ack_queue
         if lane is None:
-            self._state = _ANSWERED
+            self._state = _ACKED
             return False
         if code >= 0x80 and lane.version != V5:
-            raise ValueError("MQTT 3.1.1 has no answer that refuses a message")
+            raise ValueError("MQTT 3.1.1 has no negative acknowledgement")
         self._code = code
-        self._state = _ANSWERED
+        self._state = _ACKED
         return lane.settle()
 
     def leave(self) -> None:
-        """No answer: those behind it go on, it holds a slot of the Receive Maximum and comes with the next connection.
+        """Leave the message unacknowledged, without blocking later acknowledgements.
 
-        Only a session that the broker keeps gets it again.
+        It occupies a Receive Maximum slot until the next connection, where a persistent session redelivers it.
         """
         if self._state == _OPEN:
             self._state = _LEFT
-            if self._lane is not None:
-                self._lane.settle()
+            if self._ack_queue is not None:
+                self._ack_queue.settle()
 
 
 @final
-class _Lane:
-    """The answers of one kind on one connection, in the order in which what they answer came."""
+class _AckQueue:
+    """One connection's pending PUBACKs or PUBRECs, in the order of receipt."""
 
     __slots__ = ("_incoming", "_kind", "version", "waiting", "wire")
 
-    def __init__(self, kind: int, wire: Answers, version: int, incoming: "Incoming") -> None:
-        self.wire: Answers | None = wire
+    def __init__(self, kind: int, wire: AckWriter, version: int, incoming: "Incoming") -> None:
+        self.wire: AckWriter | None = wire
         self.version: int = version
         self.waiting: deque[Delivery] = deque()
         self._kind = kind
         self._incoming = incoming
 
     def settle(self) -> bool:
-        """Answer what can be answered; False when the connection is over."""
+        """Send the acknowledgements that are ready. Returns False if the connection has ended."""
         wire = self.wire
         if wire is None:
             return False
@@ -160,44 +171,44 @@ class _Lane:
 
 @final
 class Incoming:
-    """The receiving half of a session, over as many connections as it lives.
+    """The receiving half of a session, across reconnects.
 
-    ``receive_maximum`` is what we announced; a peer that exceeds it tenfold is closed with 0x93. ``deliver`` must not
-    raise: where it does all the same, the message is left and the error logged.
+    A peer that exceeds the announced ``receive_maximum`` tenfold is disconnected with 0x93. If ``deliver`` raises, the
+    error is logged and the message is left unacknowledged.
     """
 
     def __init__(self, version: int, receive_maximum: int, deliver: Callable[[Delivery], object] | None) -> None:
         self.deliver = deliver
-        self.slots: int = 0  # of the Receive Maximum that are taken on this connection
-        self.left: int = 0  # of these, those that nothing will be answered to
+        self.slots: int = 0  # Receive Maximum slots in use on this connection
+        self.left: int = 0  # slots held by deliveries left unacknowledged
         self.received: int = 0  # deliveries, since the beginning
         self._version = version
         self._slots_max = _EXCESS * receive_maximum if version == V5 else 0xFFFF
         self._topics: dict[bytes, str] = {}
-        self._acks: _Lane | None = None
-        self._recs: _Lane | None = None
+        self._acks: _AckQueue | None = None
+        self._recs: _AckQueue | None = None
         self._unreleased: dict[int, Delivery] = {}  # QoS 2, by packet id, until PUBREL
 
     @property
     def unsettled(self) -> int:
-        """Deliveries of this connection that wait for their handler, or behind one that does."""
+        """The number of deliveries on this connection that are unsettled or wait behind one that is."""
         return sum(len(lane.waiting) for lane in (self._acks, self._recs) if lane is not None)
 
     @property
     def unreleased(self) -> int:
-        """QoS 2 messages that are answered and whose PUBREL is to come."""
-        return sum(message._state == _ANSWERED for message in self._unreleased.values())
+        """The number of QoS 2 messages awaiting PUBREL."""
+        return sum(message._state == _ACKED for message in self._unreleased.values())
 
-    def connected(self, wire: Answers, session_present: bool) -> None:
-        """A connection is open; where the session is gone nothing of before matters."""
+    def connected(self, wire: AckWriter, session_present: bool) -> None:
+        """Attach a new connection, discarding earlier state if the session is new."""
         self.disconnected()
-        self._acks = _Lane(packets.PUBACK, wire, self._version, self)
-        self._recs = _Lane(packets.PUBREC, wire, self._version, self)
+        self._acks = _AckQueue(packets.PUBACK, wire, self._version, self)
+        self._recs = _AckQueue(packets.PUBREC, wire, self._version, self)
         if not session_present:
             self._unreleased.clear()
 
     def disconnected(self) -> None:
-        """The answers that did not leave never will; the broker sends those messages again."""
+        """Discard unsent acknowledgements; the broker will redeliver those messages."""
         for lane in (self._acks, self._recs):
             if lane is not None:
                 lane.wire = None
@@ -207,18 +218,18 @@ class Incoming:
             del self._unreleased[packet_id]
 
     def on_publish(self, publish: Publish) -> None:
-        """Deliver. Raises PacketError where the peer broke the protocol."""
+        """Deliver a PUBLISH. Raises PacketError on a protocol violation."""
         if publish.alias:
-            raise PacketError(TOPIC_ALIAS_INVALID, "topic alias where none is allowed")
+            raise PacketError(TOPIC_ALIAS_INVALID, "topic alias not allowed")
         topic = self._topics.get(publish.topic)
         if topic is None:
             topic = self._named(publish.topic)
-        lane: _Lane | None = None
+        lane: _AckQueue | None = None
         if publish.qos:
             lane = self._acks if publish.qos == 1 else self._recs
             if lane is None:
                 return
-            if publish.qos == 2 and publish.packet_id in self._unreleased and self._is_repeated(publish, lane):
+            if publish.qos == 2 and publish.packet_id in self._unreleased and self._is_duplicate(publish, lane):
                 return
             self.slots += 1
             if self.slots > self._slots_max:
@@ -229,7 +240,7 @@ class Incoming:
             if publish.qos == 2:
                 self._unreleased[publish.packet_id] = delivery
         if publish.cut:
-            _log.warning("a message to %s of %d bytes is larger than is taken: dropped", topic, publish.body)
+            _log.warning("dropped a message to %s: %d bytes exceeds the size limit", topic, publish.body)
             delivery.ack()
             return
         self.received += 1
@@ -237,7 +248,7 @@ class Incoming:
             if self.deliver is not None:
                 self.deliver(delivery)
         except Exception:
-            _log.exception("a message to %s was not taken", topic)
+            _log.exception("the delivery callback failed for a message to %s", topic)
             delivery.leave()
 
     def _named(self, raw: bytes) -> str:
@@ -246,26 +257,26 @@ class Incoming:
         topic = self._topics[raw] = check_topic_name(raw)
         return topic
 
-    def _is_repeated(self, publish: Publish, lane: _Lane) -> bool:
-        """Whether this is a message that we have, told by its packet id [MQTT-4.3.3]; then its answer is due again."""
+    def _is_duplicate(self, publish: Publish, lane: _AckQueue) -> bool:
+        """Detect a duplicate by packet id [MQTT-4.3.3], and arrange to acknowledge it again."""
         known = self._unreleased[publish.packet_id]
         if known._publish.topic != publish.topic or known.payload != publish.payload:
             return False  # a broker that lost its session and says otherwise
-        if known._lane is lane and (known in lane.waiting or known._state == _LEFT):
+        if known._ack_queue is lane and (known in lane.waiting or known._state == _LEFT):
             return True
-        if known._lane is not lane:
+        if known._ack_queue is not lane:
             self.slots += 1
-        known._lane = lane
+        known._ack_queue = lane
         lane.waiting.append(known)
         lane.settle()
         return True
 
-    def on_pubrel(self, packet_id: int, wire: Answers) -> None:
-        """PUBCOMP, known or not: where the broker did not get it, we forgot the message before it did."""
+    def on_pubrel(self, packet_id: int, wire: AckWriter) -> None:
+        """Send PUBCOMP, even for an unknown packet id: an earlier PUBCOMP may have been lost."""
         wire.put(encode_ack(packets.PUBCOMP, packet_id, 0, self._version))
         self.finish(packet_id)
 
     def finish(self, packet_id: int) -> None:
-        """A QoS 2 packet id is free."""
+        """Release a QoS 2 packet id."""
         self._unreleased.pop(packet_id, None)
         self.slots = max(0, self.slots - 1)

@@ -1,18 +1,18 @@
-"""What goes out: a window that waits, results, what a lost connection left open, a store that outlives us."""
+"""Outgoing messages: the inflight window, results, retransmission and persistence."""
 
 import asyncio
 import logging
 from collections import deque
 from typing import Final, Protocol, final
 
-from gateway.client.outbox import Change, Keeping, Message, Outbox
+from gateway.client.outbox import Change, Message, Outbox, OutboxWriter
 from gateway.client.types import LostError, Peer, RefusedError, named
 from gateway.mqtt import packets, reasons
 from gateway.mqtt.encode import encode_ack, encode_publish
 from gateway.mqtt.packets import V5, Properties
 from gateway.mqtt.properties import encode_properties
 
-_BLAMES: Final = frozenset(
+_POISON_REASONS: Final = frozenset(
     {
         reasons.TOPIC_NAME_INVALID,
         reasons.PACKET_TOO_LARGE,
@@ -29,7 +29,7 @@ _log = logging.getLogger("forebay.client")
 
 
 class Ids(Protocol):
-    """Where packet ids come from, for SUBSCRIBE too."""
+    """The packet id allocator, shared with SUBSCRIBE."""
 
     def next_id(self) -> int: ...
     def free_id(self, id: int) -> None: ...
@@ -44,40 +44,40 @@ class Wire(Protocol):
 
 @final
 class Sending:
-    """The sending half of a session, over as many connections as it lives.
+    """The sending half of a session, across reconnects.
 
-    At most ``limit`` messages are under way, and never more than the peer's Receive Maximum on one connection
-    [MQTT-3.3.4-7]. With an ``outbox`` a message is on disk before it is sent, and its PUBREL before that is.
+    At most ``limit`` messages are inflight, and never more than the peer's Receive Maximum [MQTT-3.3.4-7]. With an
+    ``outbox``, each PUBLISH and PUBREL is persisted before it is sent.
 
-    A peer that ends the connection because of a message does not say which. What was in flight then goes one at a time
-    over the next ones; the message that is alone when it happens again gets the peer's code, as if refused.
+    A peer that disconnects because of a message does not identify it. The inflight messages are then retransmitted one
+    at a time, and the one that causes another disconnect fails with the peer's reason code.
     """
 
     def __init__(self, version: int, ids: Ids, limit: int, outbox: Outbox | None) -> None:
         self.sent = 0  # messages, QoS 0 too
-        self.again = 0  # of QoS 1 and 2 that were sent once more
+        self.again = 0  # retransmissions
         self._version, self._ids, self._limit = version, ids, limit
-        self._room = limit  # messages that may be under way now
+        self._room = limit  # current inflight limit
         self._peer: Peer | None = None
         self._wire: Wire | None = None
         self._blocked = False  # the connection's buffer is full
         self._is_closed = False
         self._messages: dict[int, Message] = {}  # by packet id, in the order in which they were sent first
-        self._unsent: deque[Message] = deque()  # of these, what this connection has not seen yet
+        self._unsent: deque[Message] = deque()  # not yet sent on this connection
         self._in_flight = 0  # of the peer's Receive Maximum, on this connection
         self._waiters: deque[asyncio.Event] = deque()
-        self._suspects: set[int] = set()  # packet ids of messages one of which made the peer end a connection
-        self._alone: Message | None = None  # the one that is in flight while there are any
+        self._suspects: set[int] = set()  # packet ids of possible poison messages
+        self._isolated: Message | None = None  # the only inflight message while there are suspects
         self._is_ready = True  # for suspects: nothing else is under way at the start of the connection
-        self._keeping = None if outbox is None else Keeping(outbox, self._on_disk, self._unkept)
-        if self._keeping is not None:
-            for message in self._keeping.load():
+        self._writer = None if outbox is None else OutboxWriter(outbox, self._on_disk, self._on_store_failed)
+        if self._writer is not None:
+            for message in self._writer.load():
                 ids.use(message.packet_id)
                 self._messages[message.packet_id] = message
 
     @property
     def under_way(self) -> int:
-        """Messages of QoS 1 and 2 that are not acknowledged."""
+        """The number of outgoing QoS 1 and 2 messages not yet acknowledged."""
         return len(self._messages)
 
     # For the user
@@ -85,18 +85,18 @@ class Sending:
     async def publish(
         self, topic: str, payload: bytes, qos: int, retain: bool, properties: Properties | None
     ) -> "asyncio.Future[int]":
-        """Send when there is room, in the order of the calls; the future's result is the peer's reason code.
+        """Wait for room, send in call order, and return a future of the peer's reason code.
 
-        QoS 0 waits for a connection and is done when it is written; QoS 1 and 2 are taken without one too. Raises
-        RefusedError for what the peer said it does not take, ValueError for what cannot be encoded.
+        QoS 0 waits for a connection and completes when written; QoS 1 and 2 are also accepted offline. Raises
+        RefusedError if the message exceeds the peer's announced limits, ValueError if it cannot be encoded.
         """
         props = encode_properties(properties, packets.PUBLISH) if self._version == V5 else b""
         name = topic.encode()
         if not 0 < len(name) <= _TOPIC_MAX or not _NOT_IN_A_TOPIC.isdisjoint(topic):
-            raise ValueError(f"{topic[:80]!r} is no topic that can be published to")
+            raise ValueError(f"{topic[:80]!r} is not a valid topic name")
         if self._is_closed:
             raise LostError("the client is closed")
-        await self._turn(qos)
+        await self._wait_for_room(qos)
         done: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         packet_id = self._ids.next_id() if qos else 0
         try:
@@ -120,12 +120,12 @@ class Sending:
         return done
 
     def _check(self, qos: int, retain: bool, size: int) -> None:
-        code = self._objection(qos, retain, size)
+        code = self._rejection_code(qos, retain, size)
         if code:
-            raise RefusedError(f"the broker does not take this message ({named(code)})", code)
+            raise RefusedError(f"the broker does not accept this message ({named(code)})", code)
 
-    def _objection(self, qos: int, retain: bool, size: int) -> int:
-        """The reason code with which the peer would refuse it, 0 when it would not."""
+    def _rejection_code(self, qos: int, retain: bool, size: int) -> int:
+        """Return the reason code with which the peer would reject the message, or 0."""
         peer = self._peer
         if peer is None:
             return 0
@@ -137,8 +137,8 @@ class Sending:
             return reasons.PACKET_TOO_LARGE
         return 0
 
-    async def _turn(self, qos: int) -> None:
-        """Wait for room, behind those that wait already."""
+    async def _wait_for_room(self, qos: int) -> None:
+        """Wait for room in the window, in FIFO order."""
         if not self._waiters and self._has_room(qos):
             return
         place = asyncio.Event()
@@ -161,31 +161,31 @@ class Sending:
         return len(self._messages) < self._room and not self._blocked
 
     def _wake(self) -> None:
-        """The first that waits may try again; it wakes the next."""
+        """Wake the first waiter, which then wakes the next."""
         if self._waiters:
             self._waiters[0].set()
 
     def _start(self, message: Message) -> None:
         self._messages[message.packet_id] = message
-        if self._keeping is None:
-            self._go_on(message)
+        if self._writer is None:
+            self._send_next(message)
             self._pump()
         else:
-            self._keeping.keep(message, Change(message.packet_id, message.frame))
+            self._writer.keep(message, Change(message.packet_id, message.frame))
 
     # For the connection
 
     def connected(self, wire: Wire, peer: Peer, session_present: bool) -> None:
-        """Send what is open: again with DUP in a session that is there [MQTT-4.4.0-1], as new in one that is not."""
+        """Retransmit inflight messages: with DUP in a resumed session [MQTT-4.4.0-1], otherwise as new."""
         self._wire, self._peer = wire, peer
         self._blocked = self._is_closed = False
         self._in_flight = 0
-        self._alone, self._is_ready = None, not self._suspects
+        self._isolated, self._is_ready = None, not self._suspects
         self._room = min(self._limit, peer.receive_maximum)
         self._unsent.clear()
         for message in list(self._messages.values()):
             first = message.frame[0]
-            code = self._objection(first >> 1 & 3, first & 1 != 0, len(message.frame))
+            code = self._rejection_code(first >> 1 & 3, first & 1 != 0, len(message.frame))
             if code:
                 self._finish(message, code)
                 continue
@@ -193,34 +193,34 @@ class Sending:
                 message.tried = False
                 if message.released:
                     message.released = False
-                    if self._keeping is not None:
-                        self._keeping.keep(message, Change(message.packet_id, message.frame))
+                    if self._writer is not None:
+                        self._writer.keep(message, Change(message.packet_id, message.frame))
             if message.released:
                 self._in_flight += 1  # some peers count it
             if message.pending == 0:
-                self._go_on(message)
+                self._send_next(message)
         self._pump()
         self._wake()
 
     def ready(self) -> None:
-        """The subscriptions of this connection are made: what ends it from now on is a message."""
+        """Note that subscribing is complete, so a later disconnect can be attributed to a message."""
         self._is_ready = True
         self._pump()
 
     def disconnected(self) -> None:
-        """The connection is over; what it left open waits for the next."""
-        self._wire, self._alone = None, None
+        """Keep the inflight messages for the next connection."""
+        self._wire, self._isolated = None, None
         self._blocked = False
         self._unsent.clear()
         self._wake()
 
     def on_disconnect(self, reason: int) -> None:
-        """The peer ends the connection: because of a message?"""
-        if reason not in _BLAMES:
+        """Isolate a poison message if the peer's DISCONNECT points to one."""
+        if reason not in _POISON_REASONS:
             return
-        alone = self._alone
+        alone = self._isolated
         if alone is not None and self._messages.get(alone.packet_id) is alone and not alone.released:
-            _log.warning("a message to %s is set aside: the broker ends the connection over it (%s)",
+            _log.warning("dropped a message to %s: it makes the broker disconnect (%s)",
                          topic_of(alone.frame), named(reason))  # fmt: skip
             self._finish(alone, reason)
         elif alone is None:
@@ -230,7 +230,7 @@ class Sending:
                     self._suspects.add(message.packet_id)
 
     def blocked(self, is_blocked: bool) -> None:
-        """The connection's buffer is full, or has room again."""
+        """Record whether the connection's write buffer is full."""
         self._blocked = is_blocked
         if not is_blocked:
             self._pump()
@@ -244,7 +244,7 @@ class Sending:
             if self._suspects:
                 if self._in_flight or not self._is_ready:
                     return
-                self._alone = self._unsent[0]
+                self._isolated = self._unsent[0]
             self._in_flight += 1
             message = self._unsent.popleft()
             if message.tried:
@@ -255,7 +255,7 @@ class Sending:
                 wire.put(message.frame)
 
     def on_puback(self, packet_id: int, code: int) -> None:
-        """PUBACK, PUBCOMP: the peer has it; 0x80 and more: it did not take it."""
+        """Complete a message. A code of 0x80 or above is a rejection."""
         message = self._messages.get(packet_id)
         if message is not None:
             self._in_flight = max(0, self._in_flight - 1)
@@ -264,7 +264,7 @@ class Sending:
             self._wake()
 
     def on_pubrec(self, packet_id: int, code: int) -> None:
-        """The peer has it, and is told to forget the packet id; 0x80 and more ends it here [MQTT-4.3.3]."""
+        """Continue with PUBREL, unless a code of 0x80 or above ends the flow [MQTT-4.3.3]."""
         message = self._messages.get(packet_id)
         if code >= 0x80:
             self.on_puback(packet_id, code)
@@ -274,19 +274,19 @@ class Sending:
                 self._wire.put(encode_ack(packets.PUBREL, packet_id, code, self._version))
         elif not message.released:
             message.released = True
-            if self._keeping is None:
-                self._go_on(message)
+            if self._writer is None:
+                self._send_next(message)
             else:
-                self._keeping.keep(message, Change(packet_id, None, True))
+                self._writer.keep(message, Change(packet_id, None, True))
         elif message.pending == 0:
-            self._go_on(message)
+            self._send_next(message)
 
     def on_pubcomp(self, packet_id: int, code: int) -> None:
-        """The end of QoS 2. A peer that no longer knows the packet id has forgotten it because it had it."""
+        """Complete a QoS 2 flow. An unknown packet id means that the peer had already completed it."""
         self.on_puback(packet_id, 0 if code == reasons.PACKET_IDENTIFIER_NOT_FOUND else code)
 
-    def _go_on(self, message: Message) -> None:
-        """Its next packet, in this connection."""
+    def _send_next(self, message: Message) -> None:
+        """Send the message's next packet on this connection."""
         if self._wire is None:
             return
         if message.released:
@@ -297,24 +297,24 @@ class Sending:
     def _finish(self, message: Message, code: int) -> None:
         del self._messages[message.packet_id]
         self._suspects.discard(message.packet_id)
-        if message is self._alone:
-            self._alone = None
+        if message is self._isolated:
+            self._isolated = None
         self._ids.free_id(message.packet_id)
-        if self._keeping is not None:
-            self._keeping.forget(message.packet_id)
+        if self._writer is not None:
+            self._writer.forget(message.packet_id)
         message.finish(code)
 
     # The store
 
     def _on_disk(self, messages: list[Message]) -> None:
-        """They may go on."""
+        """Resume the messages that waited for the outbox."""
         for message in messages:
             if self._messages.get(message.packet_id) is message:
-                self._go_on(message)
+                self._send_next(message)
         self._pump()
 
-    def _unkept(self, messages: list[Message], why: str) -> None:
-        """What could not be stored is not sent; a PUBREL that could not comes with the next connection."""
+    def _on_store_failed(self, messages: list[Message], why: str) -> None:
+        """Fail messages that could not be stored; defer an unstored PUBREL to the next connection."""
         for message in messages:
             if not message.released and self._messages.get(message.packet_id) is message:
                 del self._messages[message.packet_id]
@@ -323,14 +323,14 @@ class Sending:
         self._wake()
 
     async def close(self) -> None:
-        """Nobody will send what is open: without a store it fails, with one it is for the next run."""
+        """Stop sending. Inflight messages fail, or remain in the outbox for the next run."""
         self._is_closed = True
         for place in self._waiters:
             place.set()
         for message in self._messages.values():
-            message.fail("the client was closed before the broker had the message")
-        if self._keeping is not None:
-            await self._keeping.close()
+            message.fail("the client was closed before the broker acknowledged the message")
+        if self._writer is not None:
+            await self._writer.close()
             return
         for packet_id in self._messages:
             self._ids.free_id(packet_id)
@@ -338,7 +338,7 @@ class Sending:
 
 
 def topic_of(frame: bytes) -> str:
-    """Of a PUBLISH."""
+    """Return the topic of an encoded PUBLISH."""
     at = 2
     while frame[at - 1] & 0x80:
         at += 1
@@ -346,7 +346,7 @@ def topic_of(frame: bytes) -> str:
 
 
 def _publish(version: int, topic: bytes, payload: bytes, qos: int, retain: bool, packet_id: int, props: bytes) -> bytes:
-    """The frame; ``props`` are encoded with their length."""
+    """Encode a PUBLISH; ``props`` includes its length prefix."""
     if not props or props == b"\0":
         return encode_publish(version, topic, payload, qos, retain, False, packet_id, b"")
     skip = 1

@@ -1,4 +1,4 @@
-"""Messages on their way out, and a store that keeps them over the end of this process."""
+"""Inflight outgoing messages and the interface that persists them."""
 
 import asyncio
 import logging
@@ -12,7 +12,7 @@ _log = logging.getLogger("forebay.client")
 
 
 class Change(NamedTuple):
-    """One step of one packet id: ``frame`` a PUBLISH to keep; None with ``released`` its PUBREL is due; else gone."""
+    """An update for one packet id: store ``frame`` if given, else mark PUBREL as due if ``released``, else delete."""
 
     packet_id: int
     frame: bytes | None
@@ -20,28 +20,28 @@ class Change(NamedTuple):
 
 
 class Outbox(Protocol):
-    """A store of what is sent and not acknowledged, for a client that must not forget it when it ends."""
+    """Persistent storage for unacknowledged outgoing messages."""
 
     def load(self) -> list[tuple[int, bytes, bool]]:
-        """(packet id, PUBLISH, PUBREL is due), in the order in which they were sent first."""
+        """Return (packet id, PUBLISH, PUBREL is due) for each message, in the original send order."""
 
     def apply(self, changes: Sequence[Change]) -> None:
-        """All of them, on disk when this returns. Called from a thread of its own, one call at a time."""
+        """Persist all changes before returning. Called from a dedicated thread, one call at a time."""
 
     def close(self) -> None:
-        """No more calls follow."""
+        """Release the storage. No further calls follow."""
 
 
 @final
 class Message:
-    """One PUBLISH of QoS 1 or 2 until the broker has it."""
+    """An unacknowledged QoS 1 or 2 PUBLISH."""
 
     __slots__ = ("done", "frame", "packet_id", "pending", "released", "tried")
 
     def __init__(self, packet_id: int, frame: bytes) -> None:
         self.packet_id, self.frame = packet_id, frame  # DUP is not set
         self.done: asyncio.Future[int] | None = None
-        self.pending = 0  # changes that are not on disk yet; until then it does not go on
+        self.pending = 0  # changes to persist before the next packet is sent
         self.released = False  # PUBREC came, PUBREL is due
         self.tried = False  # it was sent in this session
 
@@ -52,15 +52,15 @@ class Message:
     def fail(self, text: str) -> None:
         if self.done is not None and not self.done.done():
             self.done.set_exception(LostError(text))
-            self.done.exception()  # nobody has to look
+            self.done.exception()  # suppress asyncio's "never retrieved" warning
 
 
 @final
-class Keeping:
-    """Writes changes to a store from a thread, all that gathered while the last were written as one.
+class OutboxWriter:
+    """Writes changes to an outbox from a thread, with group commit.
 
-    ``on_disk`` gets the messages that wait for nothing more of theirs, ``failed`` those of a batch that could not be
-    written, with the reason.
+    ``on_disk`` receives the messages whose changes are all persisted. ``failed`` receives the messages of a failed
+    batch, and the error.
     """
 
     def __init__(
@@ -76,7 +76,7 @@ class Keeping:
         self._thread = ThreadPoolExecutor(1, "outbox")
 
     def load(self) -> list[Message]:
-        """What the last run left open. Raises what the store raises."""
+        """Load the previous run's inflight messages. Outbox errors propagate."""
         found = []
         for packet_id, frame, released in self._thread.submit(self._outbox.load).result():
             message = Message(packet_id, frame)
@@ -85,7 +85,7 @@ class Keeping:
         return found
 
     def keep(self, message: Message, change: Change) -> None:
-        """The message waits until this is on disk."""
+        """Persist a change; the message waits until it is on disk."""
         message.pending += 1
         self._changes.append(change)
         self._waiting.append(message)
@@ -93,7 +93,7 @@ class Keeping:
             self._writing = asyncio.get_running_loop().create_task(self._write())
 
     def forget(self, packet_id: int) -> None:
-        """It is acknowledged. Rides with the next write: losing it costs a repetition."""
+        """Delete an acknowledged message with the next write. Losing the deletion only causes a duplicate."""
         self._changes.append(Change(packet_id, None))
 
     async def _write(self) -> None:
@@ -105,8 +105,8 @@ class Keeping:
             try:
                 await loop.run_in_executor(self._thread, self._outbox.apply, changes)
             except Exception as error:
-                _log.exception("the outgoing store cannot be written")
-                why = f"the outgoing store cannot be written: {error}"
+                _log.exception("the outbox cannot be written")
+                why = f"the outbox cannot be written: {error}"
             for message in waiting:
                 message.pending -= 1
             if why:
@@ -116,7 +116,7 @@ class Keeping:
         self._writing = None
 
     async def close(self) -> None:
-        """Write what is left, and end."""
+        """Write the pending changes and close the outbox."""
         if self._writing is not None:
             await self._writing
         await asyncio.get_running_loop().run_in_executor(self._thread, self._end)
@@ -127,5 +127,5 @@ class Keeping:
             if self._changes:
                 self._outbox.apply(self._changes)
         except Exception:
-            _log.exception("the outgoing store cannot be written")
+            _log.exception("the outbox cannot be written")
         self._outbox.close()

@@ -1,4 +1,4 @@
-"""The outgoing store on disk: what a client sent and the broker has not acknowledged, for its next run."""
+"""An SQLite outbox, which keeps unacknowledged messages for the client's next run."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,14 +11,14 @@ from gateway.util.files import synced
 
 
 class OutboxError(Exception):
-    """The file cannot be used; the text names it."""
+    """The outbox file cannot be used; the message names it."""
 
 
 @final
 class SqliteOutbox:
-    """One file for one client id and protocol version: packet ids and frames mean nothing to another session.
+    """An outbox file, bound to one client id and protocol version because its packets are specific to both.
 
-    A message survives a power cut too (``synchronous`` FULL). All methods run in the thread of the first of them.
+    Messages survive a power cut (``synchronous`` FULL). Call all methods from the same thread.
     """
 
     def __init__(self, path: Path, client_id: str, version: int = 5) -> None:
@@ -26,7 +26,7 @@ class SqliteOutbox:
         self._database: sqlite_utils.Database | None = None
 
     def load(self) -> list[tuple[int, bytes, bool]]:
-        """Open the file, made anew where there is none. Raises OutboxError."""
+        """Open or create the file and return its messages. Raises OutboxError."""
         try:
             self._database = database = sqlite_utils.Database(self._path)
             database.execute("PRAGMA journal_mode=WAL")
@@ -40,7 +40,7 @@ class SqliteOutbox:
                 database.table("owner").insert({"client_id": self._client_id, "version": self._version})
             owner = next(iter(database.table("owner").rows))
         except Exception as error:  # sqlite3's own, without naming it here
-            raise OutboxError(f"{self._path}: cannot be used as an outgoing store: {error}") from None
+            raise OutboxError(f"{self._path}: cannot be used as an outbox: {error}") from None
         if (owner["client_id"], owner["version"]) != (self._client_id, self._version):
             raise OutboxError(
                 f"{self._path}: belongs to client id {owner['client_id']!r} and MQTT version {owner['version']},"

@@ -1,15 +1,15 @@
-"""What a client is subscribed to, over as many sessions as it takes."""
+"""A client's subscriptions, restored in each new session."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
 from gateway.client.gmqtt_session import Session
-from gateway.client.types import LostError, Peer, RefusedError, Subscription, named, unwanted
+from gateway.client.types import LostError, Peer, RefusedError, Subscription, named, unsupported_reason
 from gateway.mqtt import reasons
 from gateway.mqtt.packets import V5
 
-_ANSWER_TIMEOUT_S: Final = 20.0
+_RESPONSE_TIMEOUT_S: Final = 20.0
 _FIXED_3: Final = 7  # fixed header and packet id
 _FIXED_5: Final = 13  # and the properties: a subscription identifier
 _SUBSCRIBED: Final = 3  # beside the name of a filter: its length and options
@@ -18,57 +18,57 @@ _UNSUBSCRIBED: Final = 2
 
 @final
 class Subscriptions:
-    """Those that are wanted, and which of them the session has; ``where`` is the broker's name in errors."""
+    """Tracks requested and active subscriptions. ``where`` names the broker in errors."""
 
     def __init__(self, session: Session, where: str) -> None:
         self._session, self._where = session, where
         self._wanted: dict[str, Subscription] = {}
-        self._made: set[str] = set()
+        self._active: set[str] = set()
 
     def forget(self) -> None:
-        """The session is gone."""
-        self._made.clear()
+        """Mark all subscriptions inactive after the session was lost."""
+        self._active.clear()
 
     async def add(self, subscriptions: list[Subscription], peer: Peer) -> list[int]:
-        """Their reason codes; none without a connection. Raises LostError or RefusedError."""
+        """Subscribe and return the reason codes, or [] while offline. Raises LostError or RefusedError."""
         for one in subscriptions:
             self._wanted[one.filter] = one
-            self._made.discard(one.filter)
-        return await self._ask(subscriptions, peer) if self._session.is_open else []
+            self._active.discard(one.filter)
+        return await self._subscribe(subscriptions, peer) if self._session.is_open else []
 
     async def restore(self, peer: Peer) -> None:
-        """Ask for what is wanted and not there. Raises LostError or RefusedError."""
-        missing = [one for name, one in self._wanted.items() if name not in self._made]
+        """Send the requested subscriptions that are not active. Raises LostError or RefusedError."""
+        missing = [one for name, one in self._wanted.items() if name not in self._active]
         if missing:
-            await self._ask(missing, peer)
+            await self._subscribe(missing, peer)
 
     async def remove(self, filters: Sequence[str], peer: Peer) -> None:
-        """Raises LostError."""
+        """Unsubscribe. Raises LostError."""
         for name in filters:
             self._wanted.pop(name, None)
-            self._made.discard(name)
+            self._active.discard(name)
         if self._session.is_open and filters:
             gone = [Subscription(name) for name in filters]
-            for part in in_parts(gone, self._fixed(), _UNSUBSCRIBED, peer.maximum_packet_bytes):
-                await self._answered(self._session.forget([one.filter for one in part]), "UNSUBSCRIBE")
+            for part in split_filters(gone, self._fixed(), _UNSUBSCRIBED, peer.maximum_packet_bytes):
+                await self._await_response(self._session.forget([one.filter for one in part]), "UNSUBSCRIBE")
 
-    async def _ask(self, subscriptions: list[Subscription], peer: Peer) -> list[int]:
-        """One SUBSCRIBE for each identifier, or as many as it takes. What is refused is not wanted any more."""
+    async def _subscribe(self, subscriptions: list[Subscription], peer: Peer) -> list[int]:
+        """Send one SUBSCRIBE per identifier, split if too large. Rejected filters are not requested again."""
         codes: dict[str, int] = {}
         groups: dict[int, list[Subscription]] = {}
         for one in subscriptions:
-            codes[one.filter] = unwanted(one, peer) or self._too_large(one, peer)
+            codes[one.filter] = unsupported_reason(one, peer) or self._too_large(one, peer)
             if not codes[one.filter]:
                 groups.setdefault(one.identifier, []).append(one)
         fixed, limit = self._fixed(), peer.maximum_packet_bytes
-        parts = [part for group in groups.values() for part in in_parts(group, fixed, _SUBSCRIBED, limit)]
+        parts = [part for group in groups.values() for part in split_filters(group, fixed, _SUBSCRIBED, limit)]
         answers = [(part, self._session.ask(part)) for part in parts]
         for group, answer in answers:
-            for one, code in zip(group, await self._answered(answer, "SUBSCRIBE"), strict=True):
+            for one, code in zip(group, await self._await_response(answer, "SUBSCRIBE"), strict=True):
                 codes[one.filter] = code
         for one in subscriptions:
             if codes[one.filter] < 0x80:
-                self._made.add(one.filter)
+                self._active.add(one.filter)
             else:
                 self._wanted.pop(one.filter, None)
         for name, code in codes.items():
@@ -77,29 +77,29 @@ class Subscriptions:
         return [codes[one.filter] for one in subscriptions]
 
     def _fixed(self) -> int:
-        """Bytes of a packet before its filters, at most."""
+        """Return the maximum packet overhead before the filters, in bytes."""
         return _FIXED_5 if self._session.version == V5 else _FIXED_3
 
     def _too_large(self, one: Subscription, peer: Peer) -> int:
         size = self._fixed() + _SUBSCRIBED + len(one.filter.encode())
         return reasons.PACKET_TOO_LARGE if 0 < peer.maximum_packet_bytes < size else reasons.SUCCESS
 
-    async def _answered(self, answer: "asyncio.Future[Sequence[int]]", what: str) -> Sequence[int]:
-        await asyncio.wait({answer}, timeout=_ANSWER_TIMEOUT_S)
+    async def _await_response(self, answer: "asyncio.Future[Sequence[int]]", what: str) -> Sequence[int]:
+        await asyncio.wait({answer}, timeout=_RESPONSE_TIMEOUT_S)
         if not answer.done():
-            self._session.note(0, f"no answer to {what}")
+            self._session.note(0, f"no response to {what}")
             self._session.abort()
         if not answer.done() or answer.cancelled():
-            raise LostError(f"{self._where}: no answer to {what}")
+            raise LostError(f"{self._where}: no response to {what}")
         return answer.result()
 
 
-def in_parts(
+def split_filters(
     subscriptions: Sequence[Subscription], fixed: int, beside: int, limit: int
 ) -> Iterator[list[Subscription]]:
-    """As few lists as there must be for packets of at most ``limit`` bytes; 0 = no limit.
+    """Split filters into the fewest packets of at most ``limit`` bytes (0 = no limit).
 
-    ``fixed`` bytes stand before the filters of a packet, and ``beside`` with each of them.
+    ``fixed`` is the overhead per packet, ``beside`` the overhead per filter.
     """
     part: list[Subscription] = []
     size = fixed

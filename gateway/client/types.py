@@ -1,11 +1,11 @@
-"""What a client and its user say to each other beside messages: a will, subscriptions, the peer's limits, failures."""
+"""The client's parameter types and errors."""
 
 from typing import Final, NamedTuple
 
 from gateway.mqtt import reasons
 from gateway.mqtt.packets import V5, Connack
 
-# Trying again cannot help: who we are, what we sent, or where we sent it must change first.
+# Permanent errors: the credentials, the request or the address must change first.
 PERMANENT: Final = frozenset(
     {
         reasons.MALFORMED_PACKET,
@@ -26,8 +26,8 @@ PERMANENT: Final = frozenset(
         reasons.SERVER_MOVED,
     }
 )
-# The same for a connection that was open; what was only garbled once may be whole the next time, and what one message
-# did is found and set aside.
+# The same for an established connection. A corrupted packet may not recur, and a poison message
+# is isolated and dropped.
 ENDED_FOR_GOOD: Final = PERMANENT - {
     reasons.MALFORMED_PACKET,
     reasons.PROTOCOL_ERROR,
@@ -37,7 +37,7 @@ ENDED_FOR_GOOD: Final = PERMANENT - {
     reasons.RETAIN_NOT_SUPPORTED,
     reasons.QOS_NOT_SUPPORTED,
 }
-_IN_FLIGHT_OLD: Final = 20  # mosquitto forgets what is more, at QoS 2 and without a word
+_IN_FLIGHT_OLD: Final = 20  # mosquitto silently drops QoS 2 messages above this
 # The return codes of 3.1.1 as reason codes [MQTT-3.2.2.3 of 3.1.1].
 _RETURN_CODES: Final = (
     reasons.SUCCESS,
@@ -54,7 +54,7 @@ class LostError(Exception):
 
 
 class RefusedError(Exception):
-    """The broker said no, or would have to. ``code`` is the reason code of MQTT 5.0."""
+    """The broker rejected a request, or its limits rule it out. ``code`` is the MQTT 5.0 reason code."""
 
     def __init__(self, text: str, code: int = reasons.UNSPECIFIED_ERROR) -> None:
         super().__init__(text)
@@ -62,12 +62,12 @@ class RefusedError(Exception):
 
     @property
     def permanent(self) -> bool:
-        """Trying again does not help."""
+        """Whether retrying cannot help."""
         return self.code in PERMANENT
 
 
 class Will(NamedTuple):
-    """What the broker publishes when the connection breaks."""
+    """The Last Will, which the broker publishes if the connection breaks."""
 
     topic: str
     payload: bytes
@@ -76,7 +76,7 @@ class Will(NamedTuple):
 
 
 class Subscription(NamedTuple):
-    """One filter of a SUBSCRIBE. All but ``filter`` and ``qos`` is for MQTT 5.0 and left out on 3.1.1."""
+    """One filter of a SUBSCRIBE. MQTT 3.1.1 uses only ``filter`` and ``qos``."""
 
     filter: str
     qos: int = 1
@@ -87,7 +87,7 @@ class Subscription(NamedTuple):
 
 
 class Peer(NamedTuple):
-    """What the broker of this connection takes, as its CONNACK says [MQTT-3.2.2.3]."""
+    """The broker's limits and features, from its CONNACK [MQTT-3.2.2.3]."""
 
     receive_maximum: int = 65535
     maximum_qos: int = 2
@@ -97,12 +97,12 @@ class Peer(NamedTuple):
     identifiers: bool = True
     shared: bool = True
     session_expiry_s: int = -1  # -1 = what was asked for
-    client_id: str = ""  # that the broker made up
+    client_id: str = ""  # assigned by the broker
     user_properties: tuple[tuple[str, str], ...] = ()
 
 
 def peer_of(connack: Connack, version: int) -> Peer:
-    """What a CONNACK says; that of 3.1.1 says nothing, so what every broker takes is assumed."""
+    """Read the limits from a CONNACK. MQTT 3.1.1 announces none, so it gets conservative defaults."""
     said = connack.properties
     if version != V5:
         return Peer(_IN_FLIGHT_OLD, identifiers=False)
@@ -123,20 +123,20 @@ def peer_of(connack: Connack, version: int) -> Peer:
 
 
 def reason_of(connack: Connack, version: int) -> int:
-    """The reason code of a CONNACK, that of 3.1.1 translated."""
+    """Return a CONNACK's reason code, translating 3.1.1 return codes."""
     return connack.reason if version == V5 else _RETURN_CODES[connack.reason]
 
 
 def named(code: int) -> str:
-    """A reason code for people."""
+    """Format a reason code for display."""
     name = reasons.NAMES.get(code)
     return f"reason code 0x{code:02x}" if name is None else f"{name}, reason code 0x{code:02x}"
 
 
-def unwanted(subscription: Subscription, peer: Peer) -> int:
-    """The reason code with which this broker would refuse a subscription, 0 where it said nothing against it.
+def unsupported_reason(subscription: Subscription, peer: Peer) -> int:
+    """Return the reason code if the broker's CONNACK rules out this subscription, else 0.
 
-    A peer that said so may close the connection over it [MQTT-3.2.2.3.11-13].
+    Sending it anyway may make the broker disconnect [MQTT-3.2.2.3.11-13].
     """
     if subscription.identifier and not peer.identifiers:
         return reasons.SUBSCRIPTION_IDENTIFIERS_NOT_SUPPORTED

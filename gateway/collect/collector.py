@@ -48,7 +48,7 @@ class Identity:
             try:
                 fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise FileError(f"{self._path}: another collector uses it") from None
+                raise FileError(f"{self._path}: in use by another collector") from None
             said = os.pread(self._file, 200, 0).decode(errors="replace").strip()
             if not said:
                 said = f"collect-{uuid.uuid4()}"
@@ -160,7 +160,7 @@ class Collector:
                 break
             except FileError as error:
                 if not self._is_broken:
-                    self._said(f"{error}; trying again, the broker keeps what comes")
+                    self._said(f"{error}; retrying while the broker queues new messages")
                 self._is_broken = True
                 await asyncio.sleep(_AGAIN_S)
         if self._is_broken:

@@ -114,9 +114,11 @@ class Lines:
             tail = os.pread(self._file, size - start, start)
             end = tail.rfind(b"\n") + 1
             if end == 0 and start:
-                raise FileError(f"{self._path}: expected lines, its end is none")
+                raise FileError(f"{self._path}: expected lines, found no line break near the end")
             if not _is_torn(tail[end:]):
-                raise FileError(f"{self._path}: expected lines of a collector, its end is {tail[end:][:40]!r}")
+                raise FileError(
+                    f"{self._path}: expected lines written by a collector, but the file ends with {tail[end:][:40]!r}"
+                )
             self._size = start + end
             os.ftruncate(self._file, self._size)
             os.fsync(self._file)

@@ -10,7 +10,7 @@
 
     asyncio.run(app.run())
 
-docs/consumer.md says the rest.
+See docs/reference/consumer.md.
 """
 
 import asyncio
@@ -72,20 +72,19 @@ _H = TypeVar("_H", bound=Handler)
 
 @final
 class Consumer:
-    """Handlers, and the session that they share.
+    """A set of handlers that share one MQTT session.
 
     Args:
         url: ``mqtt://user@host:port`` or ``mqtts://...``.
-        client_id: the session is found again by it.
-        session_expiry: seconds that the broker keeps what comes while this is away; 0 = it keeps nothing, and what is
-            left unacknowledged never comes back.
+        client_id: identifies the session.
+        session_expiry: seconds that the broker keeps the session while offline; 0 = no queueing or redelivery.
         receive_maximum: messages of QoS 1 and 2 that may be unsettled at once, 1 to 65535.
         version: "5.0", or "3.1.1", which has no attempts, no shared subscriptions and no overlapping filters.
-        password, tls: for what the URL should not say, and for another TLS than the system's.
-        journal: where copies wait that the broker cannot delay; made when it is first needed.
-        retry_count: the user property in which copies carry how often the message was tried.
-        on_error, on_decode_error: for handlers that do not say their own.
-        shutdown_timeout: seconds that handlers and copies have at the end; None = as long as they take.
+        password, tls: a password kept out of the URL, and a TLS context other than the system default.
+        journal: the file for retry copies that the broker cannot delay; created on first use.
+        retry_count: the user property that carries a copy's attempt count.
+        on_error, on_decode_error: the default policies for all handlers.
+        shutdown_timeout: seconds to wait for handlers and copies at shutdown; None = no limit.
 
     Raises DeclarationError.
     """
@@ -108,7 +107,7 @@ class Consumer:
         shutdown_timeout: float | None = 30.0,
     ) -> None:
         if not client_id:
-            raise DeclarationError("client_id: expected a name, since the session is found again by it")
+            raise DeclarationError("client_id: expected a name, which identifies the session")
         if not 1 <= receive_maximum <= 65_535:
             raise DeclarationError(f"receive_maximum={receive_maximum}: expected 1 to 65535")
         if not 0 <= keepalive <= 65_535:
@@ -146,21 +145,21 @@ class Consumer:
         on_error: OnError | None = None,
         on_decode_error: OnDecodeError | None = None,
     ) -> Callable[[_H], _H]:
-        """Have a function handle what is published there.
+        """Return a decorator that registers a handler for ``source``.
 
         Args:
             source: MqttTopic (a plain string is one) or MqttFilter.
             qos: 0, 1 or 2.
             shared: the group that shares the deliveries ($share).
-            max_attempts: deliveries that a message gets, the first one included.
-            dead_letter: where a message goes after the last; without ``max_attempts`` after the first.
-            max_workers: calls of the handler at one time. With 1 messages are handled in their order.
-            batch: the handler gets lists of so many messages, or what came within 20 ms of the first.
+            max_attempts: the maximum number of deliveries per message, including the first.
+            dead_letter: the topic for messages that fail their last attempt (the first, without ``max_attempts``).
+            max_workers: the maximum number of concurrent handler calls; 1 preserves message order.
+            batch: pass lists of up to this many messages, collected for at most 20 ms.
             decode: ``bytes``, ``str``, ``"json"``, ``"sparkplug"``, a dataclass, a pydantic model, or a function.
-            on_error: what follows an exception: "stop", "drop", "retry", or an outcome such as retry_after(5).
-            on_decode_error: what follows a payload that does not decode; "dead_letter" drops it where there is none.
+            on_error: the policy for an exception: "stop", "drop", "retry", or an outcome such as retry_after(5).
+            on_decode_error: the policy for an undecodable payload; "dead_letter" drops it if no such topic is set.
 
-        Raises DeclarationError; what only all registrations together show, ``run`` raises.
+        Raises DeclarationError. Conflicts between handlers are reported by ``run``.
         """
         place = MqttTopic(source) if isinstance(source, str) else source
 
@@ -178,35 +177,35 @@ class Consumer:
 
     @property
     def registrations(self) -> Sequence[Registration]:
-        """All that was subscribed to."""
+        """The registered handlers."""
         return tuple(self._registrations)
 
     @property
     def stats(self) -> Stats:
-        """What was done, and what is held now; after the end, what it was then."""
+        """Return the current statistics, or the final ones after ``run`` has ended."""
         if self._dispatcher is not None:
             return self._dispatcher.stats()
         return self._last or Stats(False, 0, self.receive_maximum, 0, 0, 0, 0, 0, 0, 0)
 
     def metrics(self, registry: "CollectorRegistry | None" = None) -> None:
-        """Show ``stats`` to Prometheus (needs prometheus_client); without a registry, in its default one."""
+        """Export ``stats`` to a Prometheus registry, by default the global one. Needs prometheus_client."""
         from gateway.consumer.metrics import register
 
         register(lambda: self.stats, registry)
 
     def stop(self) -> None:
-        """Have ``run`` end: handlers finish, copies leave, the session stays."""
+        """End ``run`` gracefully: finish handlers, publish copies and keep the session."""
         if self._dispatcher is not None:
             self._dispatcher.stop()
 
     async def run(self, *, signals: bool = True) -> None:
-        """Consume until ``stop``, or until SIGINT or SIGTERM where ``signals`` (and this is the main thread).
+        """Consume until ``stop``, or until SIGINT or SIGTERM if ``signals`` is set (main thread only).
 
-        Raises DeclarationError, RefusedError (the broker says no for good, or another client took the session),
+        Raises DeclarationError, RefusedError (permanent refusal or session takeover),
         JournalError, and HandlerError under ``on_error="stop"``.
         """
         if self._dispatcher is not None:
-            raise RuntimeError("this consumer runs already")
+            raise RuntimeError("this consumer is already running")
         wanted = subscriptions(self._registrations, self.version)
         broker = BrokerTransport(self.receive_maximum, self._expiry_s)
         dispatcher = Dispatcher(wanted, broker, self.journal, self.retry_count, self.version)
@@ -247,7 +246,7 @@ class Consumer:
 
 @contextlib.contextmanager
 def _signals(stop: Callable[[], None]) -> Iterator[None]:
-    """SIGINT and SIGTERM stop, where this is the thread that may say so."""
+    """Stop on SIGINT and SIGTERM, if this is the main thread."""
     loop = asyncio.get_running_loop()
     wanted = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
     for one in wanted:

@@ -74,10 +74,12 @@ class BrokerTransport:
         """Say what a session cannot keep, since that is lost without anybody being told."""
         about = {"client_id": self._client.client_id}
         if self._subscribed and self._expiry_s and not is_present:
-            _log.warning("the broker has forgotten the session, and what it kept for it", extra=about)
+            _log.warning("the broker no longer has the session; its queued messages are lost", extra=about)
         granted_s = self._client.peer.session_expiry_s
         if 0 <= granted_s < self._expiry_s:
-            _log.warning("the broker keeps the session %d s instead of %d s", granted_s, self._expiry_s, extra=about)
+            _log.warning(
+                "the broker set the session expiry to %d s instead of %d s", granted_s, self._expiry_s, extra=about
+            )
 
     def on_lost(self, reason: str) -> None:
         _log.warning("%s", reason, extra={"client_id": self._client.client_id})

@@ -14,6 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar, final
 
+from tenacity import AsyncRetrying, retry_if_result, wait_exponential
+
 from gateway.consumer.journal import Journal, JournalError, Waiting
 from gateway.consumer.message import Outgoing
 from gateway.mqtt import reasons
@@ -79,36 +81,38 @@ class Copies:
             if code < 0x80:
                 return True
             _log.warning(
-                "the broker does not delay a copy (reason code 0x%02x): it waits in the journal",
+                "the broker rejected a delayed copy (reason code 0x%02x): storing it in the journal",
                 code,
                 extra={"topic": message.topic, "reason_code": code},
             )
         return await self._keep(message, delay_s)
 
     async def _send(self, message: Outgoing) -> bool:
-        """Publish now, again while the broker says that it cannot at this moment."""
-        pause_s = _PAUSE_MIN_S
-        while True:
-            code = await self._publish(message)
-            if code < 0x80:
-                self._note_unread(message, code)
-                return True
-            if code not in _TRANSIENT:
-                _log.error(
-                    "the broker refuses a copy to %s (reason code 0x%02x)",
-                    message.topic,
-                    code,
-                    extra={"topic": message.topic, "reason_code": code},
-                )
-                return False
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _PAUSE_MAX_S)
+        """Publish now, retrying with backoff while the broker reports a transient error."""
+
+        async def attempt() -> int:  # tenacity awaits only coroutine functions
+            return await self._publish(message)
+
+        retrying = AsyncRetrying(
+            retry=retry_if_result(lambda code: code in _TRANSIENT), wait=wait_exponential(_PAUSE_MIN_S, _PAUSE_MAX_S)
+        )
+        code: int = await retrying(attempt)
+        if code < 0x80:
+            self._note_unread(message, code)
+            return True
+        _log.error(
+            "the broker rejected a copy to %s (reason code 0x%02x)",
+            message.topic,
+            code,
+            extra={"topic": message.topic, "reason_code": code},
+        )
+        return False
 
     def _note_unread(self, message: Outgoing, code: int) -> None:
         if code == reasons.NO_MATCHING_SUBSCRIBERS:
             self.unread += 1
             _log.warning(
-                "nobody subscribes to %s: what is published there is gone",
+                "no subscriber for %s: messages published there are discarded",
                 message.topic,
                 extra={"topic": message.topic},
             )
@@ -124,7 +128,7 @@ class Copies:
         except JournalError as error:
             if not error.is_busy:
                 raise
-            _log.warning("%s; tried again", error)
+            _log.warning("%s; retrying", error)
             self._opening = asyncio.get_running_loop().create_task(self._open_later())
 
     async def _open_later(self) -> None:
@@ -166,7 +170,7 @@ class Copies:
         try:
             await kept
         except JournalError as error:
-            _log.error("a copy to %s cannot be kept: %s", message.topic, error, extra={"topic": message.topic})
+            _log.error("a copy to %s cannot be stored: %s", message.topic, error, extra={"topic": message.topic})
             return False
         return True
 
@@ -222,9 +226,7 @@ class Copies:
         damaged = journal.damaged
         waiting = await self._in_thread(partial(journal.due, now_ms, _BURST))
         if journal.damaged > damaged:
-            _log.error(
-                "%s: %d copies make no sense: set aside in the table damaged", self._path, journal.damaged - damaged
-            )
+            _log.error("%s: moved %d unreadable copies to the table damaged", self._path, journal.damaged - damaged)
         if not waiting:
             next_ms = await self._in_thread(journal.next_due_ms)
             self.journaled = await self._in_thread(journal.count)
@@ -247,7 +249,7 @@ class Copies:
             return False
         if code >= 0x80:
             _log.error(
-                "the broker refuses a copy to %s (reason code 0x%02x): it stays in the journal",
+                "the broker rejected a copy to %s (reason code 0x%02x): it stays in the journal",
                 one.message.topic,
                 code,
                 extra={"topic": one.message.topic, "reason_code": code},

@@ -121,7 +121,7 @@ class Subscription:
 def subscriptions(registrations: Sequence[Registration], version: int) -> list[Subscription]:
     """All that goes on the wire, topics of copies that nobody reads included. Raises DeclarationError."""
     if not registrations:
-        raise DeclarationError("nothing is subscribed to: expected @app.subscribe(...) before the start")
+        raise DeclarationError("no handlers are registered: call @app.subscribe(...) before run()")
     found: dict[str, Subscription] = {}
     for one in registrations:
         one.check(version)
@@ -132,8 +132,8 @@ def subscriptions(registrations: Sequence[Registration], version: int) -> list[S
             for filter in filters:
                 if matches(filter, one.dead_letter):
                     raise DeclarationError(
-                        f'{one.name}: dead_letter="{one.dead_letter}" is read by the consumer\'s own "{filter}": '
-                        "a dead letter would come straight back"
+                        f'{one.name}: dead_letter="{one.dead_letter}" matches the consumer\'s own filter "{filter}": '
+                        "dead letters would loop"
                     )
         copies = one.declared.copy_to
         if copies is not None and not any(matches(filter, copies) for filter in filters):
@@ -149,7 +149,7 @@ def _check_dead_letters(registrations: Sequence[Registration], found: dict[str, 
     for one in registrations:
         for subscription in found.values():
             if one.dead_letter is not None and matches(subscription.plain, one.dead_letter):
-                raise DeclarationError(f'{one.name}: dead_letter="{one.dead_letter}" is a topic of copies')
+                raise DeclarationError(f'{one.name}: dead_letter="{one.dead_letter}" is also a retry topic')
 
 
 def _add(found: dict[str, Subscription], one: Registration, wire: str, plain: str) -> None:
@@ -174,6 +174,6 @@ def check_overlaps(wanted: Sequence[Subscription], why: str) -> None:
         for other in wanted[:i]:
             if overlap(one.plain, other.plain):
                 raise DeclarationError(
-                    f'"{one.wire_filter}" and "{other.wire_filter}" overlap, and {why}: '
-                    "what is delivered cannot be told apart"
+                    f'"{one.wire_filter}" and "{other.wire_filter}" overlap, and {why}: their deliveries cannot be '
+                    "told apart"
                 )

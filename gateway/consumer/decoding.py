@@ -16,7 +16,7 @@ _PLAIN: Final = (str, int, float, bool, bytes, dict, list)
 
 
 class DecodeError(Exception):
-    """The payload is not what the handler reads, and why."""
+    """The payload does not have the format that the handler declared."""
 
 
 def decoder(decode: Decode) -> Callable[[bytes], Any] | None:
@@ -56,7 +56,7 @@ def _number(kind: Callable[[bytes], float]) -> Callable[[bytes], Any]:
         try:
             return kind(payload)
         except ValueError:
-            raise DecodeError(f"no number: {_shown(payload)}") from None
+            raise DecodeError(f"not a number: {_shown(payload)}") from None
 
     return decode
 
@@ -76,7 +76,7 @@ def _sparkplug() -> Callable[[bytes], Any]:
         try:
             return sparkplug_payload.decode(payload)
         except PayloadError as error:
-            raise DecodeError(f"no Sparkplug payload: {error}") from None
+            raise DecodeError(f"not a Sparkplug payload: {error}") from None
 
     return decode
 
@@ -141,7 +141,7 @@ def _value(kind: Any, said: object, where: str) -> Any:
 
 
 def _one_of(kinds: tuple[Any, ...], said: object, where: str) -> Any:
-    error = DecodeError(f"{where}: {_shown(said)} is none of these")
+    error = DecodeError(f"{where}: {_shown(said)} matches none of the allowed types")
     for kind in kinds:
         try:
             return _value(kind, said, where)

@@ -151,7 +151,7 @@ class Dispatcher:
         self.unrouted += 1
         if self.unrouted == 1:
             _log.warning(
-                "%s is read by no handler, an earlier run of this client id subscribed to it: acknowledged and let go",
+                "%s has no handler (an earlier run with this client id subscribed to it): acknowledged and dropped",
                 delivery.topic,
                 extra={"topic": delivery.topic},
             )
@@ -164,7 +164,7 @@ class Dispatcher:
         if left >= window and self._warned < 2:
             self._warned = 2
             _log.error(
-                "all %d slots of the Receive Maximum are held by unsettled deliveries: nothing of QoS 1 and 2 comes "
+                "all %d slots of the Receive Maximum are held by unsettled deliveries: no QoS 1 or 2 message arrives "
                 "until the session resumes on a new connection",
                 window,
                 extra=about,
@@ -197,7 +197,7 @@ class Dispatcher:
         end = None if timeout_s is None else loop.time() + timeout_s
         in_time = await asyncio.gather(*[handling.finish(timeout_s) for handling in self._handlings.values()])
         if not all(in_time):
-            _log.warning("handlers were still busy after %g s: what they had comes again", timeout_s or 0)
+            _log.warning("handlers were still busy after %g s: their messages will be redelivered", timeout_s or 0)
         tasks = [task for handling in self._handlings.values() for task in handling.settler.tasks]
         if tasks:
             left_s = 0.0 if not reachable else None if end is None else max(_FLUSH_MIN_S, end - loop.time())

@@ -72,7 +72,7 @@ class Handling:
         """Nobody would take what comes where a worker has died of what it does not expect."""
         error = None if worker.cancelled() else worker.exception()
         if error is not None:
-            self._policy("stop", error, "what the handler did cannot be settled")
+            self._policy("stop", error, "the handler's outcome cannot be applied")
 
     def put(self, item: Item, qos: int) -> None:
         """One more delivery; when stopping it stays where it is."""
@@ -92,7 +92,7 @@ class Handling:
 
     def _overflow(self) -> None:
         if self.stats.overflowed == 0:
-            _log.warning("%s is too slow: deliveries of QoS 0 are let go", self.name, extra={"handler": self.name})
+            _log.warning("%s is too slow: dropping QoS 0 deliveries", self.name, extra={"handler": self.name})
         self.stats.overflowed += 1
 
     def forget(self) -> None:
@@ -185,7 +185,7 @@ class Handling:
                 self.name,
                 len(outcome),
                 len(items),
-                "the rest is retried" if len(outcome) < len(items) else "those too many are left out",
+                "the rest is retried" if len(outcome) < len(items) else "the extra outcomes are ignored",
                 extra={"handler": self.name},
             )
         for i, item in enumerate(items):
@@ -205,7 +205,7 @@ class Handling:
             except Exception as error:
                 self.stats.decode_errors += 1
                 _log.warning(
-                    "%s: a payload on %s does not decode: %s",
+                    "%s: a payload on %s cannot be decoded: %s",
                     self.name,
                     delivery.topic,
                     error,
@@ -215,7 +215,7 @@ class Handling:
                 if policy == "dead_letter":
                     self.settler.undecoded(item)
                 else:
-                    self._follow(policy, error, [item], "a payload does not decode")
+                    self._follow(policy, error, [item], "a payload cannot be decoded")
                 return None
         return Message(payload, delivery, self._count_name)
 

@@ -32,10 +32,7 @@ CREATE TABLE IF NOT EXISTS damaged (id INTEGER PRIMARY KEY, frame BLOB);
 
 @final
 class JournalError(Exception):
-    """The file cannot be used, read or written; the text names it.
-
-    ``is_busy``: another process is in the middle of writing to it, so trying again helps.
-    """
+    """The journal cannot be opened, read or written. ``is_busy``: another process has locked it, so retry."""
 
     def __init__(self, text: str, is_busy: bool = False) -> None:
         super().__init__(text)
@@ -67,7 +64,7 @@ class Journal:
             if isinstance(error, sqlite3.OperationalError):  # not the file's fault
                 raise _named(f"{self._path}: cannot be used as a journal", error) from None
             aside = self._set_aside()
-            return self._open(now_ms, f"{self._path}: damaged ({error}), set aside as {aside.name}")
+            return self._open(now_ms, f"{self._path}: damaged ({error}), moved to {aside.name}")
 
     def _open(self, now_ms: int, note: str) -> str:
         database = sqlite3.connect(self._path, timeout=_BUSY_S, isolation_level=None)

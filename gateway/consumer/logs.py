@@ -1,20 +1,22 @@
-"""Log lines of the consumer with their fields: as text, or as a JSON object each."""
+"""Text and JSON formatters for the consumer's structured log."""
 
 import json
 import logging
 from typing import Any, Final, final
 
+__all__ = ["JsonLines"]
+
 _OWN: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
 def fields_of(record: logging.LogRecord) -> dict[str, Any]:
-    """What a line says beside its text: topic, handler, reason_code ..."""
+    """Return a record's extra fields, such as topic, handler and reason_code."""
     return {name: value for name, value in vars(record).items() if name not in _OWN}
 
 
 @final
 class JsonLines(logging.Formatter):
-    """One object for each line: level, logger, text, the fields, and a traceback where there is one."""
+    """Formats each record as one JSON object: level, logger, text, extra fields and any traceback."""
 
     def format(self, record: logging.LogRecord) -> str:
         line: dict[str, Any] = {"level": record.levelname.lower(), "logger": record.name, "text": record.getMessage()}

@@ -1,4 +1,4 @@
-"""What a handler gets, and what the SDK needs of whoever brings and takes messages."""
+"""The message passed to handlers, and the SDK's interface to the transport."""
 
 from typing import Generic, NamedTuple, Protocol, TypeVar, final
 
@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 class Delivery(Protocol):
-    """One message as it came; ``ack`` or ``leave`` settles it, once, in any order."""
+    """A received message, settled once by ``ack`` or ``leave``, in any order."""
 
     @property
     def topic(self) -> str: ...
@@ -30,11 +30,11 @@ class Delivery(Protocol):
     @property
     def user_properties(self) -> list[tuple[str, str]]: ...
     def ack(self) -> bool:
-        """Acknowledge; False where no answer will leave."""
+        """Acknowledge the message. Returns False if no acknowledgement will be sent."""
         ...
 
     def leave(self) -> None:
-        """Send nothing, now or later."""
+        """Leave the message unacknowledged."""
         ...
 
 
@@ -50,7 +50,7 @@ class Outgoing(NamedTuple):
 
 @final
 class Message(Generic[T]):
-    """One message for a handler. ``value`` is the payload as ``decode`` made it."""
+    """A message passed to a handler. ``value`` is the decoded payload, ``payload`` the raw bytes."""
 
     __slots__ = ("_count_name", "_delivery", "value")
 
@@ -63,57 +63,55 @@ class Message(Generic[T]):
 
     @property
     def topic(self) -> str:
-        """Where it was published."""
         return self._delivery.topic
 
     @property
     def payload(self) -> bytes:
-        """As it came."""
         return self._delivery.payload
 
     @property
     def qos(self) -> int:
-        """Of this delivery: 0, 1 or 2."""
+        """The QoS of this delivery."""
         return self._delivery.qos
 
     @property
     def retain(self) -> bool:
-        """It was kept as the topic's last value, and not published just now."""
+        """Whether this is a retained message rather than a live one."""
         return self._delivery.retain
 
     @property
     def dup(self) -> bool:
-        """The broker sent it before."""
+        """Whether the broker marked this as a redelivery."""
         return self._delivery.dup
 
     @property
     def attempt(self) -> int:
-        """1 with the first delivery, and one more with each copy."""
+        """The attempt number: 1 for the first delivery, plus one for each retry copy."""
         return 1 + count_of(self._delivery.user_properties, self._count_name)
 
     @property
     def user_properties(self) -> list[tuple[str, str]]:
-        """In the publisher's order, repeats kept; none on MQTT 3.1.1."""
+        """The user properties in the publisher's order, including duplicates; empty on 3.1.1."""
         return self._delivery.user_properties
 
     @property
     def content_type(self) -> str | None:
-        """What the publisher says of the payload; None where it says nothing."""
+        """The MQTT 5.0 Content Type, or None."""
         return self._delivery.properties.content_type
 
     @property
     def response_topic(self) -> str | None:
-        """Where the publisher waits for an answer; None where it does not."""
+        """The MQTT 5.0 Response Topic, or None."""
         return self._delivery.properties.response_topic
 
     @property
     def correlation_data(self) -> bytes | None:
-        """What an answer must carry."""
+        """The MQTT 5.0 Correlation Data to include in a response."""
         return self._delivery.properties.correlation_data
 
     @property
     def expiry_s(self) -> int:
-        """Seconds of life that were left when it came; -1 = it does not end."""
+        """The remaining Message Expiry Interval on arrival, in seconds; -1 = no expiry."""
         return self._delivery.expiry_s
 
     def __repr__(self) -> str:
@@ -121,7 +119,7 @@ class Message(Generic[T]):
 
 
 class Settled(Protocol):
-    """Who wants to know when a delivery is answered, or never will be."""
+    """A callback for when a delivery is acknowledged or abandoned."""
 
     def ack(self) -> bool: ...
     def leave(self) -> None: ...
@@ -129,7 +127,7 @@ class Settled(Protocol):
 
 @final
 class Joint:
-    """One delivery that several handlers read: acknowledged when all are done with it, left when one leaves it."""
+    """A delivery shared by several handlers, acknowledged only if all of them acknowledge it."""
 
     __slots__ = ("_left", "_open", "delivery")
 

@@ -10,23 +10,23 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
 _COUNTERS: Final = {
-    "received": ("deliveries", "Deliveries, copies and repetitions too."),
-    "decode_errors": ("decode_errors", "Payloads that did not decode."),
+    "received": ("deliveries", "Deliveries, including retry copies and duplicates."),
+    "decode_errors": ("decode_errors", "Payloads that could not be decoded."),
     "handler_errors": ("handler_errors", "Exceptions that a handler did not catch."),
-    "unsupported": ("ack_errors", "Outcomes that MQTT cannot carry out."),
-    "copies_refused": ("copies_refused", "Copies that the broker did not take."),
-    "overflowed": ("overflowed", "Deliveries of QoS 0 let go since the handler is too slow."),
+    "unsupported": ("ack_errors", "Outcomes that MQTT does not support."),
+    "copies_refused": ("copies_refused", "Copies that the broker rejected."),
+    "overflowed": ("overflowed", "QoS 0 deliveries dropped because the handler is too slow."),
 }
 _SETTLED: Final = ("acked", "dropped", "retried", "delayed", "dead_lettered", "given_up", "left", "expired")
 _GAUGES: Final = {
     "connected": "1 while a connection is open.",
-    "receive_maximum": "Deliveries of QoS 1 and 2 that may be unsettled at once.",
-    "slots": "Of these, those that are taken.",
-    "unsettled": "Of these, those taken for good: never acknowledged on this connection.",
-    "waiting": "Deliveries that wait for their handler.",
-    "running": "Deliveries and batches that handlers have in hand.",
-    "copies": "Copies on their way to the broker.",
-    "journal": "Copies that wait on our disk.",
+    "receive_maximum": "Receive Maximum: the limit on unacknowledged QoS 1 and 2 deliveries.",
+    "slots": "Receive Maximum slots in use.",
+    "unsettled": "Slots held by deliveries that will not be acknowledged on this connection.",
+    "waiting": "Deliveries waiting for their handler.",
+    "running": "Deliveries and batches being handled.",
+    "copies": "Copies being published.",
+    "journal": "Copies waiting in the local journal.",
 }
 
 
@@ -45,7 +45,7 @@ class StatsCollector:
         for name, help in _GAUGES.items():
             yield GaugeMetricFamily(f"forebay_consumer_{name}", help, float(getattr(stats, name)))
         yield CounterMetricFamily("forebay_consumer_connections", "Connections since the start.", stats.connections)
-        yield CounterMetricFamily("forebay_consumer_unrouted", "Deliveries that no handler reads.", stats.unrouted)
+        yield CounterMetricFamily("forebay_consumer_unrouted", "Deliveries that match no handler.", stats.unrouted)
         for name, (shown, help) in _COUNTERS.items():
             family = CounterMetricFamily(f"forebay_consumer_{shown}", help, labels=["handler"])
             for handler, numbers in stats.handlers.items():
@@ -61,7 +61,7 @@ class StatsCollector:
         from prometheus_client.core import CounterMetricFamily
 
         family = CounterMetricFamily(
-            "forebay_consumer_settled", "Deliveries by what became of them.", labels=["handler", "outcome"]
+            "forebay_consumer_settled", "Deliveries by outcome.", labels=["handler", "outcome"]
         )
         for handler, numbers in handlers.items():
             for outcome in _SETTLED:

@@ -1,4 +1,4 @@
-"""What a handler says about a delivery: ``ack()``, ``drop()``, ``retry()``, ``retry_after(d)``, or nothing at all."""
+"""Handler outcomes: ``ack()``, ``drop()``, ``retry()``, ``retry_after(d)`` and ``let_go()``."""
 
 from datetime import timedelta
 from enum import StrEnum
@@ -7,8 +7,6 @@ from typing import Final, Literal, TypeAlias, final
 
 @final
 class Kind(StrEnum):
-    """The kinds of outcome."""
-
     ACK = "ack"
     DROP = "drop"
     RETRY = "retry"
@@ -18,7 +16,7 @@ class Kind(StrEnum):
 
 @final
 class Outcome(Exception):
-    """Returned or raised by a handler; made by the functions below. ``delay_s`` counts for ``retry_after`` alone."""
+    """A result that a handler returns or raises. ``delay_s`` applies only to ``retry_after``."""
 
     kind: Kind
     delay_s: float
@@ -33,26 +31,26 @@ class Outcome(Exception):
 
 
 def ack() -> Outcome:
-    """The message is done: it is acknowledged. To return nothing says the same."""
+    """Acknowledge the message. Returning None does the same."""
     return Outcome(Kind.ACK)
 
 
 def drop() -> Outcome:
-    """The message is of no use: it is acknowledged and let go, since MQTT has no other way to end it."""
+    """Discard the message. It is acknowledged, because MQTT has no other way to remove it."""
     return Outcome(Kind.DROP)
 
 
 def retry() -> Outcome:
-    """Once more.
+    """Retry the message.
 
     Under ``max_attempts`` or ``dead_letter`` a copy is published at once. With neither, the message stays
-    unacknowledged, holds a slot of the Receive Maximum and comes back when the session resumes.
+    unacknowledged, holds a slot of the Receive Maximum and is redelivered when the session resumes.
     """
     return Outcome(Kind.RETRY)
 
 
 def retry_after(delay: float | timedelta) -> Outcome:
-    """Once more after ``delay`` seconds (0 and more): a copy is published then. Raises ValueError."""
+    """Retry by publishing a copy after ``delay`` seconds (0 or more). Raises ValueError."""
     seconds = delay.total_seconds() if isinstance(delay, timedelta) else float(delay)
     if not 0 <= seconds < float("inf"):
         raise ValueError(f"retry_after({delay!r}): expected 0 seconds or more")
@@ -60,7 +58,7 @@ def retry_after(delay: float | timedelta) -> Outcome:
 
 
 def let_go() -> Outcome:
-    """No outcome: the message, or the batch, stays unacknowledged and comes back when the session resumes."""
+    """Leave the message or batch unacknowledged, to be redelivered when the session resumes."""
     return Outcome(Kind.LET_GO)
 
 
@@ -70,7 +68,7 @@ LET_GO: Final = Outcome(Kind.LET_GO)
 RETRY: Final = Outcome(Kind.RETRY)
 
 OnError: TypeAlias = Outcome | Literal["drop", "retry", "stop"]
-"""What follows an exception that a handler did not catch; "stop" ends the consumer, the message unsettled."""
+"""The policy for an uncaught handler exception; "stop" ends the consumer and leaves the message unsettled."""
 
 OnDecodeError: TypeAlias = Outcome | Literal["dead_letter", "drop", "retry", "stop"]
-"""What follows a payload that does not decode; "dead_letter" is ``drop`` where there is no such topic."""
+"""The policy for an undecodable payload; "dead_letter" drops it if no dead-letter topic is set."""

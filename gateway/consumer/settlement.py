@@ -15,10 +15,7 @@ _COUNT_MAX: Final = 2**64 - 1
 
 @final
 class AckError(Exception):
-    """An outcome that MQTT cannot carry out. It is logged and counted, never raised to a handler.
-
-    ``kind`` is "unsupported": the protocol has no way to say it.
-    """
+    """An outcome that MQTT cannot express (``kind`` is "unsupported"). Logged and counted, never raised."""
 
     kind: str
 
@@ -80,9 +77,10 @@ Action: TypeAlias = Copy | Acknowledge | Leave | Report | GiveUp
 _ACKNOWLEDGE: Final = (Acknowledge(),)
 _LEAVE: Final = (Leave(),)
 _NO_ACK: Final = Report(AckError("a QoS 0 delivery has nothing to acknowledge"))
-_NO_RETRY: Final = Report(AckError("MQTT sends nothing again on a live connection, and neither attempts nor a "
-                                   "dead-letter topic are declared"))  # fmt: skip
-_NO_TOPIC: Final = Report(AckError("there is no topic for the copy: the filter names none in retry_to"))
+_NO_RETRY: Final = Report(
+    AckError("MQTT does not redeliver on a live connection, and neither max_attempts nor dead_letter is set")
+)
+_NO_TOPIC: Final = Report(AckError("there is no topic for the copy: the filter has no retry_to"))
 
 
 def settle(qos: int, count: int, outcome: Outcome, declared: Declared) -> tuple[Action, ...]:

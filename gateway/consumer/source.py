@@ -1,28 +1,29 @@
-"""What a handler reads: one topic, or a filter; and what is refused before anything is sent."""
+"""The topic or filter that a handler subscribes to, and its validation."""
 
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias, final
 
 from gateway.consumer.message import Message
-from gateway.core.base.topics import check_filter, matches
+from gateway.core.base.topics import check_filter
+from gateway.core.base.topics import overlap as overlap
 
 TOPIC_BYTES_MAX: Final = 65_535
 
 RetryTo: TypeAlias = str | Callable[[Message[Any]], str]
-"""Where copies go: a topic, or what makes one for each delivery."""
+"""The topic for retry copies, or a function that derives it from the message."""
 
 
 @final
 class DeclarationError(Exception):
-    """A registration that cannot work, and why. The consumer does not start."""
+    """An invalid consumer or handler declaration. The consumer does not start."""
 
 
 def check_topic(topic: str, what: str) -> str:
-    """``topic`` if it can be published to. Raises DeclarationError, which begins with ``what``."""
+    """Return ``topic`` if it is a valid topic name. Raises DeclarationError, prefixed with ``what``."""
     if "+" in topic or "#" in topic:
-        raise DeclarationError(f'{what}: "{topic}" holds a wildcard, expected one topic')
+        raise DeclarationError(f'{what}: "{topic}" contains a wildcard, expected one topic')
     if not check_filter(topic, 0) or not _fits(topic):
-        raise DeclarationError(f'{what}: "{topic}" is no topic')
+        raise DeclarationError(f'{what}: "{topic}" is not a valid topic')
     return topic
 
 
@@ -35,7 +36,7 @@ def _fits(text: str) -> bool:
 
 @final
 class MqttTopic:
-    """One topic. Copies of its deliveries go to the topic itself. Raises DeclarationError for a wildcard."""
+    """A single topic, which also receives its retry copies. Raises DeclarationError for a wildcard."""
 
     filter: str
     retry_to: RetryTo | None
@@ -54,10 +55,10 @@ class MqttTopic:
 
 @final
 class MqttFilter:
-    """A topic filter. ``retry_to`` says where copies go, since nothing can be published to a filter.
+    """A topic filter. ``retry_to`` is the topic for retry copies, which cannot be published to a filter.
 
-    The handler reads a ``retry_to`` topic too, where no filter of the consumer does. A function makes the topic from
-    the message; what it makes must be read by some subscription. Raises DeclarationError.
+    The handler also subscribes to ``retry_to`` unless one of the consumer's filters matches it. If ``retry_to`` is a
+    function, some subscription must match the topics that it returns. Raises DeclarationError.
     """
 
     filter: str
@@ -65,7 +66,7 @@ class MqttFilter:
 
     def __init__(self, filter: str, *, retry_to: RetryTo | None = None) -> None:
         if not check_filter(filter, 0) or not _fits(filter):
-            raise DeclarationError(f'MqttFilter("{filter}"): no topic filter')
+            raise DeclarationError(f'MqttFilter("{filter}"): invalid topic filter')
         if filter == "$share" or filter.startswith("$share/"):
             raise DeclarationError(f'MqttFilter("{filter}"): expected the plain filter and shared="GROUP"')
         if isinstance(retry_to, str):
@@ -78,33 +79,3 @@ class MqttFilter:
 
 
 Source: TypeAlias = MqttTopic | MqttFilter
-
-
-def overlap(one: str, other: str) -> bool:
-    """Whether some topic matches both filters."""
-    if "+" not in one and "#" not in one:
-        return matches(other, one)
-    if "+" not in other and "#" not in other:
-        return matches(one, other)
-    left, right = one.split("/"), other.split("/")
-    if _hidden(left[0], right[0]) or _hidden(right[0], left[0]):
-        return False
-    return _overlap(left, right)
-
-
-def _hidden(level: str, wildcard: str) -> bool:
-    """A wildcard at the beginning matches no topic that begins with $ [MQTT-4.7.2-1]."""
-    return level.startswith("$") and wildcard in ("+", "#")
-
-
-def _overlap(left: list[str], right: list[str]) -> bool:
-    for i in range(max(len(left), len(right)) + 1):
-        a = left[i] if i < len(left) else None
-        b = right[i] if i < len(right) else None
-        if a == "#" or b == "#":
-            return True
-        if a is None or b is None:
-            return a is b
-        if a != b and a != "+" and b != "+":
-            return False
-    return True

@@ -1,4 +1,4 @@
-"""What the consumer did and holds, as numbers."""
+"""Consumer statistics."""
 
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -31,11 +31,11 @@ class HandlerStats:
 @final
 @dataclass(frozen=True)
 class Stats:
-    """A look at the consumer. ``connected``: a connection is open and its subscriptions are made.
+    """A snapshot of the consumer. ``connected`` means connected and subscribed.
 
-    ``slots`` of the ``receive_maximum`` are taken on this connection, ``unsettled`` of them for good, by deliveries
-    that will never be acknowledged on it. ``waiting`` deliveries have no handler yet, ``running`` ones have. ``copies``
-    are on their way to the broker, ``journal`` ones wait on our disk.
+    ``slots`` of the ``receive_maximum`` are in use, ``unsettled`` of them by deliveries that will not be acknowledged
+    on this connection. ``waiting`` deliveries are queued and ``running`` ones are being handled. ``copies`` counts
+    copies being published, ``journal`` those stored locally.
     """
 
     connected: bool

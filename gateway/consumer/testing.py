@@ -1,10 +1,10 @@
-"""A broker in memory for the tests of a consumer: no socket, no waiting.
+"""An in-memory broker for testing consumers without sockets or delays.
 
     async with TestConsumer(app) as test:
         await test.publish("press/7/temp", b"21.5")
         assert test.answers == ["ack"]
 
-Copies come back as deliveries; those for later when ``advance`` says that the time is over.
+Retry copies are delivered too; delayed ones once ``advance`` reaches their due time.
 """
 
 import asyncio
@@ -23,12 +23,14 @@ from gateway.core.base.topics import matches
 from gateway.mqtt.packets import Properties
 from gateway.mqtt.reasons import NO_MATCHING_SUBSCRIBERS
 
+__all__ = ["TestConsumer"]
+
 _DELAYED: Final = "$delayed/"
 
 
 @final
 class MemoryDelivery:
-    """One delivery of the broker in memory. ``answer`` is "ack", "left", or "" while it is neither."""
+    """An in-memory delivery. ``answer`` is "ack", "left", or "" while unsettled."""
 
     def __init__(self, message: Outgoing, qos: int, identifiers: list[int], retain: bool, broker: "_Memory") -> None:
         self.topic: str = message.topic
@@ -61,8 +63,6 @@ class MemoryDelivery:
 
 @final
 class _Memory:
-    """The broker."""
-
     def __init__(self, wanted: list[Subscription], receive_maximum: int, identifiers: bool) -> None:
         self.connected: bool = True
         self.receive_maximum: int = receive_maximum
@@ -123,22 +123,22 @@ class TestConsumer:
 
     @property
     def published(self) -> list[Outgoing]:
-        """All that the consumer published; a topic of ``$delayed/SECONDS/TOPIC`` is a copy for later."""
+        """The messages that the consumer published. Delayed copies have the topic ``$delayed/SECONDS/TOPIC``."""
         return self._broker.published
 
     @property
     def deliveries(self) -> list[MemoryDelivery]:
-        """All that came for the handlers."""
+        """All deliveries made to the handlers."""
         return self._broker.deliveries
 
     @property
     def answers(self) -> list[str]:
-        """What became of each delivery: "ack", "left", or "" while it is neither."""
+        """The result of each delivery: "ack", "left", or "" while unsettled."""
         return [one.answer for one in self._broker.deliveries]
 
     @property
     def stats(self) -> Stats:
-        """As ``app.stats``."""
+        """Return ``app.stats``."""
         return self._dispatcher.stats()
 
     async def __aenter__(self) -> Self:
@@ -163,19 +163,19 @@ class TestConsumer:
         self, topic: str, payload: bytes = b"", *, qos: int = 1, retain: bool = False,
         user_properties: list[tuple[str, str]] | None = None, properties: Properties | None = None,
     ) -> None:  # fmt: skip
-        """As another client would; returns when what follows is over: handlers, copies at once, and their handlers."""
+        """Publish as another client, and wait for the handlers, including immediate retries."""
         said = properties or Properties()
         said.user_properties = said.user_properties + list(user_properties or ())
         self._broker.route(Outgoing(topic, payload, qos, said), retain)
         await self.settle()
 
     async def advance(self, seconds: float) -> None:
-        """Let time pass: copies that are due by then come. Returns as ``publish`` does."""
+        """Advance the clock, deliver the copies that are due, and wait for their handlers."""
         self._broker.advance(seconds)
         await self.settle()
 
     async def settle(self) -> None:
-        """Wait until nothing waits for a handler, is in one, or is being settled."""
+        """Wait until no delivery is queued, being handled or being settled."""
         await asyncio.sleep(0)
         while self._dispatcher.busy and not self._dispatcher.stopped.is_set():  # noqa: ASYNC110 (cheaper than telling)
             await asyncio.sleep(0.001)

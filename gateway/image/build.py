@@ -50,7 +50,7 @@ def source_epoch(tree: Path) -> int:
         try:
             given = subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
         except (OSError, subprocess.CalledProcessError):
-            raise BuildError(f"{tree}: no git history here: expected SOURCE_DATE_EPOCH, in seconds") from None
+            raise BuildError(f"{tree}: no git history: set SOURCE_DATE_EPOCH, in seconds") from None
     if not given.isdecimal():
         raise BuildError(f"SOURCE_DATE_EPOCH = {given}: expected a number of seconds")
     return int(given)
@@ -65,7 +65,7 @@ def alone_in(folder: Path) -> Iterator[None]:
         try:
             fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise BuildError(f"{folder}: another build is under way there") from None
+            raise BuildError(f"{folder}: another build is running in this directory") from None
         yield
     finally:
         os.close(held)
@@ -98,7 +98,7 @@ def _build(order: Order, say: Callable[[str], None]) -> Path:
     say("disk image")
     _make_parts(order, work, boot)
     disk = assemble(plan, __version__, work, order.epoch)
-    say("compressed, described and signed")
+    say("compression, manifest and signature")
     image = _publish(order, work, disk, document(plan, __version__, parts))
     shutil.rmtree(work)
     return image

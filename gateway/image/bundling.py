@@ -25,7 +25,7 @@ def make_bundle(plan: Plan, built: Path, version: Version, signing: Signing, out
     """
     slot = built / SLOT
     if not (slot / ROOT).is_file():
-        raise BuildError(f"{slot / ROOT}: not there: expected the output of forebay image build --board {plan.board}")
+        raise BuildError(f"{slot / ROOT}: not found: run forebay image build --board {plan.board}")
     out.mkdir(parents=True, exist_ok=True)
     bundle = out / f"forebay-{version.version}-{plan.board}{SUFFIX}"
     content = out / f"{bundle.name}.content"
@@ -62,7 +62,7 @@ def manifest(compatible: str, version: Version) -> str:
 def pack(content: Path, bundle: Path, signing: Signing) -> None:
     """Sign and pack; what is in it is packed already. Raises BuildError."""
     if shutil.which("rauc") is None:
-        raise BuildError("rauc: not found here: expected the package: apt-get install rauc")
+        raise BuildError("rauc: not found: run apt-get install rauc")
     bundle.unlink(missing_ok=True)
     keys = [f"--cert={signing.certificate}", f"--key={signing.key}"]
     plain = "--mksquashfs-args=-noI -noD -noF -noX"

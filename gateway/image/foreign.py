@@ -20,7 +20,7 @@ def allow(plan: Plan, binfmt: Path = BINFMT, rules: Path = RULES) -> None:
     name = f"qemu-{plan.machine}"
     rule = rules / f"{name}.conf"
     if not rule.is_file():
-        raise BuildError(f"{rule}: not there: expected the packages: apt-get install qemu-user-static arch-test")
+        raise BuildError(f"{rule}: not found: run apt-get install qemu-user-static arch-test")
     if not (binfmt / "register").exists():
         run(["mount", "-t", "binfmt_misc", "binfmt_misc", binfmt], environment(0))
     if (binfmt / name).exists():

@@ -60,15 +60,15 @@ def verify(image: Path, authority: Path) -> dict[str, Any]:
     if image.name.endswith(".img"):
         rows[image.name] = disk
     if image.name not in rows:
-        raise BuildError(f"{text}: says nothing of {image.name}: expected the manifest of this image")
+        raise BuildError(f"{text}: does not list {image.name}: expected the manifest of this image")
     for name, (size, expected) in rows.items():
         path = image.with_name(name)
         if not path.is_file():
             if path == image:
-                raise BuildError(f"{path}: not there: expected an image")
+                raise BuildError(f"{path}: not found: expected an image")
             continue
         if path.stat().st_size != size:
             raise BuildError(f"{path}: {path.stat().st_size} bytes: expected {size}")
         if digest(path) != expected:
-            raise BuildError(f"{path}: not what was signed: expected SHA-256 {expected}")
+            raise BuildError(f"{path}: does not match the signed manifest: expected SHA-256 {expected}")
     return table

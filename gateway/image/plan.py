@@ -135,5 +135,5 @@ def read_plan(images: Path, board: str) -> Plan:
 def _list(path: Path, table: dict[str, Any], key: str) -> tuple[str, ...]:
     value = table.get(key, [])
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-        raise BuildError(f"{path}: {key} = {value!r}: expected a list of texts")
+        raise BuildError(f"{path}: {key} = {value!r}: expected a list of strings")
     return tuple(value)

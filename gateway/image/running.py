@@ -43,7 +43,7 @@ def require(programs: Sequence[str] = tuple(PACKAGES)) -> None:
     missing = [name for name in programs if shutil.which(name, path=PATH) is None]
     if missing:
         packages = " ".join(sorted(PACKAGES[name] for name in missing))
-        raise BuildError(f"{', '.join(missing)}: not found here: expected the packages: apt-get install {packages}")
+        raise BuildError(f"{', '.join(missing)}: not found: run apt-get install {packages}")
     if os.geteuid() != 0:
         raise BuildError("building an image needs root: its files belong to root")
 
@@ -56,5 +56,5 @@ def run(command: Sequence[str | Path], env: Mapping[str, str], stdin: bytes = b"
         raise BuildError(f"{command[0]}: cannot be started: {error.strerror}") from None
     if done.returncode != 0:
         said = (done.stderr.strip() or done.stdout.strip()).decode(errors="replace").splitlines()
-        raise BuildError(f"{command[0]} failed ({done.returncode}): {' / '.join(said[-4:]) or 'it said nothing'}")
+        raise BuildError(f"{command[0]} failed ({done.returncode}): {' / '.join(said[-4:]) or 'no output'}")
     return done.stdout

@@ -43,7 +43,7 @@ def open_signing(folder: Path) -> Signing:
         return signing
     if folder.exists() and any(folder.iterdir()):
         missing = next(path for path in files if not path.is_file())
-        raise BuildError(f"{missing}: not there: expected ca.crt, signer.crt and signer.key, or an empty folder")
+        raise BuildError(f"{missing}: not found: expected ca.crt, signer.crt and signer.key, or an empty folder")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     folder.chmod(0o700)
     env = environment(0)
@@ -82,7 +82,7 @@ def check(data: Path, signature: Path, authority: Path) -> None:
     """Raises BuildError unless a signer of this authority signed exactly this file."""
     for path in (data, signature, authority):
         if not path.is_file():
-            raise BuildError(f"{path}: not there: expected the file that was built with the image")
+            raise BuildError(f"{path}: not found: expected the file that was built with the image")
     command: list[str | Path] = [
         "openssl",
         "cms",
@@ -99,6 +99,4 @@ def check(data: Path, signature: Path, authority: Path) -> None:
         # the authority's clock is not that of a gateway which was never online
         run([*command, "-CAfile", authority, "-purpose", "any", "-no_check_time", "-out", os.devnull], environment(0))
     except BuildError:
-        raise BuildError(
-            f"{data}: its signature does not fit: it was changed, or another authority signed it"
-        ) from None
+        raise BuildError(f"{data}: invalid signature: the file was modified, or signed under another CA") from None

@@ -38,7 +38,7 @@ def find(folder: Path, components: Sequence[str] = ()) -> list[Source]:
     # other people's archives may have a suite of the same name, but they hold no part of Debian's
     debian = [source for source in found if _is_debian(source)]
     if not any(source.suite == SUITE for source in debian):
-        raise BuildError(f"{folder}: no source for the suite {SUITE}: expected Debian's, the images are built from it")
+        raise BuildError(f"{folder}: no source for the suite {SUITE}: building an image needs a Debian APT source")
     wanted = [replace(source, components=_with(source.components, components)) for source in debian]
     return list(dict.fromkeys(wanted))
 

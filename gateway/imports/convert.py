@@ -55,12 +55,12 @@ def convert(origin: Origin, given: Sequence[Given]) -> Imported:
         where = f"line {item.line}: {plain(item.name)}"
         rows = origin.find(item.name)
         if not rows:
-            result.remarks.append(f"{where}: no counterpart: not among the settings of {origin.name} known here")
+            result.remarks.append(f"{where}: no counterpart: unknown {origin.name} setting")
         for row in rows:
             if isinstance(row, Unmapped):
                 result.remarks.append(f"{where}: no counterpart: {row.why}")
             elif row.switch and not _on(last, row.switch):
-                result.remarks.append(f"{where}: not imported: it is in force only with {row.switch[1]} = true")
+                result.remarks.append(f"{where}: not imported: it applies only with {row.switch[1]} = true")
             elif item.text is None:
                 result.remarks.append(f"{where}: not imported: its value is not in this file")
             else:

@@ -8,9 +8,9 @@ from gateway.imports.table import Mapped, Origin, Row, Unmapped
 MAPS: Final = frozenset({"mqtt.mqueue_priorities"})
 """Keys whose value is a table of its own, not a group of settings."""
 
-_STANDARD: Final = "Forebay refuses or passes on what the standard says, there is no switch for it"
+_STANDARD: Final = "Forebay follows the MQTT standard; this is not configurable"
 _SHED: Final = "memory is bounded by limits on each queue, connections are not shed"
-_QUEUES: Final = "a declared queue or stream is a persistent session or a shared subscription here"
+_QUEUES: Final = "use a persistent session or a shared subscription instead of a declared queue or stream"
 
 _MAPPED: Final[tuple[Row, ...]] = (
     Mapped("mqtt.max_inflight", "mqtt.max_inflight", Whole(1, 65535)),
@@ -18,7 +18,7 @@ _MAPPED: Final[tuple[Row, ...]] = (
         "mqtt.max_mqueue_len",
         "mqtt.max_mqueue_len",
         Whole(0, 2**31 - 1, off="unlimited", words={"infinity": "unlimited"}),
-        "only for sessions that end with their connection; persistent ones queue on disk, bounded by store.max_bytes "
+        "applies only to non-persistent sessions; persistent ones queue on disk, bounded by store.max_bytes "
         "(mqtt.persistent-session.device.persisted-messages.limit drops by count)",
     ),
     Mapped("mqtt.mqueue_store_qos0", "mqtt.mqueue_store_qos0", Flag()),
@@ -26,46 +26,46 @@ _MAPPED: Final[tuple[Row, ...]] = (
         "mqtt.mqueue_store_qos0",
         "mqtt.mqueue_store_qos0_persistent",
         Flag(),
-        "Forebay has a switch of its own for persistent sessions, whose QoS 0 messages are then written to disk",
+        "Forebay has a separate setting for persistent sessions, which writes their QoS 0 messages to disk",
     ),
     Mapped(
         "mqtt.mqueue_priorities",
         "mqtt.mqueue_priorities",
         Priorities(),
-        "a name with + or # is a filter here, in EMQX it is a topic that nobody can publish to",
+        "Forebay treats a name with + or # as a filter; in EMQX it is a literal topic that never matches",
     ),
     Mapped("mqtt.mqueue_default_priority", "mqtt.mqueue_default_priority", Word("lowest", "highest")),
     Mapped(
         "mqtt.retry_interval",
         "mqtt.retry_interval",
         Span({"infinity": "never"}),
-        "only 3.1.1 clients are sent a message again on the same connection, 5.0 forbids it",
+        "only 3.1.1 clients get retransmissions on the same connection; MQTT 5.0 forbids them",
     ),
     Mapped(
         "mqtt.max_awaiting_rel",
         "mqtt.receive_maximum",
         Whole(0, 2**31 - 1, off=65535, words={"infinity": 65535}),
-        "it counts incoming QoS 1 as well as QoS 2, and pushes the client back instead of disconnecting it",
+        "it counts incoming QoS 1 as well as QoS 2, and applies backpressure instead of disconnecting",
     ),
     Mapped(
         "mqtt.await_rel_timeout",
         "mqtt.await_rel_timeout",
         Span({"infinity": "never"}),
-        "without it an incoming QoS 2 id is kept until its PUBREL comes, which is what exactly once needs",
+        "if unset, an incoming QoS 2 packet id is kept until its PUBREL, as exactly-once delivery requires",
     ),
     Mapped("mqtt.max_subscriptions", "mqtt.max_subscriptions", Whole(1, 2**31 - 1, words={"infinity": 2**31 - 1})),
     Mapped(
         "delayed.max_delayed_messages",
         "delayed.max_messages",
         Whole(0, 2**31 - 1, off="unlimited"),
-        "one more is refused, in EMQX it is acknowledged and dropped; delayed.max_bytes bounds them too",
+        "Forebay rejects excess messages, EMQX acknowledges and drops them; delayed.max_bytes also applies",
     ),
     Mapped("flapping_detect.enable", "flapping_detect.enable", Flag()),
     Mapped(
         "flapping_detect.max_count",
         "flapping_detect.max_count",
         Whole(1, 10_000),
-        "it counts connections that were let in, in EMQX the ends of connections",
+        "Forebay counts accepted connections, EMQX counts disconnections",
     ),
     Mapped("flapping_detect.window_time", "flapping_detect.window_time", Span({"disabled": "1m"})),
     Mapped("flapping_detect.ban_time", "flapping_detect.ban_time", Span()),
@@ -97,20 +97,23 @@ _MAPPED: Final[tuple[Row, ...]] = (
 )
 
 _WITHOUT: Final[tuple[Row, ...]] = (
-    Unmapped("mqtt.keepalive_check_interval", "each connection's keep alive is due at its own time"),
     Unmapped(
-        "mqtt.shared_subscription_initial_sticky_pick", "which member a sticky group starts with is not a setting"
+        "mqtt.keepalive_check_interval", "each connection has its own keep alive deadline; there is no periodic check"
     ),
+    Unmapped("mqtt.shared_subscription_initial_sticky_pick", "the first member of a sticky group is not configurable"),
     Unmapped(
         "mqtt.shared_dispatch_ack_enabled",
-        "a durable group keeps each message until a member has acknowledged it, there is no switch for it",
+        "a durable group always keeps each message until a member acknowledges it",
     ),
     Unmapped(
         "broker.shared_dispatch_ack_enabled",
-        "a durable group keeps each message until a member has acknowledged it, there is no switch for it",
+        "a durable group always keeps each message until a member acknowledges it",
     ),
-    Unmapped("mqtt.exclusive_subscription", "$exclusive/ is not known here"),
-    Unmapped("mqtt.ignore_loop_deliver", "3.1.1 clients get their own messages as the standard says; 5.0 has No Local"),
+    Unmapped("mqtt.exclusive_subscription", "$exclusive/ is not supported"),
+    Unmapped(
+        "mqtt.ignore_loop_deliver",
+        "3.1.1 clients receive their own messages, as the standard requires; 5.0 has No Local",
+    ),
     Unmapped("mqtt.strict_mode", "packets are always checked in full"),
     Unmapped(
         "mqtt.limiter.*",
@@ -121,8 +124,8 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("zones.*", "there is one set of settings for all listeners"),
     Unmapped("force_shutdown.*", _SHED),
     Unmapped("overload_protection.*", _SHED),
-    Unmapped("banned.*", "who is banned is not imported: see forebay user ban"),
-    Unmapped("delayed.enable", "$delayed/ topics are always known"),
+    Unmapped("banned.*", "bans are not imported: see forebay user ban"),
+    Unmapped("delayed.enable", "$delayed/ topics are always enabled"),
     Unmapped("durable_sessions.*", "every persistent session is durable, within store.max_bytes"),
     Unmapped("durable_storage.*", "every persistent session is durable, within store.max_bytes"),
     Unmapped("conn_congestion.*", "there is no alarm for a congested connection"),
@@ -137,8 +140,8 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("streams.*", _QUEUES),
     Unmapped("authentication*", "users are not imported: see forebay user, password_file and allow_anonymous"),
     Unmapped("authorization.*", "access rules are not imported: see acl and forebay acl"),
-    Unmapped("node.*", "Forebay is one process, it has no nodes"),
-    Unmapped("cluster.*", "Forebay is one process, it has no nodes"),
+    Unmapped("node.*", "Forebay is one process and has no cluster nodes"),
+    Unmapped("cluster.*", "Forebay is one process and has no cluster nodes"),
     Unmapped("log.*", "see log.level"),
     Unmapped("dashboard.*", "see forebay status"),
     Unmapped("sys_topics.*", "see sys_interval"),

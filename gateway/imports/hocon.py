@@ -94,7 +94,7 @@ class _Reader:
     def members(self, tree: _Tree, closing: str, depth: int) -> None:
         """The members of an object up to its brace, or of the file up to its end."""
         if depth > _DEPTH:
-            raise self.error(f"expected at most {_DEPTH} braces within each other")
+            raise self.error(f"expected at most {_DEPTH} nested braces")
         while True:
             self.blank()
             if self.take(closing):
@@ -109,12 +109,12 @@ class _Reader:
 
     def _member(self, tree: _Tree, depth: int) -> None:
         if re.compile(r'include[ \t]+["a-z]').match(self._text, self._at):
-            raise self.error("include: other files are not read: put their text in this one")
+            raise self.error("include: not supported: paste the included text into this file")
         path = self._path()
         self._match(_SPACE)
         key = plain(".".join(path))
         if self.take("+="):
-            raise self.error(f"{key}: += is not read: expected =")
+            raise self.error(f"{key}: += is not supported: expected =")
         assigned = self.take("=") or self.take(":")
         if not assigned and not self._text.startswith("{", self._at):
             raise self.error(f"{key}: {quoted(self.rest())}: expected =, : or {{")
@@ -164,7 +164,7 @@ class _Reader:
         self._match(_SPACE)
         left = "" if self.ended() else self._text[self._at]
         if left == "$":
-            raise self.error(f"{key} = {quoted(self.rest())}: substitutions are not read: put the value there")
+            raise self.error(f"{key} = {quoted(self.rest())}: substitutions are not supported: use a literal value")
         if left and left not in "\n,}#" and not self._text.startswith("//", self._at):
             raise self.error(f"{key} = {quoted(value + self.rest())}: expected one value")
         return value

@@ -32,9 +32,9 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
     "max_inflight_messages": (("mqtt.max_inflight",), _limit(65535), ""),
     "max_queued_messages": (
         ("mqtt.max_mqueue_len",), _limit("unlimited"),
-        "only for sessions that end with their connection; persistent ones queue on disk, bounded by store.max_bytes",
+        "applies only to non-persistent sessions; persistent ones queue on disk, bounded by store.max_bytes",
     ),
-    "max_queued_bytes": (("mqtt.max_mqueue_bytes",), _limit("unlimited"), "as max_queued_messages, and not beside it"),
+    "max_queued_bytes": (("mqtt.max_mqueue_bytes",), _limit("unlimited"), "non-persistent sessions only"),
     "max_packet_size": (("mqtt.max_packet_size",), _limit("256MiB"), ""),
     "message_size_limit": (("mqtt.max_packet_size",), _limit("256MiB"), "it bounds the whole packet"),
     "persistent_client_expiration": (
@@ -46,55 +46,55 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
     "max_topic_alias": (("mqtt.max_topic_alias",), number, ""),
     "tls_version": (("tls.min_version",), lambda line: "1.3" if line.value == "tlsv1.3" else "1.2", ""),
 }  # fmt: skip
-_NOTHING: Final = "there is nothing to switch"
+_NOTHING: Final = "not configurable"
 _WHY: Final = {
-    "persistence": "what is acknowledged is on disk always; durability says how hard",
-    "persistence_location": "data_dir is where the database lives; mosquitto's own is not read",
-    "persistence_file": "the database has its own name in data_dir",
+    "persistence": "acknowledged messages are always persisted; see durability",
+    "persistence_location": "the database is in data_dir; mosquitto's database is not imported",
+    "persistence_file": "the database has a fixed name in data_dir",
     "autosave_interval": "every commit is saved before it is acknowledged",
     "autosave_on_changes": "every commit is saved before it is acknowledged",
-    "memory_limit": "queues have limits of their own: mqtt.max_waiting_bytes",
-    "max_inflight_bytes": "the window counts messages",
-    "max_keepalive": "mqtt.server_keepalive forces one on all 5.0 clients, none only bounds it",
-    "max_qos": "every QoS is served",
-    "allow_duplicate_messages": "overlapping subscriptions are delivered each, with their identifiers",
-    "retain_available": "retained messages are always there; a rule of acl may deny a topic",
-    "retain_expiry_interval": "a message's own expiry counts",
-    "allow_zero_length_clientid": "such clients get an id, as the standard says",
-    "auto_id_prefix": "the id that such clients get has a prefix of its own",
-    "set_tcp_nodelay": "it is set always",
-    "per_listener_settings": "what is set for one listener counts for all",
-    "max_connections": "with several listeners it counts for all of them here: mqtt.max_connections",
-    "mount_point": "a listener has no topics of its own",
-    "bind_interface": "name an address of that interface instead",
-    "socket_domain": "the address says which",
-    "use_username_as_clientid": "a client keeps the id that it gives",
-    "use_subject_as_username": "a certificate's common name is the user, or its first alternative name",
-    "capath": "name one file with the certificates in tls.client_ca",
-    "ciphers": "the TLS library chooses",
-    "ciphers_tls1.3": "the TLS library chooses",
-    "dhparamfile": "the TLS library chooses",
-    "tls_engine": "keys are files",
-    "tls_keyform": "keys are files",
-    "tls_engine_kpass_sha1": "keys are files",
-    "psk_hint": "keys agreed on beforehand (PSK) are not spoken",
-    "psk_file": "keys agreed on beforehand (PSK) are not spoken",
-    "http_dir": "no files are served; the status page is http.listen",
+    "memory_limit": "queues have their own limits: see mqtt.max_waiting_bytes",
+    "max_inflight_bytes": "the inflight window counts messages, not bytes",
+    "max_keepalive": "there is no upper bound; mqtt.server_keepalive forces one value on all 5.0 clients",
+    "max_qos": "every QoS is always available",
+    "allow_duplicate_messages": "each overlapping subscription gets a delivery with its identifier",
+    "retain_available": "retained messages are always enabled; an ACL rule can deny a topic",
+    "retain_expiry_interval": "each message's own expiry applies",
+    "allow_zero_length_clientid": "clients with an empty client id are assigned one, as the standard specifies",
+    "auto_id_prefix": "assigned client ids have a fixed prefix",
+    "set_tcp_nodelay": "always enabled",
+    "per_listener_settings": "settings apply to all listeners",
+    "max_connections": "mqtt.max_connections applies to all listeners together",
+    "mount_point": "all listeners share one topic namespace",
+    "bind_interface": "listen on an address of that interface instead",
+    "socket_domain": "the listener address determines the IP version",
+    "use_username_as_clientid": "client ids are never replaced",
+    "use_subject_as_username": "the user name is the certificate's common name or its first alternative name",
+    "capath": "put the certificates in one file and set tls.client_ca",
+    "ciphers": "the TLS library's defaults apply",
+    "ciphers_tls1.3": "the TLS library's defaults apply",
+    "dhparamfile": "the TLS library's defaults apply",
+    "tls_engine": "only key files are supported",
+    "tls_keyform": "only key files are supported",
+    "tls_engine_kpass_sha1": "only key files are supported",
+    "psk_hint": "pre-shared keys (PSK) are not supported",
+    "psk_file": "pre-shared keys (PSK) are not supported",
+    "http_dir": "no files are served; see http.listen for the web UI",
     "websockets_headers_size": _NOTHING,
     "websockets_log_level": "log.level",
-    "log_dest": "the log goes to stderr, from where systemd takes it",
-    "log_facility": "the log goes to stderr, from where systemd takes it",
+    "log_dest": "logs go to stderr, which systemd collects",
+    "log_facility": "logs go to stderr, which systemd collects",
     "log_timestamp": _NOTHING,
     "log_timestamp_format": _NOTHING,
     "connection_messages": "connections are not logged one by one; forebay sessions shows them",
-    "pid_file": "systemd knows it",
+    "pid_file": "systemd tracks the process id",
     "user": "systemd starts the gateway as its own user",
-    "plugin": "there are no plugins",
-    "auth_plugin": "there are no plugins",
-    "global_plugin": "there are no plugins",
-    "auth_plugin_deny_special_chars": "there are no plugins",
-    "check_retain_source": "a retained message is delivered to who may read its topic",
-    "clientid_prefixes": "a rule of acl may name client ids",
+    "plugin": "plugins are not supported",
+    "auth_plugin": "plugins are not supported",
+    "global_plugin": "plugins are not supported",
+    "auth_plugin_deny_special_chars": "plugins are not supported",
+    "check_retain_source": "a retained message is delivered to any client that may read its topic",
+    "clientid_prefixes": "use an ACL rule that matches client ids",
 }
 _PER_LISTENER: Final = frozenset({
     "protocol", "cafile", "certfile", "keyfile", "crlfile", "require_certificate", "use_identity_as_username",
@@ -174,7 +174,7 @@ class Conversion:
         elif key == "max_connections" and len(self._listeners) <= 2:
             self.set("mqtt.max_connections", "unlimited" if number(line) < 0 else number(line), line)
         else:
-            why = _WHY.get(key, "not among the settings of mosquitto known here")
+            why = _WHY.get(key, "unknown mosquitto setting")
             self.remark(line, f"no counterpart: {why}")
 
     def finish(self) -> Imported:
@@ -188,7 +188,7 @@ class Conversion:
         for setting, addresses in by_setting.items():
             self.set(setting, addresses, Line("listeners", "listener", ", ".join(addresses)))
         if listeners and "listen" not in by_setting:
-            self.set("listen", [], Line("listeners", "listener", "none of plain TCP"))
+            self.set("listen", [], Line("listeners", "listener", "no plain TCP listener"))
         self._who(bool(listeners))
         if self._rules:
             self.set("acl", self._rules, Line("acl_file", "acl_file", ""))
@@ -216,9 +216,7 @@ class Conversion:
         """listener PORT [ADDRESS], with port 0 listener 0 PATH."""
         port, _, host = line.value.partition(" ")
         if not port.isdigit() or int(port) > 65535 or (port == "0" and not host):
-            raise ImportFileError(
-                f"{line.where}: listener {line.value}: expected a port and, as it is wanted, an address"
-            )
+            raise ImportFileError(f"{line.where}: listener {line.value}: expected a port and an optional address")
         if port == "0":
             self._listeners.append(Listener(line, [], host.strip()))
         else:
@@ -238,7 +236,7 @@ class Conversion:
                 continue
             before = self.result.taken.get(target)
             if before is not None and str(before.value) != line.value:
-                self.remark(line, f"no counterpart: all listeners share {target}, which is {before.value} already")
+                self.remark(line, f"no counterpart: all listeners share {target}, which is already {before.value}")
             elif setting in ("listeners.tls", "listeners.mtls", "listeners.wss"):
                 self.set(target, line.value, line)
         if "require_certificate" in listener.given and listener.value("use_identity_as_username") != "true":
@@ -250,7 +248,10 @@ class Conversion:
         """Whether clients without a name come in; with a listener of its own mosquitto lets none in unless told to."""
         said = {line.value for line in self._anonymous}
         if len(said) > 1:
-            self.remark(self._anonymous[-1], "no counterpart: it differs by listener; none lets in who has no name")
+            self.remark(
+                self._anonymous[-1],
+                "no counterpart: it differs by listener; anonymous clients are refused on all listeners",
+            )
         if said:
             self.set("allow_anonymous", "false" if "false" in said else "true", self._anonymous[0])
         elif listens:
@@ -261,7 +262,7 @@ class Conversion:
         who = (
             f"{len(names)} users ({', '.join(names[:5])}{', ...' if len(names) > 5 else ''})" if names else "its users"
         )
-        self.remark(line, f"no counterpart: passwords are hashed otherwise: forebay user add NAME for {who}")
+        self.remark(line, f"no counterpart: the password hashes are incompatible: run forebay user add NAME for {who}")
 
     def _acl(self, line: Line) -> None:
         path = self._folder / line.value
@@ -275,7 +276,7 @@ class Conversion:
                 row["username"] = rule.user
             elif not rule.pattern:
                 self.result.remarks.append(
-                    f"{rule.where}: topic: differs: for everybody here, there for who has no name"
+                    f"{rule.where}: topic: differs: applies to all clients; in mosquitto only to anonymous ones"
                 )
             self._rules.append(row)
 

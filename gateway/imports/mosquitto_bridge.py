@@ -13,27 +13,27 @@ _PLAIN: Final = {  # their keys whose value is ours as it stands
 }  # fmt: skip
 _SWITCHES: Final = {"bridge_insecure": "insecure", "bridge_outgoing_retain": "retain"}
 _WHY: Final = {
-    "remote_password": "a password is not carried over: put it in a file of its own and name that in password_file",
-    "password": "a password is not carried over: put it in a file of its own and name that in password_file",
-    "cleansession": "what goes out waits on disk always; session_expiry is for what comes in",
-    "local_cleansession": "what goes out waits on disk always",
-    "restart_timeout": "the pause between tries grows from 100 ms to 30 s",
-    "start_type": "an uplink is connected always; forebay uplink pause stops it",
-    "round_robin": "the first address is the one to be on, the others stand in for it",
-    "idle_timeout": "an uplink is connected always",
-    "threshold": "an uplink is connected always",
-    "try_private": "loops are known by origin and hops of each message, not by a bit of CONNECT",
-    "bridge_attempt_unsubscribe": "nothing is subscribed to that would have to be given up",
-    "bridge_capath": "name one file with the certificates in ca",
-    "bridge_tls_version": "1.2 and newer are spoken",
-    "bridge_max_packet_size": "the other side says it in its CONNACK",
-    "bridge_bind_address": "the system chooses",
-    "bridge_identity": "keys agreed on beforehand (PSK) are not spoken",
-    "bridge_psk": "keys agreed on beforehand (PSK) are not spoken",
-    "bridge_require_ocsp": "OCSP is not asked",
-    "local_clientid": "an uplink is no client of this gateway",
-    "local_username": "an uplink is no client of this gateway, the rules of acl do not bind it",
-    "local_password": "an uplink is no client of this gateway",
+    "remote_password": "passwords are not imported: put the password in a file and set password_file",
+    "password": "passwords are not imported: put the password in a file and set password_file",
+    "cleansession": "outgoing messages are always queued on disk; session_expiry applies to incoming ones",
+    "local_cleansession": "outgoing messages are always queued on disk",
+    "restart_timeout": "reconnects use exponential backoff from 100 ms to 30 s",
+    "start_type": "an uplink always stays connected; forebay uplink pause stops it",
+    "round_robin": "the first address is the primary, the others are fallbacks",
+    "idle_timeout": "an uplink always stays connected",
+    "threshold": "an uplink always stays connected",
+    "try_private": "loops are detected by each message's origin and hop count, not by a CONNECT flag",
+    "bridge_attempt_unsubscribe": "an uplink leaves no subscriptions to remove",
+    "bridge_capath": "put the certificates in one file and set ca",
+    "bridge_tls_version": "TLS 1.2 and newer are supported",
+    "bridge_max_packet_size": "the remote broker announces this in its CONNACK",
+    "bridge_bind_address": "the operating system chooses",
+    "bridge_identity": "pre-shared keys (PSK) are not supported",
+    "bridge_psk": "pre-shared keys (PSK) are not supported",
+    "bridge_require_ocsp": "OCSP is not supported",
+    "local_clientid": "an uplink does not log in to the local broker",
+    "local_username": "an uplink does not log in to the local broker, and ACL rules do not apply to it",
+    "local_password": "an uplink does not log in to the local broker",
 }
 
 
@@ -91,7 +91,7 @@ class Bridge:
         version = self._version or "3.1.1"
         if version != "5" and any(rule["direction"] == "both" for rule in self._rules):
             version = "5"
-            self.remarks.append(f"{where}: topics that go both ways need MQTT 5, so that is spoken")
+            self.remarks.append(f"{where}: using MQTT 5, which bidirectional topics require")
         status = "local" if self._notify["notifications_local_only"] else "both"
         return {
             "name": re.sub(r"[^A-Za-z0-9._-]", "-", self.line.value)[:64],
@@ -114,7 +114,9 @@ class Bridge:
             start, _, pattern = local.rpartition("/")
             there, _, last = remote.rpartition("/")
             if pattern != last or not pattern:
-                self.remarks.append(f"{line.where}: topic: no counterpart: one topic under quite another name there")
+                self.remarks.append(
+                    f"{line.where}: topic: no counterpart: a topic cannot be mapped to an unrelated remote name"
+                )
                 return
             local, remote = f"{start}/" if start else "", f"{there}/" if there else ""
         rule: dict[str, Any] = {"direction": direction, "filter": pattern, "qos": int(qos)}
@@ -124,7 +126,8 @@ class Bridge:
             rule["remote_prefix"] = remote
         if qos == "0":
             self.remarks.append(
-                f"{line.where}: topic: QoS 0 as there, so nothing waits while the link is away; 1 keeps it"
+                f"{line.where}: topic: QoS 0 as in mosquitto, so nothing is queued while the link is down; use QoS 1 "
+                "to queue"
             )
         self._rules.append(rule)
 

@@ -10,14 +10,14 @@ _DEVICE: Final = "mqtt.persistent-session.device.persisted-messages."
 _APP: Final = "mqtt.persistent-session.app.persisted-messages."
 _PACE: Final = "mqtt.rate-limits.application-persisted-messages."
 _TOPIC: Final = "queue.kafka.application-persisted-msg.topic-properties"
-_PAYLOAD: Final = "one limit for all listeners, on the whole packet; the largest of TBMQ's is taken"
-_RATES: Final = "what is too much waits on the client's side and is read later, where TBMQ drops it or disconnects"
+_PAYLOAD: Final = "one limit for all listeners, on the whole packet; TBMQ's largest limit is used"
+_RATES: Final = "Forebay applies backpressure above the limit; TBMQ drops messages or disconnects"
 _CONSUMER: Final = "queue.kafka.application-persisted-msg.additional-consumer-config"
-_PACKS: Final = "a message is settled for itself, whatever its pack, and sent again when its client reconnects"
+_PACKS: Final = "messages are acknowledged individually, not by pack, and redelivered when the client reconnects"
 _KAFKA: Final = "messages are in Forebay's own store, bounded by store.max_bytes; APPLICATIONs may have theirs in Kafka"
-_ENGINE: Final = 'in force only with application_log.engine = "kafka": Forebay needs no Kafka'
-_SHARED: Final = "shared subscriptions are queues of the store, and their filters no names of topics"
-_NAMES: Final = "a client id that is no name of a Kafka topic is always hashed there"
+_ENGINE: Final = 'applies only with application_log.engine = "kafka": Forebay needs no Kafka'
+_SHARED: Final = "shared subscriptions are queued in the store, so their filters never become Kafka topic names"
+_NAMES: Final = "a client id that is not a valid Kafka topic name is always hashed"
 
 
 def _same(key: str, env: str, reading: Flag | Whole, differs: str = "") -> Row:
@@ -49,14 +49,14 @@ _DELIVERY: Final[tuple[Row, ...]] = (
         _DEVICE + "limit",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT",
         Whole(0, 65535, off="unlimited"),
-        "with it the oldest messages are dropped as in TBMQ; without it nothing is dropped by count, "
-        "and publishers are pushed back when the store is full (store.max_bytes)",
+        "if set, the oldest messages are dropped as in TBMQ; otherwise nothing is dropped by count, and publishers "
+        "get backpressure when the store is full (store.max_bytes)",
     ),
     _same(
         _DEVICE + "ttl",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_TTL",
         Whole(None, off="never"),
-        "with it messages are dropped by age as in TBMQ; without it they stay until delivered",
+        "if set, messages are dropped by age as in TBMQ; otherwise they stay until delivered",
     ),
 )
 
@@ -65,7 +65,7 @@ _MQTT: Final[tuple[Row, ...]] = (
         "mqtt.max-in-flight-msgs",
         "mqtt.receive_maximum",
         Whole(1, _COUNT),
-        "above it TBMQ disconnects; Forebay tells 5.0 clients the number and reads 3.1.1 clients no further",
+        "TBMQ disconnects above it; Forebay announces it to 5.0 clients and pauses reads from 3.1.1 clients",
         "MQTT_MAX_IN_FLIGHT_MSGS",
     ),
     Mapped(
@@ -112,7 +112,7 @@ _MQTT: Final[tuple[Row, ...]] = (
         "mqtt.sessions-limit",
         "mqtt.max_connections",
         Whole(0, _COUNT, off="unlimited"),
-        "it counts connections; TBMQ counts the sessions of the cluster, those of absent clients as well",
+        "Forebay counts connections; TBMQ counts the cluster's sessions, including offline ones",
         "MQTT_SESSIONS_LIMIT",
     ),
     _payload("tcp"),
@@ -127,7 +127,7 @@ _INCOMING: Final[tuple[Row, ...]] = (
         "mqtt.rate-limits.total.config",
         "mqtt.rate-limits.total.config",
         RateList(),
-        "it counts what clients publish; TBMQ counts what goes out to them as well",
+        "Forebay counts incoming messages; TBMQ also counts outgoing ones",
         "MQTT_TOTAL_RATE_LIMITS_CONFIG",
     ),
     _same("mqtt.rate-limits.incoming-publish.enabled", "MQTT_INCOMING_RATE_LIMITS_ENABLED", Flag()),
@@ -145,7 +145,7 @@ _LOG: Final[tuple[Row, ...]] = (
         _TOPIC,
         "application_log.max_bytes",
         Property("retention.bytes", "", "unlimited"),
-        "it bounds what is unread; what was read is gone, unless application_log.keep_bytes holds it back",
+        "it limits unread messages; read ones are deleted unless application_log.keep_bytes retains them",
         "TB_KAFKA_APP_PERSISTED_MSG_TOPIC_PROPERTIES",
     ),
     Mapped(
@@ -177,14 +177,14 @@ _LOG: Final[tuple[Row, ...]] = (
     ),
     Unmapped(
         _PACE + "enabled",
-        "a rate is a switch in itself: see application_log.drain_rate",
+        "setting a rate enables the limit: see application_log.drain_rate",
         "MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED",
     ),
     Mapped(
         _PACE + "client-config",
         "application_log.drain_rate",
         Rates(),
-        "one rate, the lowest of TBMQ's limits; it holds for what waited, not for what comes while nothing waits",
+        "one rate, the lowest of TBMQ's limits; it applies only while a backlog drains",
         "MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_CLIENT_CONFIG",
         switch=(_PACE + "enabled", "MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED"),
     ),
@@ -193,7 +193,7 @@ _LOG: Final[tuple[Row, ...]] = (
 _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped(
         "mqtt.flow-control.enabled",
-        "the inflight window is always in force (mqtt.max_inflight)",
+        "the inflight window always applies (mqtt.max_inflight)",
         "MQTT_FLOW_CONTROL_ENABLED",
     ),
     Unmapped(
@@ -208,7 +208,7 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     ),
     Unmapped(
         "mqtt.pre-connect-queue.max-size",
-        "nothing is queued before CONNECT is answered: the connection is read no further until then",
+        "nothing is queued before CONNACK: reads from the connection are paused until then",
         "MQTT_PRE_CONNECT_QUEUE_MAX_SIZE",
     ),
     Unmapped(
@@ -218,17 +218,17 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     ),
     Unmapped(
         "mqtt.keep-alive.monitoring-delay-ms",
-        "each connection's keep alive is due at its own time, there is no round of checks",
+        "each connection has its own keep alive deadline; there is no periodic check",
         "MQTT_KEEP_ALIVE_MONITORING_DELAY_MS",
     ),
     Unmapped(
         "mqtt.client-session-expiry.cron",
-        "sessions expire when their time is over, there is no sweep",
+        "each session expires at its own deadline; there is no periodic sweep",
         "MQTT_CLIENT_SESSION_EXPIRY_CRON",
     ),
     Unmapped(
         "mqtt.topic.min-length-for-alias-replacement",
-        "a topic gets an alias whatever its length, as long as the client takes aliases",
+        "topics of any length get an alias if the client accepts aliases",
         "MQTT_TOPIC_MIN_LENGTH_FOR_ALIAS_REPLACEMENT",
     ),
     Unmapped(
@@ -238,35 +238,35 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     ),
     Unmapped(
         "mqtt.retransmission.*",
-        "a message is sent again when its client reconnects, not on the same connection",
+        "messages are redelivered on reconnect, not on the same connection",
         "MQTT_RETRANSMISSION_*",
     ),
     Unmapped(
         "mqtt.version-3-1.max-client-id-length",
-        "mqtt.max_clientid_len holds for clients of every version",
+        "mqtt.max_clientid_len applies to every MQTT version",
         "MQTT_3_1_MAX_CLIENT_ID_LENGTH",
     ),
-    Unmapped("mqtt.*", "Forebay has nothing like it", "MQTT_*"),
+    Unmapped("mqtt.*", "Forebay has no such feature", "MQTT_*"),
     Unmapped("mqtt.rate-limits.total.*", "the limit has no schedule of its own", "MQTT_TOTAL_RATE_LIMITS_*"),
-    Unmapped("mqtt.rate-limits.*", "Forebay has no rate limit like it"),
+    Unmapped("mqtt.rate-limits.*", "Forebay has no such rate limit"),
     Unmapped(
         "mqtt.rate-limits.outgoing-publish.*",
-        "what goes out has no rate limit: a slow subscriber is held by its inflight window and its queue",
+        "outgoing messages have no rate limit: the inflight window and queue bound a slow subscriber",
         "MQTT_OUTGOING_RATE_LIMITS_*",
     ),
     Unmapped(
         "mqtt.rate-limits.device-persisted-messages.*",
-        "TBMQ drops what exceeds this rate; Forebay keeps it within store.max_bytes",
+        "TBMQ drops messages above this rate; Forebay stores them within store.max_bytes",
         "MQTT_DEVICE_PERSISTED_MSGS_RATE_LIMITS_*",
     ),
     Unmapped(
         "listener.write_buffer_high_water_mark",
-        "when a connection counts as congested is not a setting",
+        "the congestion thresholds are not configurable",
         "NETTY_WRITE_BUFFER_HIGH_WATER_MARK",
     ),
     Unmapped(
         "listener.write_buffer_low_water_mark",
-        "when a connection counts as congested is not a setting",
+        "the congestion thresholds are not configurable",
         "NETTY_WRITE_BUFFER_LOW_WATER_MARK",
     ),
     Unmapped("listener.*", "listeners are not imported: see listen, listeners.tls and tls.cert", "LISTENER_*"),
@@ -288,10 +288,10 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("security.*", "users are not imported: see forebay user, password_file and allow_anonymous", "SECURITY_*"),
     Unmapped("sql.*", "Forebay needs no PostgreSQL", "SQL_*"),
     Unmapped("spring.*", "Forebay needs no PostgreSQL", "SPRING_*"),
-    Unmapped("blocked-client.*", "who is blocked is not imported: see forebay user ban", "BLOCKED_CLIENT_*"),
-    Unmapped("stats.*", "figures are in forebay status and under $SYS (sys_interval)", "STATS_*"),
-    Unmapped("management.*", "figures are in forebay status and under $SYS (sys_interval)", "METRICS_*"),
-    Unmapped("historical-data-report.*", "Forebay keeps no history of its figures", "HISTORICAL_DATA_*"),
+    Unmapped("blocked-client.*", "bans are not imported: see forebay user ban", "BLOCKED_CLIENT_*"),
+    Unmapped("stats.*", "statistics are in forebay status and under $SYS (sys_interval)", "STATS_*"),
+    Unmapped("management.*", "statistics are in forebay status and under $SYS (sys_interval)", "METRICS_*"),
+    Unmapped("historical-data-report.*", "Forebay stores no historical statistics", "HISTORICAL_DATA_*"),
 )
 
 TBMQ: Final = Origin("TBMQ", _DELIVERY + _MQTT + _INCOMING + _LOG + _WITHOUT)

@@ -12,6 +12,8 @@ from gateway.mqtt.packets import V5, V31, Packet, Publish
 from gateway.mqtt.properties import scan_message
 from gateway.mqtt.reasons import PACKET_TOO_LARGE
 
+__all__ = ["Decoder"]
+
 # bit set of the packet types that only servers send
 _FROM_SERVER: Final = 1 << packets.CONNACK | 1 << packets.SUBACK | 1 << packets.UNSUBACK | 1 << packets.PINGRESP
 # the types whose fixed header flags are 0010 [MQTT-2.1.3-1]

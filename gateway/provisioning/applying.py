@@ -102,7 +102,7 @@ def _read_card(fat: Path, errors: list[str]) -> bytes | None:
         errors.append(f"{cards.FILE}: cannot be read: {error.strerror}")
         return None
     if len(data) > BYTES_MAX:
-        errors.append(f"{cards.FILE}: nothing of it was applied: expected {BYTES_MAX} bytes at most")
+        errors.append(f"{cards.FILE}: nothing was applied: expected {BYTES_MAX} bytes at most")
         return None
     return data
 
@@ -183,7 +183,7 @@ def _tell_in(folder: Path, writable_fat: Callable[[], AbstractContextManager[Non
 
 
 def _told(errors: list[str]) -> bytes:
-    head = f"What of {cards.FILE} could not be applied. Put it right and start the gateway again.\r\n\r\n"
+    head = f"These parts of {cards.FILE} could not be applied. Correct them and restart the gateway.\r\n\r\n"
     return (head + "".join(f"{_line(line)}\r\n" for line in errors)).encode()
 
 

@@ -69,7 +69,7 @@ def parse(data: bytes) -> Card:
     try:
         table = sources.parse(data, FILE)
     except sources.SettingsError as error:
-        card.errors.append(f"nothing of it was applied: {error}")
+        card.errors.append(f"nothing was applied: {error}")
         card.is_toml = False
         return card
     for key in table:

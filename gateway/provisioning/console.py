@@ -46,11 +46,11 @@ def screen(view: View) -> str:
     lines += [f"  address    {address}" for address in view.addresses] or ["  address    none: no cable, or no DHCP"]
     if view.addresses:
         first = view.addresses[0].partition(" ")[0]
-        lines.append(f"  page       https://{first}:8443")
+        lines.append(f"  web UI     https://{first}:8443")
     if view.code:
-        lines += ["", f"  setup code {view.code}", "  Log in as setup with it, until somebody has a user of their own."]
+        lines += ["", f"  setup code {view.code}", "Log in as setup with this code. It is valid until a user is added."]
     lines += [f"  note       {note}" for note in view.notes]
-    lines += ["", "  Enter: show again   u: add a user   r: start again   f: factory reset", ""]
+    lines += ["", "  Enter: refresh   u: add a user   r: reboot   f: factory reset", ""]
     return "\n".join(lines)
 
 
@@ -71,22 +71,22 @@ def answer(key: str, ask: Callable[[str, bool], str], actions: Actions) -> str:
             if len(password) < PASSWORD_CHARS_MIN:
                 return f"expected at least {PASSWORD_CHARS_MIN} characters"
             if name == setup_code.USER:
-                return f"{name}: goes with the setup code, expected another name"
+                return f"{name}: reserved for the setup code, expected another name"
             try:
                 actions.add_user(name, password)
             except AuthError as error:
                 return str(error)
             return f"{name}: added. The setup code is no longer valid."
         case "r":
-            if ask("start again? y", False).strip().lower() != "y":
-                return "not started again"
+            if ask("reboot? y/N", False).strip().lower() != "y":
+                return "reboot cancelled"
             actions.restart()
-            return "starting again"
+            return "rebooting"
         case "f":
-            said = "all messages, sessions, users and settings are deleted"
+            said = "all messages, sessions, users and settings will be deleted"
             if ask(f"{said}: type {WORD}", False).strip() != WORD:
                 return "nothing was deleted"
             actions.reset()
-            return "starting again without data"
+            return "rebooting to erase all data"
         case _:
             return actions.show()

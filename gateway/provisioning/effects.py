@@ -90,8 +90,8 @@ def first_settings(places: Places, stamp: str) -> None:
         return
     places.settings.parent.mkdir(parents=True, exist_ok=True)
     text = (
-        "# Settings of this gateway; forebay config show lists all there are.\n"
-        f'listen = ["0.0.0.0:{PORT}"]\ndata_dir = "{places.data}"\n'
+        f'# Settings of this gateway; forebay config show lists all settings.\nlisten = ["0.0.0.0:{PORT}"]\ndata_dir '
+        f'= "{places.data}"\n'
     )
     write(places.settings, text, stamp)
 

@@ -25,7 +25,7 @@ def screen(why: str, errors: Sequence[str], minutes: float) -> str:
     lines = ["", f"Forebay cannot start: {why}"]
     lines += [f"  {line}" for line in errors]
     lines.append(
-        f"Nothing is served. It starts again in {minutes:.0f} minutes, or when its power is switched off and on."
+        f"The broker is not running. The gateway reboots in {minutes:.0f} minutes, or you can power-cycle it now."
     )
     return "".join(f"{line}\r\n" for line in [*lines, ""])
 

@@ -73,7 +73,7 @@ def grow(disk: str, data: str, mounted: Path, shipped_id: str, make_id: Callable
         # the partitions in use stay where they are: the kernel is told of the last one alone
         _run(["sfdisk", "--no-reread", "--force", "--no-tell-kernel", disk], table)
         _run(["partx", "--update", "--nr", re.sub(r"^.*?([0-9]+)$", r"\1", data), disk])
-        said.append(f"{disk}: partition table written anew")
+        said.append(f"{disk}: partition table rewritten")
     stat = os.statvfs(mounted)
     # what the file system takes for itself is not in its blocks
     if stat.f_blocks * stat.f_frsize < 0.9 * _bytes(data):

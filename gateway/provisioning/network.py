@@ -82,7 +82,7 @@ def parse_wifi(table: Mapping[str, Any]) -> Wifi:
     if not 1 <= len(ssid.encode()) <= 32 or not ssid.isprintable():
         raise CardError(f'wifi.ssid = "{ssid}": expected the name of the network, 1 to 32 bytes')
     if password and not (8 <= len(password) <= 63 and password.isascii() and password.isprintable()):
-        raise CardError("wifi.password: expected 8 to 63 plain characters")
+        raise CardError("wifi.password: expected 8 to 63 printable ASCII characters")
     if country and not re.fullmatch("[A-Z]{2}", country):
         raise CardError(f'wifi.country = "{country}": expected two letters such as "DE"')
     return Wifi(ssid, password, country)
@@ -128,7 +128,7 @@ def _text(where: str, table: Mapping[str, Any], key: str, default: str) -> str:
     value = table.get(key, default)
     if not isinstance(value, str):
         shown = "" if key == "password" else f" = {value}"
-        raise CardError(f"{where}.{key}{shown}: expected a text in quotes")
+        raise CardError(f"{where}.{key}{shown}: expected a string in quotes")
     return value
 
 
@@ -137,7 +137,7 @@ def _texts(table: Mapping[str, Any], key: str) -> tuple[str, ...]:
     if isinstance(value, str):
         value = [value]
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-        raise CardError(f"network.{key} = {value}: expected a list of texts in quotes")
+        raise CardError(f"network.{key} = {value}: expected a list of strings in quotes")
     return tuple(value)
 
 

@@ -128,4 +128,4 @@ class BrokerWatch:
         """An aware server is one that does all that any other does."""
         if all(self._verdicts.exercised(id) for id in _PLAIN):
             good = not self._verdicts.failed(_PLAIN)
-            self._verdicts.expect(good, "it does not conform", f"{_AWARE}-basic")
+            self._verdicts.expect(good, "the broker is not conformant", f"{_AWARE}-basic")

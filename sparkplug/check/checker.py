@@ -1,11 +1,11 @@
-"""The requirements checker: traffic goes in as it was seen, a verdict on each requirement comes out.
+"""Check observed traffic against the Sparkplug requirements.
 
     checker = Checker()
     checker.see(Connected(...))
     checker.see(Published(...))
     for finding in checker.findings(): ...
 
-It says "checked against tck-ids": what it did not see it does not judge.
+Requirements are identified by tck-id. Only those that the traffic exercises are judged.
 """
 
 from typing import final
@@ -27,12 +27,14 @@ from sparkplug.check.topics import check_topic, is_ours
 from sparkplug.check.verdicts import Finding, Verdicts
 from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, Topic, TopicError, parse
 
+__all__ = ["Checker"]
+
 _WITH_WILL = 4
 
 
 @final
 class Checker:
-    """``servers``: how many an edge node knows. ``grace_ms``: how long messages may be on their way."""
+    """A conformance checker. ``servers``: servers per edge node. ``grace_ms``: the allowed transit time."""
 
     def __init__(self, *, servers: int = 1, grace_ms: int = 1000) -> None:
         self._verdicts = Verdicts()
@@ -46,7 +48,7 @@ class Checker:
         self._devices: dict[str, NodeId] = {}
 
     def see(self, seen: Observation) -> None:
-        """Take in what was seen next."""
+        """Process the next observed event."""
         if isinstance(seen, Published):
             self._on_published(seen)
         elif isinstance(seen, Delivered):
@@ -67,7 +69,7 @@ class Checker:
                     host.on_marked(seen)
 
     def findings(self) -> list[Finding]:
-        """The verdict on each requirement until now."""
+        """Return the current verdict on each requirement."""
         for broker in self._brokers.values():
             broker.conclude()
         return self._verdicts.findings()
@@ -112,7 +114,7 @@ class Checker:
                 if other is not host and other.connected and other.topic == topic and other.server == seen.server
             ]
             if twice:
-                self._verdicts.unmet(f"two hosts {topic.host}", "operational-behavior-host-application-host-id")
+                self._verdicts.unmet(f"duplicate host id {topic.host}", "operational-behavior-host-application-host-id")
             host.on_connected(seen)
         elif topic is not None and topic.type is MessageType.NDEATH:
             self._edge(topic.id).on_connected(seen)

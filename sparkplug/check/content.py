@@ -90,7 +90,9 @@ class Content:
             whole = bool(metric.name) and metric.HasField("datatype") and valued
             verdicts.expect(whole, f"{label} lacks name, datatype or value", f"topics-{kind}-metrics")
             once = (field is None) == metric.is_null
-            verdicts.expect(once, f"{label}: value or null", f"operational-behavior-data-publish-{kind}-values")
+            verdicts.expect(
+                once, f"{label}: expected either a value or null", f"operational-behavior-data-publish-{kind}-values"
+            )
             verdicts.expect(metric.datatype != 0, f"{label} has no datatype", "payloads-metric-datatype-req")
             fits = metric.is_null or field in FIELDS.get(metric.datatype, ())
             verdicts.expect(
@@ -100,9 +102,9 @@ class Content:
                 "payloads-metric-datatype-value",
             )
             if metric.HasField("alias"):
-                verdicts.expect(bool(metric.name), f"{label}: alias alone", "payloads-alias-birth-requirement")
+                verdicts.expect(bool(metric.name), f"{label}: alias without a name", "payloads-alias-birth-requirement")
                 free = metric.alias not in self._aliases
-                verdicts.expect(free, f"{label}: alias {metric.alias} is taken", "payloads-alias-uniqueness")
+                verdicts.expect(free, f"{label}: alias {metric.alias} is already in use", "payloads-alias-uniqueness")
                 self._aliases[metric.alias] = (device, metric.name)
             verdicts.expect(bool(metric.name), f"{label} has no name", "payloads-name-requirement")
             alias = metric.alias if metric.HasField("alias") else None
@@ -141,7 +143,7 @@ class Content:
             repeated = repeated or value == known.value
             known.value, known.at = value, metric.timestamp
         order = f"operational-behavior-data-publish-{birth}-order"
-        verdicts.expect(ordered, f"{where}: values go back in time", order)
+        verdicts.expect(ordered, f"{where}: values are not in timestamp order", order)
         soft = [f"operational-behavior-data-publish-{birth}-change"]
         soft += ["principles-rbe-recommended"] if device is None else []
         verdicts.expect(changed or not repeated, f"{where}: nothing changed", *soft)
@@ -167,7 +169,7 @@ class Content:
         rebirths = [metric for metric in message.metrics if metric.name == REBIRTH]
         for metric in rebirths:
             ids = "operational-behavior-data-commands-ncmd-rebirth"
-            verdicts.expect(device is None, f"{where}: a DCMD asks for it", f"{ids}-verb")
+            verdicts.expect(device is None, f"{where}: rebirth requested by DCMD", f"{ids}-verb")
             verdicts.met(f"{ids}-name")
             verdicts.expect(metric.boolean_value, f"{where}: its value is not true", f"{ids}-value")
 
@@ -187,7 +189,7 @@ class Content:
         verdicts.expect(named, f"{label}: neither name nor alias", "payloads-name-requirement")
         if known is not None and known.alias is not None:
             alone = metric.HasField("alias") and not metric.HasField("name")
-            verdicts.expect(alone, f"{label}: not the alias alone", "payloads-alias-data-cmd-requirement")
+            verdicts.expect(alone, f"{label}: expected only the alias", "payloads-alias-data-cmd-requirement")
         bare = not metric.HasField("datatype")
         verdicts.expect(bare, f"{label} has a datatype", "payloads-metric-datatype-not-req")
 
@@ -195,10 +197,10 @@ class Content:
         """Time, properties, data set and template of a metric in a birth or in data."""
         verdicts = self._verdicts
         timed = metric.HasField("timestamp")
-        verdicts.expect(timed, f"{label} has no time", "payloads-name-birth-data-requirement")
+        verdicts.expect(timed, f"{label} has no timestamp", "payloads-name-birth-data-requirement")
         if timed:
             sane = _YEAR_2000 <= metric.timestamp <= at + _DRIFT_MS
-            verdicts.expect(sane, f"{label}: time {metric.timestamp}", "payloads-metric-timestamp-in-UTC")
+            verdicts.expect(sane, f"{label}: timestamp {metric.timestamp}", "payloads-metric-timestamp-in-UTC")
         born = type in (MessageType.NBIRTH, MessageType.DBIRTH)
         if metric.HasField("properties"):
             check_properties(verdicts, metric.properties, label, born)
@@ -216,7 +218,7 @@ def check_sent(verdicts: Verdicts, type: MessageType, where: str, message: Any, 
     if type is not MessageType.DDEATH:
         ids.append(f"topics-{kind}-timestamp")
     timed = message.HasField("timestamp")
-    verdicts.expect(timed, f"{where}: no time", *ids)
+    verdicts.expect(timed, f"{where}: no timestamp", *ids)
     if timed:
         sane = abs(message.timestamp - at) <= _DRIFT_MS
-        verdicts.expect(sane, f"{where}: time {message.timestamp}", "payloads-timestamp-in-UTC")
+        verdicts.expect(sane, f"{where}: timestamp {message.timestamp}", "payloads-timestamp-in-UTC")

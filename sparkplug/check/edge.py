@@ -88,18 +88,18 @@ class EdgeWatch:
         verdicts.expect(free, f"{self.id}: connected to {self.server} and {seen.server}", f"{_SERVERS}-single-server")
         if self._left is not None and self._servers > 1:
             moved = seen.server != self._left
-            again = f"{self.id}: back to {seen.server}"
+            again = f"{self.id}: reconnected to the same server {seen.server}"
             verdicts.expect(moved, again, f"{_LEFT}-reconnect", f"{_SERVERS}-walk")
         version = "50" if seen.version >= MQTT5 else "311"
         clean = seen.clean and (version == "311" or seen.expiry_s == 0)
-        verdicts.expect(clean, f"{self.id}: a session that stays", f"principles-persistence-clean-session-{version}")
+        verdicts.expect(clean, f"{self.id}: not a clean session", f"principles-persistence-clean-session-{version}")
         verdicts.met(_WILL, f"{_WILL}-topic", "payloads-ndeath-will-message")
         qos = f"{self.id}: the will has QoS {will.qos}"
         verdicts.expect(will.qos == 1, qos, f"{_WILL}-qos", "payloads-ndeath-will-message-qos")
         kept = f"{self.id}: the will is retained"
         verdicts.expect(not will.retain, kept, f"{_WILL}-will-retained", "payloads-ndeath-will-message-retain")
         message = read(will.payload)
-        verdicts.expect(message is not None, f"{self.id}: the will is no payload", f"{_WILL}-payload")
+        verdicts.expect(message is not None, f"{self.id}: the will is not a valid payload", f"{_WILL}-payload")
         found = self._check_death(message, "the will") if message is not None else None
         value = None if found is None else found.long_value
         good = found is not None and found.datatype == DataType.Int64
@@ -202,7 +202,7 @@ class EdgeWatch:
                 if topic.device is None
                 else "message-flow-device-birth-publish-dbirth-payload"
             )
-            verdicts.expect(message is not None, f"{where} is no payload", ids)
+            verdicts.expect(message is not None, f"{where} is not a valid payload", ids)
         if message is None:
             return
         if type is MessageType.NDEATH:
@@ -233,7 +233,7 @@ class EdgeWatch:
             verdicts.unmet(f"{where} though its host is offline", f"{_FLOW}-phid-offline", _LEFT)
         if self._rebirth_at is not None and type in (MessageType.NDATA, MessageType.DDATA):
             if at > self._rebirth_at + self._grace_ms:
-                verdicts.unmet(f"{where} though a rebirth was asked for", f"{_REBIRTH}-action-1")
+                verdicts.unmet(f"{where} while a rebirth request is pending", f"{_REBIRTH}-action-1")
 
     def _check_seq(self, type: MessageType, where: str, message: Any) -> None:
         verdicts = self._verdicts
@@ -275,7 +275,7 @@ class EdgeWatch:
                 not rebirth.HasField("alias"), f"{where}: {REBIRTH} has an alias", f"{_REBIRTH}-name-aliases"
             )
             boolean = rebirth.datatype == DataType.Boolean
-            verdicts.expect(boolean, f"{where}: {REBIRTH} is no Boolean", f"{_REBIRTH}-datatype")
+            verdicts.expect(boolean, f"{where}: {REBIRTH} is not a Boolean", f"{_REBIRTH}-datatype")
             false = rebirth.WhichOneof("value") == "boolean_value" and not rebirth.boolean_value
             verdicts.expect(false, f"{where}: {REBIRTH} is not false", f"{_REBIRTH}-value")
             good = boolean and false
@@ -368,7 +368,7 @@ class EdgeWatch:
         self._died = True
         if self._stale_offline:
             self._stale_offline = False
-            self._verdicts.unmet(f"{where}: for an old offline of its host", f"{_LEFT}-timestamp")
+            self._verdicts.unmet(f"{where}: caused by an outdated offline STATE", f"{_LEFT}-timestamp")
         if self.client is None:
             self._born, self._seq = False, None
             self._alive.clear()
@@ -377,9 +377,9 @@ class EdgeWatch:
         verdicts, found = self._verdicts, bd_seq(message)
         verdicts.met("topics-ndeath-topic")
         alone = found is not None and len(message.metrics) == 1
-        verdicts.expect(alone, f"{where} of {self.id}: not bdSeq alone", "topics-ndeath-payload")
+        verdicts.expect(alone, f"{where} of {self.id}: expected only bdSeq", "topics-ndeath-payload")
         bare = not message.HasField("seq")
-        verdicts.expect(bare, f"{where} of {self.id}: seq", "topics-ndeath-seq", "payloads-ndeath-seq")
+        verdicts.expect(bare, f"{where} of {self.id}: has a seq", "topics-ndeath-seq", "payloads-ndeath-seq")
         return found
 
     def _check_subscribed(self, topic: str, *ids: str) -> None:

@@ -65,7 +65,7 @@ class HostWatch:
         self._orders.clear()
         version = "50" if seen.version >= MQTT5 else "311"
         clean = seen.clean and (version == "311" or seen.expiry_s == 0)
-        verdicts.expect(clean, f"{self.name}: a session that stays", f"{_FLOW}-clean-session-{version}")
+        verdicts.expect(clean, f"{self.name}: not a clean session", f"{_FLOW}-clean-session-{version}")
         there = will is not None and self.topic is not None
         required = (f"{_TOPIC}-death-required", f"{_APP}-connect-will")
         verdicts.expect(there, f"{self.name}: no STATE as will", *required)
@@ -113,10 +113,14 @@ class HostWatch:
             kept.clear()
         if self._death_at is not None:
             way = "clean" if seen.reason is not None else "with-no-disconnect-packet"
-            verdicts.expect(self._death_good, f"{self.name}: left with an old time", f"{_LEAVING}-{way}")
+            verdicts.expect(
+                self._death_good, f"{self.name}: disconnected with an outdated STATE timestamp", f"{_LEAVING}-{way}"
+            )
             verdicts.met(f"{_APP}-termination")
         elif seen.reason is not None and self._published:
-            verdicts.unmet(f"{self.name}: left without offline", f"{_LEAVING}-clean", f"{_APP}-termination")
+            verdicts.unmet(
+                f"{self.name}: disconnected without an offline STATE", f"{_LEAVING}-clean", f"{_APP}-termination"
+            )
         if seen.reason is not None:
             verdicts.met(f"{_APP}-disconnect-intentional")
 
@@ -166,7 +170,7 @@ class HostWatch:
         self._published = True
         verdicts.expect(
             online,
-            f"{self.name}: the first message is not online",
+            f"{self.name}: the first message is not an online STATE",
             "principles-birth-certificates-order",
             f"{_TOPIC}-birth-message",
             f"{_TOPIC}-birth-required",
@@ -187,7 +191,7 @@ class HostWatch:
             return
         self._contradict_at = None
         good = said is not None and said.online and said.timestamp == self._will_at
-        why = f"{self.name}: not online again after it read that it is offline"
+        why = f"{self.name}: did not republish its online STATE after receiving an offline one"
         self._verdicts.expect(good, why, "message-flow-hid-sparkplug-state-message-delivered")
 
     def _check_death(self, message: Publish) -> state.State | None:
@@ -212,7 +216,7 @@ class HostWatch:
         self._check_first(False)
         message = read(seen.message.payload)
         if message is None:
-            verdicts.unmet(f"{where} is no payload", f"topics-{topic.type.lower()}-payload")
+            verdicts.unmet(f"{where} is not a valid payload", f"topics-{topic.type.lower()}-payload")
             return
         check_sent(verdicts, topic.type, where, message, seen.at)
         bare = not message.HasField("seq")

@@ -158,7 +158,7 @@ def _check_parameter(verdicts: Verdicts, parameter: Any, label: str, born: bool)
     where = f"{label}, parameter {parameter.name!r}"
     named = "payloads-template-parameter-name"
     verdicts.expect(bool(parameter.name), f"{where} has no name", f"{named}-required")
-    verdicts.expect(isinstance(parameter.name, str), f"{where} is no UTF-8", f"{named}-type")
+    verdicts.expect(isinstance(parameter.name, str), f"{where} is not valid UTF-8", f"{named}-type")
     if born:
         typed = parameter.HasField("type")
         verdicts.expect(typed, f"{where} has no type", "payloads-template-parameter-type-req")

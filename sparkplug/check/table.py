@@ -30,21 +30,21 @@ MUST each seq is one more than the last, 0 after 255
     payloads-sequence-num-incrementing
 MUST a metric has a name, or an alias that has one
     payloads-name-requirement
-MUST an alias means one metric of the node and its devices
+MUST an alias identifies one metric of the node and its devices
     payloads-alias-uniqueness
 MUST births give the name to each alias
     payloads-alias-birth-requirement
 MUST data and commands use the alias alone
     payloads-alias-data-cmd-requirement
-MUST metrics of births and data have a time
+MUST metrics of births and data have a timestamp
     payloads-name-birth-data-requirement
-MAY metrics of commands may have a time
+MAY metrics of commands may have a timestamp
     payloads-name-cmd-requirement
 MUST a datatype is a number of 0 to 34
     payloads-metric-datatype-value-type payloads-metric-datatype-value
 MUST metrics of births have a datatype
     payloads-metric-datatype-req
-SHOULD metrics of data and commands have none
+SHOULD metrics of data and commands omit the datatype
     payloads-metric-datatype-not-req
 MUST a property set has as many keys as values
     payloads-propertyset-keys-array-size payloads-propertyset-values-array-size
@@ -79,7 +79,7 @@ MAY parameters may have values, and data may leave members out
     payloads-template-instance-members-data
 MUST a template's version is a string
     payloads-template-version
-MUST a parameter has a name and a basic type, and in a value's field of that kind its value
+MUST a parameter has a name and a basic type, and its value is in the matching field
     payloads-template-parameter-name-required payloads-template-parameter-name-type
     payloads-template-parameter-value-type payloads-template-parameter-type-value
     payloads-template-parameter-type-req payloads-template-parameter-value
@@ -104,23 +104,23 @@ MUST births are sent within a session
     message-flow-edge-node-birth-publish-connect
 MUST commands for the node are subscribed to at QoS 1
     message-flow-edge-node-ncmd-subscribe
-MUST no birth before the node's own primary host says with a true that is not stale that it is online
+MUST births wait for a current online STATE from the node's primary host
     message-flow-edge-node-birth-publish-phid-wait message-flow-edge-node-birth-publish-phid-wait-id
     message-flow-edge-node-birth-publish-phid-wait-online message-flow-edge-node-birth-publish-phid-wait-timestamp
     operational-behavior-edge-node-birth-sequence-wait
-MUST when the primary host goes offline the node says NDEATH and leaves the server
+MUST when the primary host goes offline the node publishes NDEATH and leaves the server
     message-flow-edge-node-birth-publish-phid-offline operational-behavior-edge-node-termination-host-offline
-MUST and goes to the next of its servers
+MUST when the primary host goes offline the node connects to its next server
     operational-behavior-edge-node-termination-host-offline-reconnect
     operational-behavior-primary-application-state-with-multiple-servers-walk
 MUST an offline older than the last online is ignored
     operational-behavior-edge-node-termination-host-offline-timestamp
 MUST a node is connected to one server at a time
     operational-behavior-primary-application-state-with-multiple-servers-single-server
-MUST a node that leaves on purpose says NDEATH first
+MUST a node that disconnects intentionally publishes NDEATH first
     operational-behavior-edge-node-intentional-disconnect-ndeath
     payloads-ndeath-will-message-publisher-disconnect-mqtt311
-SHOULD and does so whatever its version of MQTT
+SHOULD a node publishes NDEATH before disconnecting, with any MQTT version
     payloads-ndeath-will-message-publisher
 MUST its DISCONNECT over MQTT 5.0 has the reason 0x04
     payloads-ndeath-will-message-publisher-disconnect-mqtt50
@@ -136,7 +136,7 @@ MUST the seq of NBIRTH is 0
     topics-nbirth-seq-num
 MUST NBIRTH has a seq of 0 to 255
     message-flow-edge-node-birth-publish-nbirth-payload-seq payloads-nbirth-seq
-MUST NBIRTH has the time at which it is sent
+MUST NBIRTH has its send time as timestamp
     topics-nbirth-timestamp payloads-nbirth-timestamp
 MUST NBIRTH names every metric of which the node later reports
     topics-nbirth-metric-reqs operational-behavior-data-publish-nbirth
@@ -162,15 +162,15 @@ MUST NDATA goes to its topic, at QoS 0, not retained
     topics-ndata-topic topics-ndata-mqtt payloads-ndata-qos payloads-ndata-retain
 MUST NDATA has the next seq
     topics-ndata-seq-num payloads-ndata-seq payloads-ndata-seq-inc
-MUST NDATA has the time at which it is sent
+MUST NDATA has its send time as timestamp
     topics-ndata-timestamp payloads-ndata-timestamp
 MUST NDATA holds the metrics that changed
     topics-ndata-payload
 MUST no NDATA before the births
     payloads-ndata-order
-MUST values of a metric that are not historical are in the order of their times
+MUST values of a metric that are not historical are in timestamp order
     operational-behavior-data-publish-nbirth-order
-SHOULD values are sent when they change, not by a clock
+SHOULD values are sent when they change, not periodically
     principles-rbe-recommended operational-behavior-data-publish-nbirth-change
 MUST NDEATH goes to its topic
     topics-ndeath-topic
@@ -200,7 +200,7 @@ MUST DBIRTHs follow the NBIRTH before any data
 MUST DBIRTH has the next seq
     topics-dbirth-seq message-flow-device-birth-publish-dbirth-payload-seq payloads-dbirth-seq
     payloads-dbirth-seq-inc
-MUST DBIRTH has the time at which it is sent
+MUST DBIRTH has its send time as timestamp
     topics-dbirth-timestamp payloads-dbirth-timestamp
 MUST DBIRTH names every metric of which the device later reports
     topics-dbirth-metric-reqs operational-behavior-data-publish-dbirth
@@ -212,13 +212,13 @@ MUST DDATA goes to its topic, at QoS 0, not retained
     topics-ddata-topic topics-ddata-mqtt payloads-ddata-qos payloads-ddata-retain
 MUST DDATA has the next seq
     topics-ddata-seq-num payloads-ddata-seq payloads-ddata-seq-inc
-MUST DDATA has the time at which it is sent
+MUST DDATA has its send time as timestamp
     topics-ddata-timestamp payloads-ddata-timestamp
 MUST DDATA holds the metrics that changed
     topics-ddata-payload
 MUST no DDATA before the births
     payloads-ddata-order
-MUST values of a metric that are not historical are in the order of their times
+MUST values of a metric that are not historical are in timestamp order
     operational-behavior-data-publish-dbirth-order
 SHOULD values are sent when they change
     operational-behavior-data-publish-dbirth-change
@@ -228,7 +228,7 @@ MUST DDEATH goes to its topic, at QoS 0, not retained
     topics-ddeath-topic topics-ddeath-mqtt
 MUST DDEATH has the next seq
     topics-ddeath-seq-num payloads-ddeath-seq payloads-ddeath-seq-inc payloads-ddeath-seq-number
-MUST DDEATH has the time at which it is sent
+MUST DDEATH has its send time as timestamp
     payloads-ddeath-timestamp
 [edge node, host application]
 MUST the first message of a session is a birth
@@ -236,18 +236,18 @@ MUST the first message of a session is a birth
 MUST with several servers STATE is published, and subscribed to, on each
     operational-behavior-primary-application-state-with-multiple-servers-state-subs
 [host application]
-MUST a host says by STATE whether it is online
+MUST a host publishes its status as STATE
     intro-sparkplug-host-state components-ph-state conformance-primary-host
 MUST CONNECT asks for a clean session (5.0: one that ends with the connection)
     message-flow-phid-sparkplug-clean-session-311 message-flow-phid-sparkplug-clean-session-50
-MUST CONNECT has an offline STATE of now as its will, QoS 1 and retained
+MUST CONNECT has an offline STATE with the current time as its will, QoS 1 and retained
     host-topic-phid-death-required host-topic-phid-death-payload-timestamp-connect
     operational-behavior-host-application-connect-will operational-behavior-host-application-connect-will-topic
     operational-behavior-host-application-connect-will-payload
     operational-behavior-host-application-connect-will-qos
     operational-behavior-host-application-connect-will-retained payloads-state-will-message
     payloads-state-will-message-qos payloads-state-will-message-retain payloads-state-will-message-payload
-MUST a host subscribes to its own STATE and to data before it says that it is online
+MUST a host subscribes to its own STATE and to data before publishing an online STATE
     host-topic-phid-birth-sub-required message-flow-phid-sparkplug-subscription payloads-state-subscribe
 MUST an online STATE is the first that a host publishes
     host-topic-phid-birth-message host-topic-phid-birth-required message-flow-phid-sparkplug-state-publish
@@ -265,13 +265,13 @@ MUST an offline STATE goes to spBv1.0/STATE/HOST at QoS 1, retained
     host-topic-phid-death-qos host-topic-phid-death-retain host-topic-phid-death-topic host-topic-phid-death-payload
     operational-behavior-host-application-death-topic operational-behavior-host-application-death-payload
     operational-behavior-host-application-death-qos operational-behavior-host-application-death-retained
-MUST a host that leaves on purpose says offline with the time of now
+MUST a host that disconnects intentionally publishes an offline STATE with the current time
     host-topic-phid-death-payload-timestamp-disconnect-clean
     host-topic-phid-death-payload-timestamp-disconnect-with-no-disconnect-packet
     operational-behavior-host-application-termination
 MAY DISCONNECT may follow
     operational-behavior-host-application-disconnect-intentional
-MUST a host that reads that it is offline says again that it is online
+MUST a host that receives its own offline STATE republishes its online STATE
     message-flow-hid-sparkplug-state-message-delivered
 MUST each server has a STATE time of its own
     operational-behavior-host-application-multi-server-timestamp
@@ -282,12 +282,12 @@ MUST NDEATH makes the node and its devices offline and stale at the host's time
     operational-behavior-edge-node-termination-host-action-ndeath-node-tags-stale
     operational-behavior-edge-node-termination-host-action-ndeath-devices-offline
     operational-behavior-edge-node-termination-host-action-ndeath-devices-tags-stale
-MUST DDEATH makes the device offline and stale at the time that it has
+MUST DDEATH makes the device offline and stale at the DDEATH's timestamp
     operational-behavior-edge-node-termination-host-action-ddeath-devices-offline
     operational-behavior-edge-node-termination-host-action-ddeath-devices-tags-stale
 SHOULD the reorder timeout can be set
     operational-behavior-host-reordering-param
-MUST a missing message is waited for, then a rebirth is asked for, unless it came
+MUST a rebirth is requested if a missing message does not arrive within the reorder timeout
     operational-behavior-host-reordering-start operational-behavior-host-reordering-rebirth
     operational-behavior-host-reordering-success
 MUST NCMD goes to its topic, at QoS 0, not retained
@@ -296,7 +296,7 @@ MUST NCMD goes to its topic, at QoS 0, not retained
 MUST DCMD goes to its topic, at QoS 0, not retained
     topics-dcmd-topic topics-dcmd-mqtt payloads-dcmd-qos payloads-dcmd-retain
     operational-behavior-data-commands-dcmd-verb
-MUST commands have the time at which they are sent
+MUST commands have their send time as timestamp
     topics-ncmd-timestamp payloads-ncmd-timestamp topics-dcmd-timestamp payloads-dcmd-timestamp
 MUST commands have no seq
     payloads-ncmd-seq payloads-dcmd-seq
@@ -321,7 +321,7 @@ MUST all that a conformant broker does
     conformance-mqtt-aware-basic
 MUST the latest births are kept
     conformance-mqtt-aware-store
-MUST and are to be had, retained, below $sparkplug/certificates
+MUST the latest births are retained under $sparkplug/certificates
     conformance-mqtt-aware-nbirth-mqtt-topic conformance-mqtt-aware-nbirth-mqtt-retain
     conformance-mqtt-aware-dbirth-mqtt-topic conformance-mqtt-aware-dbirth-mqtt-retain
 MAY an NDEATH may get the time of its delivery

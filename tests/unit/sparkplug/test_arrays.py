@@ -44,8 +44,8 @@ def test_the_last_string_may_lack_its_nul() -> None:
 @pytest.mark.parametrize(
     ("datatype", "raw", "reason"),
     [
-        (DataType.Int16Array, b"\0", "1 bytes are no Int16Array"),
-        (DataType.DoubleArray, bytes(9), "9 bytes are no DoubleArray"),
+        (DataType.Int16Array, b"\0", "1 bytes are not a valid Int16Array"),
+        (DataType.DoubleArray, bytes(9), "9 bytes are not a valid DoubleArray"),
         (DataType.BooleanArray, b"\0\0\0", "count of 4 bytes"),
         (DataType.BooleanArray, b"\x09\0\0\0\0", "a BooleanArray of 9 has 2 bytes of bits, not 1"),
         (DataType.BooleanArray, b"\x08\0\0\0\0\0", "a BooleanArray of 8 has 1 bytes of bits, not 2"),
@@ -60,15 +60,15 @@ def test_what_is_no_array_is_refused(datatype: DataType, raw: bytes, reason: str
 @pytest.mark.parametrize(
     ("datatype", "value", "reason"),
     [
-        (DataType.Int8Array, b"\1", "a value of type bytes is no Int8Array"),
+        (DataType.Int8Array, b"\1", "a value of type bytes is not a valid Int8Array"),
         (DataType.Int8Array, [128], "128 is out of the range of Int8"),
-        (DataType.UInt8Array, [True], "a value of type bool is no UInt8"),
+        (DataType.UInt8Array, [True], "a value of type bool is not a valid UInt8"),
         (DataType.FloatArray, [1e39], "out of the range of Float"),
-        (DataType.DoubleArray, ["1"], "a value of type str is no Double"),
-        (DataType.BooleanArray, [1], "a value of type int is no Boolean"),
-        (DataType.StringArray, ["a\0b"], "holds a NUL"),
+        (DataType.DoubleArray, ["1"], "a value of type str is not a valid Double"),
+        (DataType.BooleanArray, [1], "a value of type int is not a valid Boolean"),
+        (DataType.StringArray, ["a\0b"], "contains a NUL"),
         (DataType.StringArray, ["\ud800"], "surrogate"),
-        (DataType.StringArray, [b"a"], "a value of type bytes is no String"),
+        (DataType.StringArray, [b"a"], "a value of type bytes is not a valid String"),
     ],
 )
 def test_what_an_array_cannot_hold_is_not_packed(datatype: DataType, value: Any, reason: str) -> None:

@@ -152,7 +152,7 @@ def test_commands_are_told_by_name_with_the_datatype_of_the_birth() -> None:
     ("topic", "data", "reason"),
     [
         ("spBv1.0/g/NCMD/e", b"\xff", "protobuf"),
-        ("spBv1.0/g/DCMD/e/unknown", b"", "nothing is born"),
+        ("spBv1.0/g/DCMD/e/unknown", b"", "has not published a birth"),
         ("spBv1.0/g/NCMD", b"", "levels"),
     ],
 )
@@ -198,7 +198,7 @@ def test_one_more_metric_takes_a_new_birth() -> None:
     assert types(node.define(None, metric("y"), T0 + 1)) == ["NBIRTH", "DBIRTH"]
     assert edge().define(None, metric("y"), T0) == []
     for name in ("y", "bdSeq", REBIRTH, ""):
-        with pytest.raises(ValueError, match=r"named|own|name"):
+        with pytest.raises(ValueError, match=r"named|reserved|name"):
             node.define(None, metric(name), T0)
 
 

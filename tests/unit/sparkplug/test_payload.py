@@ -105,7 +105,7 @@ REFUSED = {
     "bad_utf8_string": "metric 'v': a string is not valid UTF-8",
     "two_oneof_members": "metric 'v': double_value does not hold a Int32",
     "props_len_mismatch": "metric 'v': a property set has 2 keys and 1 values",
-    "int32array_bad_len": "metric 'v': 3 bytes are no Int32Array: 4 for each element",
+    "int32array_bad_len": "metric 'v': 3 bytes are not a valid Int32Array: each element takes 4",
     "boolarray_count_lies": "metric 'v': a BooleanArray of 4294967295 has 536870912 bytes of bits, not 1",
 }
 TESTED_ALONE = {
@@ -297,7 +297,7 @@ def test_seq_is_written_in_its_range_only(seq: Any) -> None:
         (Payload(timestamp=2**64), "the timestamp must be"),
         (Payload(uuid=b"u"), "the uuid must be a string"),  # type: ignore[arg-type]
         (Payload(body="b"), "the body must be bytes"),  # type: ignore[arg-type]
-        (Payload(unknown=b"\xff"), "no protobuf"),
+        (Payload(unknown=b"\xff"), "not valid protobuf"),
     ],
 )
 def test_bad_fields_of_a_payload(payload: Payload, reason: str) -> None:

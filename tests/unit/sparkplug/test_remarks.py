@@ -17,9 +17,9 @@ def test_there_is_nothing_to_say_of_the_reference(case: Case) -> None:
     [
         ("int64_in_int", ["metric 'v': Int64 in int_value"]),
         ("int32_in_long_signext", ["metric 'v': Int32 in long_value"]),
-        ("unknown_datatype99", ["metric 'v': datatype 99 is no datatype of a metric"]),
+        ("unknown_datatype99", ["metric 'v': datatype 99 is not a metric datatype"]),
         ("no_value_no_isnull", ["metric 'v': no value, and not is_null"]),
-        ("isnull_with_value", ["metric 'v': is_null, and yet a int_value"]),
+        ("isnull_with_value", ["metric 'v': is_null is set together with int_value"]),
         ("isnull_false_with_value", []),
         ("duplicate_alias", ["alias 7 means 'a' and 'b'"]),
         ("duplicate_name_birth", []),
@@ -43,7 +43,7 @@ def test_the_field_of_another_encoder() -> None:
 def test_a_metric_that_nobody_can_name() -> None:
     raw = bytes.fromhex("08011204" + "2003" + "5001" + "120a2003c23e036162635001")
     assert remarks(decode(raw)) == [
-        "metric without a name: no alias either",
-        "metric without a name: no alias either",
+        "metric without a name: neither a name nor an alias",
+        "metric without a name: neither a name nor an alias",
         "metric without a name: unknown fields",
     ]

@@ -235,7 +235,7 @@ def test_without_being_asked_to_commands_are_not_passed_on() -> None:
     rig = Rig()
     rig.take(nbirth())
     command = encode(Payload(T0, [Metric("speed", None, T0, DataType.Int32, 5)]))
-    assert refused(rig.machine.message("spBv1.0/G/DCMD/E/g:e", command, T0)) == ["commands are not passed on"]
+    assert refused(rig.machine.message("spBv1.0/G/DCMD/E/g:e", command, T0)) == ["command forwarding is disabled"]
 
 
 def test_a_rebirth_is_answered_with_what_is_known() -> None:

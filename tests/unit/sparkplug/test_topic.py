@@ -45,13 +45,13 @@ def test_state_topics_of_both_forms() -> None:
         ("spBv1.0", "levels"),
         ("spBv1.0/g/NDATA", "levels"),
         ("spBv1.0/g/DDATA/e/d/x", "levels"),
-        ("spBv1.0/g/STATE/e", "no message type 'STATE'"),  # as one wrapper library has it
-        ("spBv1.0/g/ndata/e", "no message type"),
+        ("spBv1.0/g/STATE/e", "unknown message type 'STATE'"),  # as one wrapper library has it
+        ("spBv1.0/g/ndata/e", "unknown message type"),
         ("spBv1.0//NDATA/e", "group id is empty"),
         ("spBv1.0/g/NDATA/", "edge node id is empty"),
         ("spBv1.0/g/DDATA/e/", "device id is empty"),
-        ("spBv1.0/g+/NDATA/e", "group id 'g\\+' holds '\\+'"),
-        ("spBv1.0/g/NDATA/e#", "holds '#'"),
+        ("spBv1.0/g+/NDATA/e", "group id 'g\\+' contains '\\+'"),
+        ("spBv1.0/g/NDATA/e#", "contains '#'"),
         ("spBv1.0/STATE/a\0", "host id"),
     ],
 )

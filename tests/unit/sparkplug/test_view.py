@@ -96,7 +96,7 @@ def test_an_alias_that_no_birth_gave_takes_a_rebirth() -> None:
 
 def test_data_of_a_device_that_was_not_born_takes_a_rebirth() -> None:
     seen = alive()
-    assert refused(seen.get(data(T0 + 2, 2, 5, device="other"))) == "the device was not born"
+    assert refused(seen.get(data(T0 + 2, 2, 5, device="other"))) == "the device has not published a birth"
     assert seen.view.wants_rebirth
 
 
@@ -108,7 +108,7 @@ def test_the_death_of_a_device_is_at_the_time_that_it_says() -> None:
     assert (device.online, device.at, device.metrics["temp"].value) == (False, T0 + 2, 20)
     assert seen.view.online
     seen.view.wants_rebirth = False
-    assert refused(seen.get(ddeath(T0 + 3, 3))) == "the device was not born"
+    assert refused(seen.get(ddeath(T0 + 3, 3))) == "the device has not published a birth"
     assert not seen.view.wants_rebirth
 
 
@@ -205,7 +205,7 @@ def test_a_replay_of_before_the_birth_is_history_with_the_names_of_then() -> Non
     (unnamed,) = seen.get(data(T0 - 500, 78, 98))  # of a session of which nothing is known
     assert isinstance(unnamed, Data)
     assert (unnamed.late, unnamed.metrics) == (True, [])
-    assert refused(seen.get(dbirth(T0 + 500, 3))) == "of an earlier time"
+    assert refused(seen.get(dbirth(T0 + 500, 3))) == "belongs to an earlier session"
     seen.get(data(T0 + 1001, 1, 12))
     assert seen.value() == 12
 
@@ -292,7 +292,7 @@ def test_a_birth_that_its_death_overtook_does_not_replace_the_next() -> None:
 def test_the_birth_of_a_dead_session_does_not_come_back() -> None:
     seen = Seen(nbirth(T0, bd_seq=3), ndeath(3))
     seen.view.asked = True
-    assert "repetition" in refused(seen.get(nbirth(T0, bd_seq=3)))
+    assert "duplicate" in refused(seen.get(nbirth(T0, bd_seq=3)))
     assert not seen.view.online
 
 

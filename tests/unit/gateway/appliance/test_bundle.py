@@ -43,7 +43,7 @@ def test_each_changed_byte_of_the_payload_is_seen(keys: Path, tmp_path: Path) ->
     for at in (200, 350_000, 650_000):
         data[at] ^= 1
         path.write_bytes(data)
-        assert "its payload is not what was signed" in refused(path, keys)
+        assert "the payload does not match the signature" in refused(path, keys)
         data[at] ^= 1
 
 
@@ -75,11 +75,12 @@ def fit(holds: Version, data: int = 3, no_rollback: bool = False, compatible: st
 
 def test_the_board_and_the_data_must_fit() -> None:
     assert fit(NEW) == ""
-    assert fit(NEW, compatible="forebay-rpi") == "u.raucb: for the board forebay-rpi, this one is forebay-test"
+    assert fit(NEW, compatible="forebay-rpi") == "u.raucb: built for the board forebay-rpi, this one is forebay-test"
     raises = Version("2.0.0", 5, 5)
-    assert "more (schema 5, it knows 3): no way back, which --no-rollback accepts" in fit(raises)
+    assert "migrates the data to schema 5" in fit(raises)
+    assert "supports only 3: rollback would be impossible; use --no-rollback to accept this" in fit(raises)
     assert fit(raises, no_rollback=True) == ""
     old = Version("1.0.0", 2, 2)
-    assert "cannot read the data that are here (it knows schema 2, they need 3)" in fit(old)
+    assert "cannot read the data on this gateway (it supports schema 2, the data needs 3)" in fit(old)
     assert "cannot read" in fit(old, no_rollback=True)
     assert fit(old, data=0) == ""

@@ -64,7 +64,7 @@ def test_the_disk_of_the_system_is_never_taken(forced: bool) -> None:
 
 def test_mounted_and_fixed_disks_want_to_be_named() -> None:
     mounted = one(*LAPTOP["blockdevices"], name="sdb")
-    assert refused(mounted) == "/dev/sdb: in use, mounted at /media/me/CARD; umount it, or --force sdb"
+    assert refused(mounted) == "/dev/sdb: in use, mounted at /media/me/CARD; unmount it, or use --force sdb"
     fixed = one(*LAPTOP["blockdevices"], name="sda")
     assert "a fixed disk (ATA Data, 8.0 GiB" in refused(fixed)
     assert "--force sda" in refused(fixed)
@@ -95,7 +95,7 @@ def test_older_versions_of_lsblk() -> None:
     del old["mountpoints"]
     disk = one(old)
     assert (disk.removable, disk.read_only, disk.bytes, disk.mounts) == (True, False, 8 * GIB, ["/mnt"])
-    with pytest.raises(DiskError, match="lsblk gave no list"):
+    with pytest.raises(DiskError, match="lsblk returned no device list"):
         disks("nonsense")
 
 

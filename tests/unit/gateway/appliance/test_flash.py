@@ -146,7 +146,7 @@ def test_a_byte_that_is_read_back_otherwise(image: Path, tmp_path: Path, offset:
             file.seek(offset)
             file.write(bytes([byte[0] ^ 0x10]))
 
-    with pytest.raises(FlashError, match="not read back as they were written") as failed:
+    with pytest.raises(FlashError, match="failed read-back verification") as failed:
         flash(image, None, target, False, at("verify", lambda done: not done, flip))
     first, last = (int(word) for word in str(failed.value).split() if word.isdigit())
     assert first <= offset < last
@@ -168,7 +168,7 @@ def test_an_image_that_is_not_that_of_the_map(image: Path, bmap: Bmap, tmp_path:
     data = bytearray(image.read_bytes())
     data[8 * MIB] ^= 1
     image.write_bytes(data)
-    with pytest.raises(ImageError, match=f"{image}: damaged, or its block map is of another image"):
+    with pytest.raises(ImageError, match=f"{image}: damaged, or the block map belongs to another image"):
         flash(image, bmap, tmp_path / "target", False, quiet)
     assert (tmp_path / "target").read_bytes()[:HEAD_BYTES] == bytes(HEAD_BYTES)
     with pytest.raises(ImageError, match="ends after"):

@@ -122,7 +122,7 @@ def test_what_cannot_be(boot: Path) -> None:
             act("b")
     loader.set_bad("b")
     (boot / FOLDER / "a.conf").unlink()
-    with pytest.raises(LoaderError, match="no entry of a slot"):
+    with pytest.raises(LoaderError, match="no boot entry for any slot"):
         loader.primary()
 
 

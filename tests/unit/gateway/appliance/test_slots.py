@@ -18,15 +18,15 @@ def test_what_the_initramfs_told(tmp_path: Path) -> None:
 
 
 def test_no_appliance(tmp_path: Path) -> None:
-    with pytest.raises(NoApplianceError, match="no appliance"):
+    with pytest.raises(NoApplianceError, match="not an appliance"):
         appliance(tmp_path)
     machine_root(tmp_path)
     env = tmp_path / "run/forebay-boot.env"
     good = env.read_bytes()
     for bad, said in (
-        (good.replace(b"SLOT=a", b"SLOT=c"), "which of two runs"),
+        (good.replace(b"SLOT=a", b"SLOT=c"), "does not name the running slot"),
         (good[:40], "ROOT_A.*: not there"),
-        (b"\xff\xfe", "no appliance"),
+        (b"\xff\xfe", "not an appliance"),
     ):
         env.write_bytes(bad)
         with pytest.raises(NoApplianceError, match=said):
@@ -34,7 +34,7 @@ def test_no_appliance(tmp_path: Path) -> None:
     env.write_bytes(good)
     for text in ("{}", "[]", "no JSON", '{"compatible": 1, "version": 2}'):
         (tmp_path / "usr/lib/forebay/image.json").write_text(text)
-        with pytest.raises(NoApplianceError, match="does not say what image this is"):
+        with pytest.raises(NoApplianceError, match="missing or invalid image description"):
             appliance(tmp_path)
 
 
@@ -43,12 +43,12 @@ def test_a_partition_of_another_disk_is_never_a_slot(tmp_path: Path) -> None:
     root = machine_root(tmp_path)
     link = root / "sys/class/block/sdx3"
     link.unlink()
-    with pytest.raises(NoApplianceError, match="sdx3: no partition of /dev/sdx"):
+    with pytest.raises(NoApplianceError, match="sdx3: not a partition of the boot disk /dev/sdx"):
         require_own_disk(appliance(root))
     (root / "sys/devices/sdy/sdx3").mkdir(parents=True)
     (root / "sys/devices/sdy/sdx3/partition").write_text("3\n")
     link.symlink_to(root / "sys/devices/sdy/sdx3")
-    with pytest.raises(NoApplianceError, match="sdx3: no partition of /dev/sdx"):
+    with pytest.raises(NoApplianceError, match="sdx3: not a partition of the boot disk /dev/sdx"):
         require_own_disk(appliance(root))
 
 

@@ -71,7 +71,7 @@ def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
         assert not list(tmp_path.glob("file*"))
         return str(error.value)
 
-    assert refused(f"{server}/none.raucb").endswith("none.raucb: the server answers 404 File not found")
+    assert refused(f"{server}/none.raucb").endswith("none.raucb: the server returned 404 File not found")
     assert refused(f"{server}/cut.raucb") == f"{server}/cut.raucb: ended after 1000 of {len(DATA)} bytes"
     assert "Connection refused" in refused("http://127.0.0.1:1/x.raucb")
     assert refused("http://[/x.raucb")
@@ -90,7 +90,7 @@ def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
         json.dumps({"version": 1, "bundle": "file:///dev/zero"}), json.dumps({"version": 1, "bundle": "http://[/"}),
     ):  # fmt: skip
         (tmp_path / "www" / "forebay-bad.json").write_text(text)
-        with pytest.raises(SourceError, match="no index of updates"):
+        with pytest.raises(SourceError, match="invalid update index"):
             newest(server, "forebay-bad")
     with pytest.raises(SourceError, match=r"forebay-chunks.json: "):
         newest(server, "forebay-chunks")
@@ -132,11 +132,11 @@ def test_only_removable_disks_are_looked_at(tmp_path: Path, monkeypatch: pytest.
     assert removable() == [("/dev/sdb1", [str(tmp_path)]), ("/dev/sdb2", [str(media)])]
     with stick("forebay-test") as found:
         assert found == media / "forebay-1.3.0-test.raucb"
-    with pytest.raises(SourceError, match="none of /dev/sdb1, /dev/sdb2 has one"), stick("forebay-other"):
+    with pytest.raises(SourceError, match="searched /dev/sdb1, /dev/sdb2"), stick("forebay-other"):
         pass
 
 
 def test_no_stick(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     lsblk_says(monkeypatch, tmp_path)
-    with pytest.raises(SourceError, match="no removable disk is here"), stick("forebay-test"):
+    with pytest.raises(SourceError, match="no removable disk found"), stick("forebay-test"):
         pass

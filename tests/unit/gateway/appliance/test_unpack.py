@@ -56,7 +56,7 @@ def test_a_damaged_one_is_refused(tmp_path: Path, packing: str, fault: str) -> N
     else:
         data[len(data) // 2] ^= 1
     path.write_bytes(data)
-    with Unpacked(path) as source, pytest.raises(ImageError, match="damaged or cut short") as refused:
+    with Unpacked(path) as source, pytest.raises(ImageError, match="damaged or truncated") as refused:
         source.read(len(DATA) + 1)
     assert str(path) in str(refused.value)
     assert "\n" not in str(refused.value)

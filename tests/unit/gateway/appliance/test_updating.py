@@ -110,7 +110,7 @@ def test_one_that_never_came_up(root: Path) -> None:
     assert updates(root).confirm(never).result == DONE
     last = updates(root).journal.ended[-1]
     assert (last.version, last.outcome) == ("1.3.0", ROLLED_BACK)
-    assert "did not come up" in last.reason
+    assert "every boot attempt failed" in last.reason
     assert entries(root) == ["a.conf"]
     assert not updates(root).status()["other"]["can_boot"]
     assert updates(root).confirm(never).result == NOTHING
@@ -151,9 +151,9 @@ def test_an_installation_that_was_cut_short(root: Path) -> None:
     made.journal.slots = {"a": OLD, "b": NEW}
     made.journal.write()
     assert boot_next(root, "second") == "a"
-    assert "cut short" in updates(root).confirm(never).reason
+    assert "interrupted" in updates(root).confirm(never).reason
     last = updates(root).journal.ended[-1]
-    assert (last.outcome, last.reason) == (FAILED, "the installation was cut short")
+    assert (last.outcome, last.reason) == (FAILED, "the installation was interrupted")
     assert "b" not in updates(root).journal.slots
 
 
@@ -188,7 +188,7 @@ def test_with_nothing_to_go_back_to_it_stays(root: Path) -> None:
     boot_next(root, "second")
     (root / "boot" / FOLDER / "a.conf").unlink()
     found = updates(root).confirm(lambda: "why")
-    assert (found.result, found.reason) == (UNHEALTHY, "why; there is no version to go back to")
+    assert (found.result, found.reason) == (UNHEALTHY, "why; there is no version to roll back to")
     assert entries(root) == ["b+2-1.conf"]
 
 
@@ -206,7 +206,7 @@ def test_back_on_request(root: Path) -> None:
 
 
 def test_back_to_nothing(root: Path) -> None:
-    with pytest.raises(LoaderError, match="no version to go back to"):
+    with pytest.raises(LoaderError, match="no version to roll back to"):
         updates(root).roll_back(0)
 
 

@@ -33,5 +33,5 @@ def test_each_byte_counts(tmp_path: Path) -> None:
         (tmp_path / "file").write_bytes(data)
         assert root_hash(tmp_path / "file", len(data), SALT) != good
         data[at] ^= 1
-    with pytest.raises(ValueError, match="ends within"):
+    with pytest.raises(ValueError, match="payload is truncated"):
         root_hash(tmp_path / "file", len(data) + 1, SALT)

@@ -138,9 +138,9 @@ def test_rebirth_on_request() -> None:
 @pytest.mark.parametrize(
     ("node", "births", "listens", "why"),
     [
-        ("g/none", [], True, "never heard of"),
+        ("g/none", [], True, "not a known node"),
         ("g/e", [nbirth(0)], True, "has no Node Control/Rebirth"),
-        ("g/e", [nbirth(0, 0, T, REBIRTH)], False, "listens to no command"),
+        ("g/e", [nbirth(0, 0, T, REBIRTH)], False, "not subscribed to commands"),
     ],
 )
 def test_a_rebirth_that_cannot_be_asked_for_says_why(node: str, births: list[bytes], listens: bool, why: str) -> None:
@@ -221,7 +221,7 @@ def test_nothing_is_kept_once_nobody_looks_any_more() -> None:
     assert not tapped(plant)
     plant.say("NDATA", data(1))
     assert plant.bridge.values("g/e", number, plant.broker.now)["fresh"]
-    with pytest.raises(BridgeError, match="never heard of"):
+    with pytest.raises(BridgeError, match="not a known node"):
         plant.bridge.values("g/nobody", 0, plant.broker.now)
 
 

@@ -38,8 +38,8 @@ def test_without_a_birth_by_name() -> None:
     ("name", "datatype", "value", "said"),
     [
         ("None", "Int32", 1, "g/e has no metric None in its birth"),
-        ("QoS", "Int33", 1, "Int33 is no datatype"),
-        ("QoS", None, 1, "None is no datatype"),
+        ("QoS", "Int33", 1, "Int33 is not a datatype"),
+        ("QoS", None, 1, "None is not a datatype"),
         ("QoS", "Int8", 1000, "QoS"),
         ("QoS", "Boolean", "yes", "QoS"),
         (None, "Int32", 1, "expected the name of a metric"),

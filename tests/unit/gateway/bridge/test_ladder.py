@@ -47,7 +47,7 @@ def test_nothing_known_is_ingest_and_a_probe_is_advised() -> None:
     standing = stand(None, None, None)
     assert (standing.step, standing.verdict, standing.source) == (Step.INGEST, "unknown", "nothing")
     assert "probe" in standing.advice[-1].text
-    assert "into a dead link" in standing.remains
+    assert "before a link failure is detected" in standing.remains
 
 
 @pytest.mark.parametrize("verdict", ["qos1_persistent", "qos1_ram"])
@@ -65,10 +65,10 @@ def test_so_does_a_message_that_came_again_on_the_wire() -> None:
 def test_a_qos_1_header_alone_proves_nothing() -> None:
     standing = stand(profile("qos1_ram"), facts(1), None)
     assert standing.step is Step.INGEST
-    assert any("only the profile" in reason for reason in standing.why)
+    assert any("the profile claims" in reason for reason in standing.why)
     standing = stand(None, facts(1), None)
     assert standing.step is Step.INGEST
-    assert any("no message was seen to come again" in reason for reason in standing.why)
+    assert any("no retransmission was observed" in reason for reason in standing.why)
 
 
 def test_data_at_qos_0_takes_a_probed_node_down_again() -> None:
@@ -76,7 +76,7 @@ def test_data_at_qos_0_takes_a_probed_node_down_again() -> None:
     upgradable = profile(upgrade={"possible": True, "text": "Set QoS to 1.", "ncmd": NCMD})
     standing = stand(upgradable, facts(0), Probed("qos1_ram", "2026-11-30"))
     assert standing.step is Step.INGEST
-    assert "data comes at QoS 0" in standing.why[0]
+    assert "data arrives at QoS 0" in standing.why[0]
     assert standing.advice[0].to is Step.DEVICE
     assert (standing.advice[0].text, standing.advice[0].ncmd) == (
         "Set QoS to 1.",
@@ -99,11 +99,11 @@ def test_native_store_and_forward_must_be_seen() -> None:
     seen = stand(profile("qos0_native_sf", native=native), facts(0, historical=9, keep_alive_s=30), None)
     assert (seen.step, seen.source) == (Step.NATIVE, "wire")
     assert Step.NATIVE not in steps(seen)
-    assert "45 s (1.5 x keep alive)" in seen.remains
+    assert "45 s (1.5 x keep alive) of data" in seen.remains
     probed = stand(None, facts(0), Probed("qos0_native_sf", "2026-11-30"))
     assert (probed.step, probed.source) == (Step.NATIVE, "probe")
     covered = profile(native={**native, "covers_keep_alive": True})
-    assert stand(covered, facts(0, historical=1), None).remains == "what its store has no room for"
+    assert stand(covered, facts(0, historical=1), None).remains == "data that overflows the device's buffer"
 
 
 def test_holes_lead_down_to_rebirth_and_from_there_to_the_keep_alive() -> None:
@@ -111,7 +111,7 @@ def test_holes_lead_down_to_rebirth_and_from_there_to_the_keep_alive() -> None:
     assert stand(None, facts(0, seq_gaps=2, rebirths_asked=3, rebirths_answered=2), None).step is Step.REBIRTH
     silent = stand(None, facts(0, seq_gaps=2, rebirths_asked=3), None)
     assert silent.step is Step.KEEP_ALIVE
-    assert silent.why[-1] == "it answers no rebirth"
+    assert silent.why[-1] == "the device does not respond to rebirth requests"
     assert stand(profile(session={"rebirth": False}), facts(0, seq_gaps=1), None).step is Step.KEEP_ALIVE
 
 
@@ -120,7 +120,7 @@ def test_loss_windows_are_told() -> None:
     lossy.lost(LossWindow(1, 2, "connection"))
     standing = stand(None, lossy, None)
     assert standing.step is Step.INGEST
-    assert "stretches of time in which messages may have been lost: 1" in standing.why
+    assert "periods in which messages may have been lost: 1" in standing.why
 
 
 def test_a_long_keep_alive_is_advised_against() -> None:
@@ -137,7 +137,7 @@ def test_evidence_of_another_firmware_does_not_count() -> None:
     old = stand(profile("qos1_ram"), facts(1, firmware="2.0"), Probed("qos1_ram", "2026-11-30", "1.0"))
     assert (old.step, old.verdict, old.source) == (Step.INGEST, "unknown", "nothing")
     assert old.why[0] == "the probe of 2026-11-30 was on firmware 1.0, now it is 2.0"
-    assert "speaks of firmware 1.0, now it is 2.0" in old.why[1]
+    assert "describes firmware 1.0, now it is 2.0" in old.why[1]
     same = stand(None, facts(1, firmware="1.0"), Probed("qos1_ram", "2026-11-30", "1.0"))
     assert same.step is Step.DEVICE
 
@@ -158,10 +158,10 @@ def test_an_upgrade_is_judged_by_what_came_since() -> None:
     before = facts(0)
     saw(before, "NDATA", 0)
     after = NodeFacts.from_dict(before.as_dict())
-    assert outcome(before, after, 2) == (None, "0 of 2 messages came since")
+    assert outcome(before, after, 2) == (None, "0 of 2 messages received so far")
     saw(after, "DDATA", 1)
     assert outcome(before, after, 2)[0] is None
     saw(after, "NDATA", 1)
-    assert outcome(before, after, 2) == (True, "all 2 messages came at QoS 1 or 2")
+    assert outcome(before, after, 2) == (True, "all 2 messages arrived at QoS 1 or 2")
     saw(after, "NDATA", 0)
-    assert outcome(before, after, 2) == (False, "1 of 3 messages still came at QoS 0")
+    assert outcome(before, after, 2) == (False, "1 of 3 messages still arrived at QoS 0")

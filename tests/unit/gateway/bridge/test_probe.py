@@ -52,14 +52,14 @@ def test_it_asks_first_and_does_nothing_without_leave() -> None:
     lab = Lab(Policy(), answer=lambda _: False)
     assert len(lab.asked) == 1
     assert lab.done == []
-    assert judged(lab) == Judged("unknown", "none", ("ended early: it was not allowed",))
+    assert judged(lab) == Judged("unknown", "none", ("ended early: declined by the user",))
 
 
 def test_no_restart_by_hand_leaves_that_step_out() -> None:
     lab = Lab(Policy(queue="disk"), answer=lambda question: not question.by_hand)
     assert [question.by_hand for question in lab.asked] == [False, True]
     assert lab.probe.findings.reboot is None
-    assert lab.probe.findings.skipped == {"reboot": "nobody restarted the device"}
+    assert lab.probe.findings.skipped == {"reboot": "the device was not restarted"}
     assert judged(lab).verdict == "qos1_ram"
 
 
@@ -95,7 +95,7 @@ def test_a_dead_link_is_noticed_or_not() -> None:
     assert found.half_open is not None and (found.half_open.missing or 0) > 10
     lab = Lab(Policy(notices=False), plan)
     assert lab.probe.findings.noticed_ms is None
-    assert "did not notice" in lab.probe.findings.skipped["half_open"]
+    assert "did not detect" in lab.probe.findings.skipped["half_open"]
     assert lab.device.up
 
 
@@ -107,13 +107,13 @@ def test_overflow_tells_size_and_policy(drops: str) -> None:
     assert overflow is not None
     assert overflow.dropped == drops
     assert 45 <= overflow.late <= 50
-    assert lab.asked[-1] == Ask("Turn it away for 60 s, to see how much it keeps?")
+    assert lab.asked[-1] == Ask("Keep the node offline for 60 s to measure its buffer?")
 
 
 def test_overflow_is_asked_for_by_itself() -> None:
-    lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "keeps" not in question.text)
+    lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "buffer" not in question.text)
     assert lab.probe.findings.overflow is None
-    assert lab.probe.findings.skipped["overflow"] == "it was not allowed"
+    assert lab.probe.findings.skipped["overflow"] == "declined by the user"
 
 
 def test_facts_of_the_connection_are_noted() -> None:
@@ -126,7 +126,7 @@ def test_facts_of_the_connection_are_noted() -> None:
 
 def test_a_device_that_stays_away_ends_the_probe() -> None:
     lab = Lab(Policy(comes_back=False))
-    assert lab.probe.findings.failed == "it did not come back within 30 s"
+    assert lab.probe.findings.failed == "the node did not reconnect within 30 s"
     assert lab.done == ["cut", "revive", "admit", "release"]
     assert judged(lab).verdict == "unknown"
 
@@ -149,4 +149,4 @@ def test_the_interval_is_that_of_the_counter() -> None:
 
 def test_a_counter_that_is_not_there_ends_it() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, counter="None"))
-    assert lab.probe.findings.failed == "no data with the counter None came"
+    assert lab.probe.findings.failed == "no data with the counter None arrived"

@@ -56,14 +56,14 @@ def test_the_evidence_tells_each_step_in_a_line() -> None:
         failed="y",
     )  # fmt: skip
     assert judge(found).evidence == (
-        "data at QoS 1, usually each 100 ms; judged by counter n",
-        "3 of 3 unacknowledged messages came again, without DUP, before birth",
+        "data at QoS 1, usually every 100 ms; judged by counter n",
+        "3 of 3 unacknowledged messages were retransmitted, without DUP, before birth",
         "outage of 60.0 s: 90 of 100 lost",
-        "half-open link of 4.5 s: 2 messages of it came afterwards, of an unknown number",
-        "it left a dead link after 4.5 s",
-        "restart in an outage: what was stored came afterwards",
+        "half-open link of 4.5 s: 2 messages arrived afterwards, of an unknown total",
+        "link failure detected after 4.5 s",
+        "restart in an outage: buffered data arrived afterwards",
         "outage of 3600 s: 50 kept, the oldest were dropped",
-        "half-open not tried: x",
+        "half-open skipped: x",
         "ended early: y",
     )
 

@@ -4,10 +4,10 @@ import asyncio
 import random
 
 import pytest
-from tenacity import RetryCallState
+from tenacity import RetryCallState, wait_fixed
 
 from gateway.client import backoff
-from gateway.client.backoff import for_a_time, until_closed
+from gateway.client.backoff import retry_for, until_closed
 from gateway.client.types import LostError, RefusedError
 
 WAIT_S = 60.0
@@ -16,7 +16,7 @@ WAIT_S = 60.0
 def pause(attempt: int) -> float:
     state = RetryCallState(None, None, (), {})  # type: ignore[arg-type]
     state.attempt_number = attempt
-    return backoff._pause(state)
+    return backoff._WAIT(state)
 
 
 def test_pauses_between_attempts_grow_to_half_a_minute() -> None:
@@ -35,13 +35,13 @@ async def test_for_a_time() -> None:
         if errors:
             raise errors.pop(0)
 
-    await for_a_time(attempt, WAIT_S)
+    await retry_for(attempt, WAIT_S)
     errors += [LostError("3"), LostError("4"), LostError("5")]
     with pytest.raises(LostError, match="4"):
-        await for_a_time(attempt, 0.01)
+        await retry_for(attempt, 0.01)
     errors[:] = [RefusedError("no")]
     with pytest.raises(RefusedError):
-        await for_a_time(attempt, WAIT_S)
+        await retry_for(attempt, WAIT_S)
 
 
 async def test_until_closed() -> None:
@@ -62,7 +62,7 @@ async def test_until_closed() -> None:
 
 
 async def test_a_close_ends_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backoff, "_PAUSE_MIN_S", 30.0)
+    monkeypatch.setattr(backoff, "_WAIT", wait_fixed(30))
     closing = asyncio.Event()
 
     async def stay() -> None:

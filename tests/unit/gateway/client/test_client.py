@@ -169,7 +169,7 @@ async def test_a_handler_that_raises_is_nobody_elses_trouble(caplog: pytest.LogC
             await client.open()
             await broker.played()
         await client.close()
-    assert "was not taken" in caplog.text
+    assert "delivery callback failed" in caplog.text
     assert heard == []
 
 
@@ -199,7 +199,7 @@ async def test_a_message_can_be_refused_by_5_0_only() -> None:
         client = ours(broker.port, version=4, deliver=got.append)
         await client.open()
         await broker.played()
-        with pytest.raises(ValueError, match="no answer that refuses"):
+        with pytest.raises(ValueError, match="no negative acknowledgement"):
             got[1].ack(0x80)
         assert not got[1].settled
         await client.close()
@@ -509,18 +509,18 @@ async def test_a_refusal_for_a_time_is_tried_again(connack: str, version: int) -
 
 async def test_a_listener_that_shuts_the_door_at_once() -> None:
     async with Scripted() as broker:
-        with pytest.raises(LostError, match="no answer to CONNECT"):
+        with pytest.raises(LostError, match="no response to CONNECT"):
             await ours(broker.port).open()
 
 
 async def test_a_listener_that_says_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "_ANSWER_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(module, "_RESPONSE_TIMEOUT_S", 0.2)
 
     async def mute(peer: Peer) -> None:
         await peer.over()
 
     async with Scripted(mute) as broker:
-        with pytest.raises(LostError, match="no answer to CONNECT"):
+        with pytest.raises(LostError, match="no response to CONNECT"):
             await ours(broker.port).open()
         await broker.played()
 

@@ -131,7 +131,7 @@ def test_a_handler_that_raises_leaves_the_message(caplog: pytest.LogCaptureFixtu
         inbox.comes(1)
         inbox.comes(2)
     assert inbox.wire.taken() == ["40020002"]
-    assert "a message to t was not taken" in caplog.text and "mine" in caplog.text
+    assert "the delivery callback failed for a message to t" in caplog.text and "mine" in caplog.text
 
 
 def test_an_answer_of_an_old_connection_goes_nowhere() -> None:

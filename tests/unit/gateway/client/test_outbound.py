@@ -239,7 +239,7 @@ async def test_what_cannot_be_encoded_takes_no_packet_id() -> None:
     with pytest.raises(ValueError, match="does not belong"):
         await out.sending.publish("t", b"x", 1, False, said)
     for topic in ("", "a/+", "#", "a\0", "t" * 70_000):
-        with pytest.raises(ValueError, match="is no topic that can be published to"):
+        with pytest.raises(ValueError, match="is not a valid topic name"):
             await out.sending.publish(topic, b"x", 1, False, None)
     with pytest.raises(ValueError, match="variable byte integer"):
         await out.sending.publish("t", bytes(268_435_456), 1, False, None)
@@ -328,7 +328,7 @@ async def test_a_message_that_ends_connections_is_found_and_set_aside(caplog: py
     out.sending.on_disconnect(TOO_LARGE)
     out.sending.disconnected()
     assert (done[0].result(), done[1].result()) == (0, TOO_LARGE)
-    assert "a message to t is set aside: the broker ends the connection over it (packet too large" in caplog.text
+    assert "dropped a message to t: it makes the broker disconnect (packet too large" in caplog.text
     out.connect(present=True)
     out.sending.ready()
     assert [packet[-2:] for packet in out.wire.taken()] == ["33"]

@@ -88,7 +88,7 @@ async def test_a_subscription_that_a_broken_connection_left_open_is_made_with_th
     async with Scripted(first, second) as broker:
         client = ours(broker.port)
         await client.open()
-        with pytest.raises(LostError, match="no answer to SUBSCRIBE"):
+        with pytest.raises(LostError, match="no response to SUBSCRIBE"):
             await client.subscribe([Subscription("a")])
         await client.lost.wait()
         await client.open()

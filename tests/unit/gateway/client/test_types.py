@@ -11,7 +11,7 @@ from gateway.client.types import (
     named,
     peer_of,
     reason_of,
-    unwanted,
+    unsupported_reason,
 )
 from gateway.mqtt.packets import Connack, Properties
 
@@ -66,4 +66,4 @@ def test_codes_for_people() -> None:
     ],
 )
 def test_subscriptions_that_a_broker_does_not_have(subscription: Subscription, peer: Peer, code: int) -> None:
-    assert unwanted(subscription, peer) == code
+    assert unsupported_reason(subscription, peer) == code

@@ -141,7 +141,7 @@ async def test_a_file_that_cannot_be_written_is_tried_again_and_said_once(monkey
     rig.file.failures = 3
     rig.come(2)
     await rig.until(2)
-    assert rig.said == ["disk full; trying again, the broker keeps what comes", "the file can be written again"]
+    assert rig.said == ["disk full; retrying while the broker queues new messages", "the file can be written again"]
     await rig.stop()
 
 
@@ -180,7 +180,7 @@ def test_a_client_id_for_the_life_of_the_output(tmp_path: Path) -> None:
     first = Identity(tmp_path / "m.db")
     client_id = first.take()
     assert client_id.startswith("collect-") and len(client_id) == 44
-    with pytest.raises(FileError, match=r"m\.db\.id: another collector uses it"):
+    with pytest.raises(FileError, match=r"m\.db\.id: in use by another collector"):
         Identity(tmp_path / "m.db").take()
     first.release()
     again = Identity(tmp_path / "m.db")

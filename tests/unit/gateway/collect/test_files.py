@@ -130,7 +130,7 @@ def test_what_cannot_be_cut_is_no_file_of_lines() -> None:
 def test_what_no_collector_wrote_is_kept(tmp_path: Path, text: bytes) -> None:
     path = tmp_path / "m.jsonl"
     path.write_bytes(text)
-    with pytest.raises(FileError, match="expected lines of a collector"):
+    with pytest.raises(FileError, match="expected lines written by a collector"):
         Lines(path).open()
     assert path.read_bytes() == text
 

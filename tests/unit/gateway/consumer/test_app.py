@@ -67,7 +67,7 @@ def test_the_decorator_gives_the_handler_back() -> None:
 
 
 async def test_nothing_to_do_is_refused() -> None:
-    with pytest.raises(DeclarationError, match="nothing is subscribed to"):
+    with pytest.raises(DeclarationError, match="no handlers are registered"):
         await Consumer("mqtt://nowhere", client_id="c").run()
 
 
@@ -102,7 +102,7 @@ async def test_a_run(broker: Broker, tmp_path: Path) -> None:
         wire.publish_done("run/1", b"b")
     running = asyncio.ensure_future(app.run(signals=False))
     await until(lambda: got == [b"a", b"b"])
-    with pytest.raises(RuntimeError, match="runs already"):
+    with pytest.raises(RuntimeError, match="already running"):
         await app.run()
     app.stop()
     await running

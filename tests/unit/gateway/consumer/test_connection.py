@@ -154,12 +154,12 @@ async def test_what_a_session_cannot_keep_is_told(tmp_path: Path, caplog: pytest
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.session_expiry_interval = 60
     async with bench:
-        assert said(caplog.records) == ["the broker keeps the session 60 s instead of 3600 s"]
+        assert said(caplog.records) == ["the broker set the session expiry to 60 s instead of 3600 s"]
         await bench.transport.subscribe(bench.wanted)
         bench.script.properties.session_expiry_interval = -1
         await bench.client.close()
         await bench.client.open()
-        assert said(caplog.records)[1:] == ["the broker has forgotten the session, and what it kept for it"]
+        assert said(caplog.records)[1:] == ["the broker no longer has the session; its queued messages are lost"]
 
 
 async def test_the_first_of_several_ends_the_wait() -> None:

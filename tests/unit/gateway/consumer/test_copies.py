@@ -70,13 +70,13 @@ async def test_a_broker_that_refuses_is_not_asked_again(
 ) -> None:
     peer.codes = [code]
     assert not await copies.make(COPY, 0)
-    assert said(caplog.records) == [f"the broker refuses a copy to t (reason code 0x{code:02x})"]
+    assert said(caplog.records) == [f"the broker rejected a copy to t (reason code 0x{code:02x})"]
 
 
 async def test_what_nobody_reads_is_told(copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture) -> None:
     peer.codes = [0x10]
     assert await copies.make(COPY, 0)
-    assert said(caplog.records) == ["nobody subscribes to t: what is published there is gone"]
+    assert said(caplog.records) == ["no subscriber for t: messages published there are discarded"]
 
 
 @pytest.mark.parametrize(("delay_s", "topic"), [(5, "$delayed/5/t"), (0.2, "$delayed/1/t"), (1.01, "$delayed/2/t")])
@@ -159,7 +159,7 @@ async def test_a_journal_that_cannot_be_written_keeps_nothing(
 ) -> None:
     copies = Copies(peer.publish, tmp_path / "none" / "j", clock)
     assert not await copies.make(COPY, 1)
-    assert "cannot be kept" in said(caplog.records)[0]
+    assert "cannot be stored" in said(caplog.records)[0]
     (tmp_path / "none").mkdir()
     assert await copies.make(COPY, 1)
     await copies.close()
@@ -175,7 +175,7 @@ async def test_a_journal_that_another_process_has_locked_is_waited_for(
     other.execute("BEGIN IMMEDIATE")
     copies = Copies(peer.publish, tmp_path / "j", clock)
     await copies.start()
-    assert "database is locked; tried again" in said(caplog.records)[0]
+    assert "database is locked; retrying" in said(caplog.records)[0]
     making = asyncio.ensure_future(copies.make(COPY._replace(topic="u"), 5))
     cancelled = asyncio.ensure_future(copies.make(COPY._replace(topic="v"), 5))
     await asyncio.sleep(0)
@@ -219,7 +219,7 @@ async def test_a_damaged_journal_is_told(
     copies = Copies(peer.publish, tmp_path / "j", clock)
     with caplog.at_level(logging.ERROR):
         await copies.start()
-    assert "set aside" in said(caplog.records)[0]
+    assert "moved to" in said(caplog.records)[0]
     assert await copies.make(COPY, 1)
     await copies.close()
 
@@ -251,6 +251,6 @@ async def test_a_delay_that_no_clock_reaches_is_no_safe_copy_and_holds_up_nobody
     copies: Copies, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert not await copies.make(COPY, 2.0**70)
-    assert "a copy to t cannot be kept" in caplog.text
+    assert "a copy to t cannot be stored" in caplog.text
     assert await copies.make(COPY, 5)
     assert copies.journaled == 1

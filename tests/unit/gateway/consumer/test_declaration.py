@@ -35,8 +35,8 @@ def wire(*registrations: Registration, version: int = 5) -> dict[str, int]:
         ({"max_workers": 0}, "max_workers=0"),
         ({"batch": 0}, "batch=0"),
         ({"dead_letter": "a/#"}, "wildcard"),
-        ({"dead_letter": ""}, "is no topic"),
-        ({"dead_letter": "t"}, "would come straight back"),
+        ({"dead_letter": ""}, "is not a valid topic"),
+        ({"dead_letter": "t"}, "dead letters would loop"),
         ({"on_error": "ignore"}, '"drop", "retry", "stop"'),
         ({"on_decode_error": "ignore"}, '"dead_letter", "drop", "retry", "stop"'),
         ({"decode": "xml"}, "decode='xml'"),
@@ -49,7 +49,7 @@ def test_what_is_refused(said: dict[str, Any], why: str) -> None:
 
 
 def test_nothing_at_all_is_refused() -> None:
-    with pytest.raises(DeclarationError, match="nothing is subscribed to"):
+    with pytest.raises(DeclarationError, match="no handlers are registered"):
         subscriptions([], 5)
 
 
@@ -82,9 +82,9 @@ def test_attempts_on_3_1_1_are_refused_with_the_reason() -> None:
 def test_a_dead_letter_that_any_own_filter_reads_is_refused() -> None:
     first = one(MqttTopic("a"), dead_letter="press/dead")
     for reader in (MqttFilter("press/#"), MqttTopic("press/dead"), MqttFilter("+/dead")):
-        with pytest.raises(DeclarationError, match=r'dead_letter="press/dead" is read by'):
+        with pytest.raises(DeclarationError, match=r'dead_letter="press/dead" matches'):
             subscriptions([first, one(reader, handler=other)], 5)
-        with pytest.raises(DeclarationError, match="come straight back"):
+        with pytest.raises(DeclarationError, match="dead letters would loop"):
             subscriptions([first, one(reader, handler=other, shared="g")], 5)
 
 
@@ -92,7 +92,7 @@ def test_a_dead_letter_that_is_a_topic_of_copies_is_refused() -> None:
     first = one(MqttTopic("a"), dead_letter="again")
     second = one(MqttFilter("b/#", retry_to="again"), handler=other, max_attempts=2)
     for order in ([first, second], [second, first]):
-        with pytest.raises(DeclarationError, match="topic of copies"):
+        with pytest.raises(DeclarationError, match="also a retry topic"):
             subscriptions(order, 5)
     with pytest.raises(DeclarationError, match="are both"):
         subscriptions([one(MqttFilter("b/#", retry_to="again"), max_attempts=2, dead_letter="again")], 5)

@@ -74,7 +74,7 @@ def test_sparkplug(decode: Any) -> None:
     payload = Payload(timestamp=1, seq=2, metrics=[Metric("a", datatype=DataType.Int32, value=-3)])
     value = made(decode, encode(payload))
     assert (value.seq, value.metrics[0].value) == (2, -3)
-    with pytest.raises(DecodeError, match="no Sparkplug payload"):
+    with pytest.raises(DecodeError, match="not a Sparkplug payload"):
         made(decode, b"\xff\xff")
 
 
@@ -112,7 +112,7 @@ def test_a_pydantic_model() -> None:
 @pytest.mark.parametrize(("kind", "payload", "value"), [(float, b"21.5", 21.5), (int, b" 42 ", 42)])
 def test_numbers(kind: Any, payload: bytes, value: float) -> None:
     assert made(kind, payload) == value
-    with pytest.raises(DecodeError, match="no number"):
+    with pytest.raises(DecodeError, match="not a number"):
         made(kind, b"21,5")
 
 

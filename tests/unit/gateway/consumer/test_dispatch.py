@@ -97,7 +97,7 @@ async def test_what_no_handler_reads_is_acknowledged_and_told(tmp_path: Path, ca
     await bench.start()
     for _ in range(2):
         assert (await bench.deliver("b", "of an earlier run")).answer == "ack"
-    assert len([line for line in said(caplog.records) if "b is read by no handler" in line]) == 1
+    assert len([line for line in said(caplog.records) if "b has no handler" in line]) == 1
     assert bench.dispatcher.stats().unrouted == 2
     await bench.dispatcher.finish(1)
 

@@ -191,7 +191,7 @@ async def test_on_decode_error(
     assert bench.log == log
     assert not called
     assert bench.stats.decode_errors == 1
-    assert "does not decode: not JSON" in said(caplog.records)[0]
+    assert "cannot be decoded: not JSON" in said(caplog.records)[0]
     assert len(bench.failures) == (policy == "stop")
     await bench.end()
 

@@ -75,7 +75,7 @@ def test_after_a_reboot_it_waits_the_whole_delay_once_more(tmp_path: Path) -> No
 def test_a_damaged_file_is_set_aside(tmp_path: Path) -> None:
     (tmp_path / "j").write_bytes(b"no database at all" * 100)
     journal = Journal(tmp_path / "j", "b1")
-    assert "set aside as j.damaged-1" in journal.open(0)
+    assert "moved to j.damaged-1" in journal.open(0)
     assert (tmp_path / "j.damaged-1").read_bytes().startswith(b"no database")
     journal.add([(Outgoing("a", b"", 1), 0)], 0)
     assert journal.count() == 1

@@ -16,13 +16,13 @@ def test_a_wildcard_in_a_topic_is_refused(topic: str) -> None:
 
 @pytest.mark.parametrize("topic", ["", "a\0b", "x" * 65_536, "\ud800"])
 def test_what_is_no_topic_is_refused(topic: str) -> None:
-    with pytest.raises(DeclarationError, match="is no topic"):
+    with pytest.raises(DeclarationError, match="is not a valid topic"):
         MqttTopic(topic)
 
 
 @pytest.mark.parametrize("filter", ["", "a/#/b", "a+", "a#", "\0"])
 def test_what_is_no_filter_is_refused(filter: str) -> None:
-    with pytest.raises(DeclarationError, match="no topic filter"):
+    with pytest.raises(DeclarationError, match="invalid topic filter"):
         MqttFilter(filter)
 
 

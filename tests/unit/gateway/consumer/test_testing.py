@@ -82,7 +82,7 @@ async def test_a_failure_is_raised_at_the_end() -> None:
 
 
 async def test_what_does_not_start_does_not_start_here_either() -> None:
-    with pytest.raises(DeclarationError, match="nothing is subscribed to"):
+    with pytest.raises(DeclarationError, match="no handlers are registered"):
         TestConsumer(Consumer("mqtt://nowhere", client_id="c"))
     app = Consumer("mqtt://nowhere", client_id="c", version="3.1.1")
     app.subscribe(MqttFilter("a/#"))(print)

@@ -21,7 +21,7 @@ def test_the_time_of_a_build_is_that_of_its_sources(monkeypatch: pytest.MonkeyPa
     with pytest.raises(BuildError, match="SOURCE_DATE_EPOCH = today: expected a number"):
         source_epoch(tmp_path)
     monkeypatch.delenv("SOURCE_DATE_EPOCH")
-    with pytest.raises(BuildError, match="no git history here: expected SOURCE_DATE_EPOCH"):
+    with pytest.raises(BuildError, match="no git history: set SOURCE_DATE_EPOCH"):
         source_epoch(tmp_path)
     if (TOP / ".git").exists():
         assert source_epoch(TOP) > 1_700_000_000

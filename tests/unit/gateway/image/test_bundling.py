@@ -69,5 +69,5 @@ def test_what_a_raspberry_pi_gets(tmp_path: Path) -> None:
 
 def test_without_a_build(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
-    with pytest.raises(BuildError, match=r"root\.squashfs: not there: expected the output of forebay image build"):
+    with pytest.raises(BuildError, match=r"root\.squashfs: not found: run forebay image build"):
         make_bundle(plan, tmp_path, VERSION, keys, tmp_path)

@@ -38,7 +38,7 @@ def test_the_rule_of_qemu_is_put_in_force_once(tmp_path: Path) -> None:
 
 def test_what_is_missing_is_said(tmp_path: Path) -> None:
     plan = plans()[1]
-    with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not there: .*apt-get install qemu-user-static arch-test"):
+    with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not found: .*apt-get install qemu-user-static arch-test"):
         allow(plan, tmp_path, tmp_path)
     (tmp_path / f"qemu-{plan.machine}.conf").write_bytes(RULE)
     with pytest.raises(BuildError, match="mount failed"):

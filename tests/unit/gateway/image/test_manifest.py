@@ -33,11 +33,11 @@ def test_what_was_built_is_verified_packed_and_unpacked(built: tuple[Path, Signi
 @pytest.mark.parametrize(
     ("name", "data", "said"),
     [
-        ("f-1-rpi.img.zst", b"packeD", "not what was signed"),
+        ("f-1-rpi.img.zst", b"packeD", "does not match the signed manifest"),
         ("f-1-rpi.img.zst", b"packe", "5 bytes: expected 6"),
-        ("f-1-rpi.img.bmap", b"mAp", "f-1-rpi.img.bmap: not what was signed"),
-        ("f-1-rpi.manifest.json", b"{}", "its signature does not fit"),
-        ("f-1-rpi.manifest.sig", b"", "its signature does not fit"),
+        ("f-1-rpi.img.bmap", b"mAp", "f-1-rpi.img.bmap: does not match the signed manifest"),
+        ("f-1-rpi.manifest.json", b"{}", "invalid signature"),
+        ("f-1-rpi.manifest.sig", b"", "invalid signature"),
     ],
 )
 def test_a_flipped_byte_is_found(built: tuple[Path, Signing], name: str, data: bytes, said: str) -> None:

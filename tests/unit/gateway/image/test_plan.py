@@ -57,7 +57,7 @@ def test_there_is_an_image_for_most_boards() -> None:
         ('arch = "amd64"', 'arch = "sparc"', "arch = 'sparc': expected amd64 or arm64"),
         ("slot_mib = 512", "slot_mib = 0", "slot_mib = 0: expected a number of MiB"),
         ("slot_mib = 512", "slot_mb = 512", "slot_mb: unknown key"),
-        ("packages = [", "packages = [1, ", "]: expected a list of texts"),
+        ("packages = [", "packages = [1, ", "]: expected a list of strings"),
         ("[modules]", "[modules", "cannot be read"),
     ],
 )

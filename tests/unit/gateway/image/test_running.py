@@ -27,7 +27,7 @@ def test_input_and_output() -> None:
 
 def test_what_is_missing_is_named_with_its_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.image.running.PATH", "/nowhere")
-    with pytest.raises(BuildError, match=r"mksquashfs: not found here: .*apt-get install squashfs-tools"):
+    with pytest.raises(BuildError, match=r"mksquashfs: not found: .*apt-get install squashfs-tools"):
         require(["mksquashfs"])
     monkeypatch.undo()
     monkeypatch.setattr(os, "geteuid", lambda: 1000)

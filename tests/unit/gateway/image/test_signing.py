@@ -19,7 +19,7 @@ def test_keys_are_made_once_and_only_their_owner_reads_them(tmp_path: Path) -> N
 
 def test_a_folder_with_something_else_is_not_touched(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_text("mine")
-    with pytest.raises(BuildError, match=r"signer\.crt: not there"):
+    with pytest.raises(BuildError, match=r"signer\.crt: not found"):
         open_signing(tmp_path)
     assert (tmp_path / "ca.crt").read_text() == "mine"
 
@@ -30,10 +30,10 @@ def test_a_signature_fits_one_file_and_one_authority(tmp_path: Path) -> None:
     signing = open_signing(tmp_path / "one")
     sign(signing, data, signature)
     check(data, signature, signing.authority)
-    with pytest.raises(BuildError, match="its signature does not fit"):
+    with pytest.raises(BuildError, match="invalid signature"):
         check(data, signature, open_signing(tmp_path / "two").authority)
     data.write_bytes(b"content\n")
-    with pytest.raises(BuildError, match="its signature does not fit"):
+    with pytest.raises(BuildError, match="invalid signature"):
         check(data, signature, signing.authority)
-    with pytest.raises(BuildError, match="missing: not there"):
+    with pytest.raises(BuildError, match="missing: not found"):
         check(data, tmp_path / "missing", signing.authority)

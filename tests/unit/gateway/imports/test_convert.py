@@ -43,7 +43,7 @@ def test_each_key_that_does_not_carry_over_is_one_remark() -> None:
         "line 1: window: mqtt.max_inflight differs: it counts otherwise",
         "line 2: cache.size: no counterpart: there is no cache",
         "line 3: later: no counterpart in this version",
-        'line 4: "other\\u001b[2J\\nkey": no counterpart: not among the settings of Other known here',
+        'line 4: "other\\u001b[2J\\nkey": no counterpart: unknown Other setting',
         "line 5: WINDOW: not imported: its value is not in this file",
     ]
 

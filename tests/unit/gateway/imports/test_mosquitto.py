@@ -45,7 +45,7 @@ CASES = {
         "pid_file /run/mosquitto/mosquitto.pid\n\npersistence true\npersistence_location /var/lib/mosquitto/\n"
         "log_dest file /var/log/mosquitto/mosquitto.log\n",
         {},
-        ("line 1: pid_file: no counterpart", "persistence: no counterpart", "data_dir is where", "log_dest"),
+        ("line 1: pid_file: no counterpart", "persistence: no counterpart", "the database is in data_dir", "log_dest"),
     ),
     "open in the plant": Case(
         "listener 1883\nallow_anonymous true\n",
@@ -54,7 +54,7 @@ CASES = {
     "one address, named users": Case(
         "listener 1883 192.168.1.5\npassword_file users\n",
         {"listen": [("192.168.1.5", 1883)], "allow_anonymous": "false"},
-        ("line 2: password_file: no counterpart: passwords are hashed otherwise", "for 2 users (a, b)"),
+        ("line 2: password_file: no counterpart: the password hashes are incompatible", "for 2 users (a, b)"),
     ),
     "limits": Case(
         "max_inflight_messages 100\nmax_queued_messages 0\nmax_packet_size 4096\npersistent_client_expiration 2m\n"
@@ -63,18 +63,18 @@ CASES = {
             "mqtt_max_inflight": 100, "mqtt_max_packet_size": 4096, "mqtt_session_expiry_interval": 60 * 86400,
             "mqtt_mqueue_store_qos0_persistent": True, "mqtt_upgrade_qos": True, "sys_interval": 0,
         },
-        ("mqtt.max_mqueue_len differs: only for sessions that end", "max_keepalive: no counterpart"),
+        ("mqtt.max_mqueue_len differs: applies only to non-persistent sessions", "max_keepalive: no counterpart"),
     ),
     "acl": Case(
         "listener 1883 127.0.0.1\nallow_anonymous true\nacl_file acl\n",
         {"allow_anonymous": "true"},
-        ("acl line 2: topic: differs: for everybody here",),
+        ("acl line 2: topic: differs: applies to all clients",),
     ),
     "tls": Case(
         "listener 8883 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ntls_version tlsv1.3\nciphers HIGH\n"
         "allow_anonymous true\n",
         {"listeners_tls": [("127.0.0.1", 8883)], "listen": [], "tls_min_version": "1.3"},
-        ("ciphers: no counterpart: the TLS library chooses",),
+        ("ciphers: no counterpart: the TLS library's defaults apply",),
     ),
     "certificates of clients": Case(
         "listener 8883 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ncafile ca.crt\nrequire_certificate true\n"
@@ -97,7 +97,7 @@ CASES = {
         "remote_password hidden\ncleansession false\nnotifications_local_only true\nstart_type automatic\n"
         'topic line/# out 1 "" site1/\ntopic commands/# both 1\ntopic "" in 0 local/x far/x\n',
         {},
-        ("remote_password: no counterpart: a password is not carried over", "need MQTT 5", "QoS 0 as there"),
+        ("remote_password: no counterpart: passwords are not imported", "using MQTT 5", "QoS 0 as in mosquitto"),
     ),
     "the old way to listen": Case(
         "port 1884\nbind_address 127.0.0.1\nmax_connections 500\nlog_type all\nuser mosquitto\nmemory_limit 1000\n",
@@ -164,7 +164,7 @@ def test_included_files_are_read_in_their_order(tmp_path: Path) -> None:
     (tmp_path / "conf.d" / "a.conf").write_text("max_inflight_messages 5\nnonsense 1\n")
     settings, remarks = imported(tmp_path, "include_dir conf.d\n")
     assert settings.mqtt_max_inflight == 7
-    assert remarks == ["a.conf line 2: nonsense: no counterpart: not among the settings of mosquitto known here"]
+    assert remarks == ["a.conf line 2: nonsense: no counterpart: unknown mosquitto setting"]
 
 
 @pytest.mark.skipif(not MANUAL.exists(), reason="mosquitto's manual is not installed")

@@ -45,7 +45,7 @@ def test_one_topic_under_another_name_needs_the_same_last_level() -> None:
     assert made.row()["rules"] == [
         {"direction": "out", "filter": "t", "qos": 1, "local_prefix": "x/", "remote_prefix": "y/z/"}
     ]
-    assert made.remarks == ["line 4: topic: no counterpart: one topic under quite another name there"]
+    assert made.remarks == ["line 4: topic: no counterpart: a topic cannot be mapped to an unrelated remote name"]
 
 
 def test_3_1_1_stays_unless_a_topic_goes_both_ways() -> None:

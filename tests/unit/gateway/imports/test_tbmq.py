@@ -195,7 +195,7 @@ def test_each_documented_setting_is_known(key: str, env: str, default: str, ours
         assert len(remark) > len(f"line 7: {env}: no counterpart: ") + 10
     elif any(row.switch for row in rows if isinstance(row, Mapped)):
         assert not by_env.taken
-        assert "not imported: it is in force only with" in by_env.remarks[0]
+        assert "not imported: it applies only with" in by_env.remarks[0]
     else:
         assert list(by_env.taken) == ours.split()
 
@@ -251,7 +251,7 @@ def test_what_differs_is_said() -> None:
     env = "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT"
     (remark,) = convert(TBMQ, [Given(env, "10000", 3)]).remarks
     assert remark.startswith(f"line 3: {env}: {_DEVICE}limit differs: ")
-    assert "dropped" in remark and "pushed back" in remark
+    assert "dropped" in remark and "backpressure" in remark
 
 
 def test_pacing_is_carried_over_where_it_is_switched_on() -> None:

@@ -134,9 +134,7 @@ def test_a_file_too_long_or_with_another_name_is_told_once(places: Places) -> No
     (places.fat / "forebay.toml.txt").rename(places.fat / "forebay.toml")
     assert start(places) == Outcome([], True, found.code)
     assert not (places.fat / ERRORS).exists()
-    assert start(places, "#" * 300_000).errors == [
-        "forebay.toml: nothing of it was applied: expected 262144 bytes at most"
-    ]
+    assert start(places, "#" * 300_000).errors == ["forebay.toml: nothing was applied: expected 262144 bytes at most"]
     (places.fat / "forebay.toml").unlink()
     (places.fat / "forebay.toml").mkdir()
     assert start(places).errors == ["forebay.toml: cannot be read: Is a directory"]

@@ -77,12 +77,12 @@ def test_what_notepad_writes_is_read() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (b"hostname = line-4", "nothing of it was applied: forebay.toml: line 1: hostname = line-4: not valid TOML"),
-        (b"password = 12-4", "nothing of it was applied: forebay.toml: line 1: password ***: not valid TOML"),
-        ("hostname = 'Stra\u00dfe'".encode("latin-1"), "nothing of it was applied: forebay.toml: not UTF-8 at byte 16"),
-        ("hostname = 'a'".encode("utf-16"), "nothing of it was applied: forebay.toml: not UTF-8 at byte 0"),
-        (b"a = " + b"[" * 2000, "nothing of it was applied: forebay.toml: not valid TOML: nested too deeply"),
-        (b"a = " + b"9" * 5000, "nothing of it was applied: forebay.toml: not valid TOML: a number with"),
+        (b"hostname = line-4", "nothing was applied: forebay.toml: line 1: hostname = line-4: not valid TOML"),
+        (b"password = 12-4", "nothing was applied: forebay.toml: line 1: password ***: not valid TOML"),
+        ("hostname = 'Stra\u00dfe'".encode("latin-1"), "nothing was applied: forebay.toml: not UTF-8 at byte 16"),
+        ("hostname = 'a'".encode("utf-16"), "nothing was applied: forebay.toml: not UTF-8 at byte 0"),
+        (b"a = " + b"[" * 2000, "nothing was applied: forebay.toml: not valid TOML: nested too deeply"),
+        (b"a = " + b"9" * 5000, "nothing was applied: forebay.toml: not valid TOML: a number with"),
     ],
 )
 def test_no_toml_is_one_error(text: bytes, said: str) -> None:

@@ -42,11 +42,11 @@ def test_without_code_or_address() -> None:
         ("u", ["admin", "12345678"], "admin: added", [], [("admin", "12345678")]),
         ("U ", ["admin", "1234567"], "expected at least 8", [], []),
         ("u", ["a:b", "12345678"], "expected a user name", [], []),
-        ("u", ["setup", "12345678"], "setup: goes with the setup code", [], []),
-        ("r", ["n"], "not started again", [], []),
-        ("r", ["y"], "starting again", ["restart"], []),
+        ("u", ["setup", "12345678"], "setup: reserved for the setup code", [], []),
+        ("r", ["n"], "reboot cancelled", [], []),
+        ("r", ["y"], "rebooting", ["restart"], []),
         ("f", ["reset"], "nothing was deleted", [], []),
-        ("f", ["RESET"], "starting again without data", ["reset"], []),
+        ("f", ["RESET"], "rebooting to erase all data", ["reset"], []),
     ],
 )
 def test_keys(key: str, answers: list[str], said: str, steps: list[str], users: list[tuple[str, str]]) -> None:

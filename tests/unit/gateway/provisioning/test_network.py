@@ -38,7 +38,7 @@ def test_one_interface_alone() -> None:
     [
         ({"address": "192.168.10.5"}, 'network.address = "192.168.10.5": expected "dhcp" or an address such as'),
         ({"address": "192.168.10.999/24"}, "network.address"),
-        ({"address": 5}, "network.address = 5: expected a text in quotes"),
+        ({"address": 5}, "network.address = 5: expected a string in quotes"),
         ({"gateway": "192.168.10.1"}, "expected network.address as well"),
         ({"address": "10.0.0.2/8", "gateway": "router"}, 'network.gateway = "router"'),
         ({"dns": ["dns.plant"]}, 'network.dns = "dns.plant": expected addresses'),
