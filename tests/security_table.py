@@ -1,4 +1,4 @@
-"""Who may do what, as docs/security.md has it: its table is made of these rows, and the tests try each."""
+"""Who may do what, as docs/reference/security.md has it: its table is made of these rows, and the tests try each."""
 
 from typing import Final, NamedTuple
 

@@ -247,8 +247,8 @@ def _units(tree: Path) -> None:
         _write(tree / "lib/systemd/system" / file.name, file.read_text())
     for kind in ("sysusers.d", "tmpfiles.d"):
         _write(tree / "usr/lib" / kind / "forebay.conf", (systemd / kind / "forebay.conf").read_text())
-    for page in sorted((ROOT / "docs").glob("*.md")):
-        _write(tree / "usr/share/doc/forebay" / page.name, page.read_text())
+    for page in sorted((ROOT / "docs").rglob("*.md")):
+        _write(tree / "usr/share/doc/forebay" / page.relative_to(ROOT / "docs"), page.read_text())
     _write(tree / "usr/share/doc/forebay/copyright", (ROOT / "LICENSE").read_text())
 
 

@@ -51,7 +51,7 @@ def read(path: Path = PATH) -> Facts | None:
         return None
 
 
-def why_forgotten(path: Path = PATH) -> str:
+def volatile_reason(path: Path = PATH) -> str:
     """Return why writes will not survive a reboot; "" if they will, or if this is not an appliance."""
     try:
         found = read(path)

@@ -12,8 +12,9 @@ import shutil
 from pathlib import Path
 from typing import Final, final
 
-from gateway.appliance.bootfiles import put_file, put_folder, remove, sync_folder
+from gateway.appliance.bootfiles import put_file, put_folder, remove
 from gateway.appliance.loader import LoaderError
+from gateway.util.files import sync_folder
 
 CONFIG: Final = "config.txt"
 BEFORE: Final = "before.txt"  # the initramfs knows these two names

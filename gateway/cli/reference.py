@@ -1,4 +1,5 @@
-"""docs/settings.md from the settings table: ``python -m gateway.cli.reference > docs/settings.md``."""
+"""docs/reference/settings.md from the settings table: ``python -m gateway.cli.reference >
+docs/reference/settings.md``."""
 
 import sys
 from collections.abc import Iterator
@@ -47,7 +48,7 @@ max_age = "7d"
 drain_rate = 2000
 ```
 
-`collector` in the file (docs/doctor.md; `forebay collector add` writes such rows):
+`collector` in the file (docs/reference/doctor.md; `forebay collector add` writes such rows):
 
 ```toml
 [[collector]]

@@ -5,9 +5,9 @@ import os
 import sys
 from typing import Final
 
-from gateway.appliance.facts import why_forgotten
+from gateway.appliance.facts import volatile_reason
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, settings_from
-from gateway.store.admin.backup import DATABASE
+from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import create
 
 # glibc's own limits grow with the largest block that was freed: after a burst of large messages their memory would stay
@@ -22,7 +22,7 @@ def run(
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
     settings = settings_from(config, data_dir, listen, sets, tell=False)
-    if not why_forgotten():  # a new database would hide the loss of the old one and its sessions
+    if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
         create(settings.data_dir / DATABASE)
     sources = settings.sources
     # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)

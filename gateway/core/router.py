@@ -269,10 +269,6 @@ class Router:
             report.publish_sys(core, self.version, now)
         return due
 
-    def paced(self) -> bool:
-        """A queue waits for its drain rate: the finer the ticks, the smaller what goes out at a time."""
-        return len(self.core.apps.paced) > 0
-
     def wake_at(self) -> int:
         """Return, once, a deadline earlier than the last on_tick() result; 0 = none."""
         core = self.core

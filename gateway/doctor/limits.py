@@ -123,7 +123,7 @@ def _flash(case: Case) -> Iterator[Finding]:
         yield Finding(
             "flash_wear", WARNING, f"the storage will wear out in {span(years * 365 * 86400)} at this rate",
             f"{_size(gateway.flash_day_bytes)} a day are written to it; bursts and longer commits write less "
-            "(docs/sizing.md)",
+            "(docs/how-to/size-storage.md)",
             "a higher store.commit_interval_ms, or storage with more endurance", GATEWAY, HERE,
         )  # fmt: skip
 

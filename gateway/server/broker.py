@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway import __version__
-from gateway.appliance.facts import why_forgotten
+from gateway.appliance.facts import volatile_reason
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
 from gateway.bridge.bridge import Bridge
@@ -33,8 +33,8 @@ from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
-from gateway.store.driver import StorePump
-from gateway.store.read_only import FrozenStore, read_only_reason
+from gateway.store.driver import StoreDriver
+from gateway.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.store.sqlite import Store
 from gateway.system import process
 from gateway.system.boards import NONE
@@ -129,7 +129,7 @@ class Broker:
         self._wear = Wear(disk_of(settings.data_dir), board)
         self._clock = Clock()
         self.now = self._clock.now
-        self._driver = StorePump(self.now, log, self._wear.rows)
+        self._driver = StoreDriver(self.now, log, self._wear.rows)
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next wall clock reading
@@ -170,7 +170,7 @@ class Broker:
         settings = self._settings
         self._access.listeners.bind(settings, self._systemd.handed)
         try:
-            self._read_only = why_forgotten() or read_only_reason(settings.data_dir)
+            self._read_only = volatile_reason() or read_only_reason(settings.data_dir)
         except OSError as e:
             raise StartError(f"data directory {settings.data_dir}: {e.strerror}") from e
         self._access.read(settings)
@@ -210,9 +210,9 @@ class Broker:
         """Open the store and build the router from its snapshot."""
         settings = self._settings
         path, on_done, on_read = settings.data_dir / DATABASE, self._driver.on_done, self._driver.on_read
-        self._store: Store | FrozenStore
+        self._store: Store | ReadOnlyStore
         if self._read_only:
-            self._store = FrozenStore(path, self._read_only, on_done, on_read)
+            self._store = ReadOnlyStore(path, self._read_only, on_done, on_read)
         else:
             self._store = Store(
                 path, durability=settings.durability, cache_bytes=settings.store_cache_bytes,
@@ -293,7 +293,7 @@ class Broker:
         if self._read_only and now >= self._disk_check_at:
             self._disk_check_at = now + DISK_CHECK_MS
             with contextlib.suppress(OSError):
-                if not why_forgotten() and not read_only_reason(self._settings.data_dir):
+                if not volatile_reason() and not read_only_reason(self._settings.data_dir):
                     self._log.info("the disk is writable again: restarting")
                     self._writable_again = True
                     self._stopping.set()

@@ -8,8 +8,8 @@ import gateway.core.router
 from gateway import __version__
 from gateway.bridge.bridge import Bridge
 from gateway.core.router import Router
-from gateway.store.driver import StorePump
-from gateway.store.read_only import FrozenStore
+from gateway.store.driver import StoreDriver
+from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.store.stats import BOUNDS_MS, StoreStats
 from gateway.system.clock import ntp_synchronised
@@ -23,7 +23,7 @@ class Reporter:
     """All methods run on the event loop; ``now`` is gateway time in ms."""
 
     def __init__(
-        self, router: Router, bridge: Bridge, store: Store | FrozenStore, pump: StorePump, log: Log,
+        self, router: Router, bridge: Bridge, store: Store | ReadOnlyStore, pump: StoreDriver, log: Log,
         listeners: Callable[[], list[str]], uplinks: Callable[[int], list[dict[str, Any]]],
         engine: Callable[[int], dict[str, Any]],
         wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None], board: str,

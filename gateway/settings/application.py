@@ -1,4 +1,7 @@
-"""The settings of the log that APPLICATION clients read (docs/delivery.md); a client's own rule wins over them."""
+"""The settings of the log that APPLICATION clients read; a client's own rule wins over them.
+
+See docs/reference/delivery.md.
+"""
 
 import dataclasses
 

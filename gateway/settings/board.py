@@ -1,4 +1,4 @@
-"""The settings that have to do with the machine, and what its board means for the others (docs/boards.md)."""
+"""The settings that have to do with the machine, and what its board means for the others (docs/reference/boards.md)."""
 
 import dataclasses
 import os

@@ -1,4 +1,4 @@
-"""The settings of the Sparkplug bridge (docs/sparkplug.md)."""
+"""The settings of the Sparkplug bridge (docs/reference/sparkplug.md)."""
 
 import dataclasses
 from typing import final

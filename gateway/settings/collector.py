@@ -1,4 +1,7 @@
-"""The collectors that are expected (docs/doctor.md): who they are, what they are to get, and what kind of program."""
+"""The collectors that are expected: who they are, what they are to get, and what kind of program.
+
+See docs/reference/doctor.md.
+"""
 
 import dataclasses
 import tomllib

@@ -1,4 +1,4 @@
-"""The settings of an engine that keeps the log of the APPLICATIONs (docs/engines.md)."""
+"""The settings of an engine that keeps the log of the APPLICATIONs (docs/how-to/use-nats-or-kafka.md)."""
 
 import dataclasses
 import json

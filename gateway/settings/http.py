@@ -1,4 +1,4 @@
-"""The settings of the HTTP listener: metrics, health and the status page (docs/web.md)."""
+"""The settings of the HTTP listener: metrics, health and the status page (docs/how-to/monitor.md)."""
 
 import dataclasses
 

@@ -1,5 +1,5 @@
-"""How messages go out (docs/delivery.md): the three outbound paths, under the names and with the defaults of TBMQ, and
-priorities and repetition, under those of EMQX.
+"""How messages go out (docs/reference/delivery.md): the three outbound paths, under the names and with the defaults of
+TBMQ, and priorities and repetition, under those of EMQX.
 """
 
 import dataclasses

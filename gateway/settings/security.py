@@ -1,4 +1,4 @@
-"""Listener, authentication, ACL and rate limit settings (docs/security.md)."""
+"""Listener, authentication, ACL and rate limit settings (docs/reference/security.md)."""
 
 import dataclasses
 from pathlib import Path
@@ -59,7 +59,8 @@ class SecuritySettings(BoardSettings):
         "acl",
         AclRules(),
         [],
-        "Publish and subscribe permissions. If any rule is set, everything not allowed is denied (docs/security.md).",
+        "Publish and subscribe permissions. If any rule is set, everything not allowed is denied "
+        "(docs/reference/security.md).",
     )
     auth_failures_per_minute: int = setting(
         "auth.failures_per_minute",

@@ -1,7 +1,7 @@
 """Every setting of Forebay, declared once.
 
-The file, the environment, ``--set``, ``config show``, docs/settings.md and the core's limits all come from the
-fields of ``Settings``. Later sources win: default, the board's, file, environment, ``--set``, options such as
+The file, the environment, ``--set``, ``config show``, docs/reference/settings.md and the core's limits all come from
+the fields of ``Settings``. Later sources win: default, the board's, file, environment, ``--set``, options such as
 ``--listen``.
 """
 
@@ -250,7 +250,7 @@ class Settings(CollectorSettings):
         ClientTypes(),
         [],
         "Rules that assign clients the type APPLICATION or DEVICE (default). The first match applies "
-        "(docs/delivery.md).",
+        "(docs/reference/delivery.md).",
         "client_types",
     )
     store_max_bytes: int = setting(

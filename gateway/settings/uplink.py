@@ -1,4 +1,7 @@
-"""The settings of the uplinks (docs/uplinks.md): one table ``[[uplink]]`` for each broker that messages go to."""
+"""The settings of the uplinks: one table ``[[uplink]]`` for each broker that messages go to.
+
+See docs/reference/uplinks.md.
+"""
 
 import dataclasses
 import json
@@ -164,7 +167,9 @@ FIELDS: Final[dict[str, Field]] = {
 class Uplinks:
     """The list of ``[[uplink]]`` tables; as text the same list in JSON."""
 
-    allowed = "tables with name, addresses and rules, other keys in docs/uplinks.md; as text a list of them in JSON"
+    allowed = (
+        "tables with name, addresses and rules, other keys in docs/reference/uplinks.md; as text a list of them in JSON"
+    )
 
     def parse(self, value: object) -> list[UplinkRow]:
         if not isinstance(value, list):

@@ -7,7 +7,7 @@ from typing import Final, final
 from gateway.core.base.store_batch import Batch, ReadRow
 from gateway.core.router import Router
 from gateway.store.db.connection import DAMAGED, LOST
-from gateway.store.read_only import FrozenStore
+from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.system.clock import offset_at_start, read_clocks, stamp
 from gateway.util.log import Log
@@ -26,7 +26,7 @@ def _none(_now: int) -> dict[str, int | str]:
 
 
 @final
-class StorePump:
+class StoreDriver:
     """Runs on the event loop, except for ``on_done`` and ``on_read``.
 
     ``rows`` supplies extra rows to store with the clock. ``answered`` is called after each result, to flush the
@@ -54,7 +54,7 @@ class StorePump:
         self.offset_ms = offset_at_start(meta, read_clocks())
         self.exact = meta.get(KEY_RUNNING, 0) == 0 and meta.get(KEY_EXACT, 1) == 1
 
-    def start(self, store: Store | FrozenStore, router: Router, answered: Callable[[], None]) -> None:
+    def start(self, store: Store | ReadOnlyStore, router: Router, answered: Callable[[], None]) -> None:
         self._store = store
         self._router = router
         self._answered = answered

@@ -42,7 +42,7 @@ def read_only_reason(folder: Path) -> str:
 
 
 @final
-class FrozenStore:
+class ReadOnlyStore:
     """As ``Store``, but each commit fails with the reason."""
 
     def __init__(self, path: Path, reason: str, on_done: OnDone, on_read: OnRead) -> None:

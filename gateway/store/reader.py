@@ -15,7 +15,7 @@ from gateway.store.db.connection import Connect, one_line
 from gateway.store.db.quarantine import quarantine
 from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
-from gateway.system.process import give_way
+from gateway.system.process import use_batch_scheduling
 
 _log: Final = logging.getLogger("forebay.store")
 
@@ -60,7 +60,7 @@ class SegmentReader:
         self._connection.close()
 
     def _run(self) -> None:
-        give_way()
+        use_batch_scheduling()
         while (job := self._jobs.get()) is not None:
             token, ids = job
             self._on_read(token, self.fetch(ids))

@@ -18,7 +18,7 @@ from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
-from gateway.system.process import give_way
+from gateway.system.process import use_batch_scheduling
 from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
@@ -133,7 +133,7 @@ class Writer:
         stats.bytes_written = self._meter.last
 
     def _run(self) -> None:
-        give_way()
+        use_batch_scheduling()
         self._meter.attach()
         wait: float | None = None
         while True:

@@ -55,7 +55,7 @@ def settle() -> None:
             LIBC.mallopt(parameter, size)
 
 
-def give_way() -> None:
+def use_batch_scheduling() -> None:
     """Set SCHED_BATCH, so that this thread and its children do not preempt the event loop when they wake."""
     with contextlib.suppress(OSError, AttributeError):  # forbidden by a sandbox, or unsupported
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))

@@ -1,4 +1,4 @@
-"""Metrics in Prometheus' text formats, made of a report of the broker (docs/metrics.md).
+"""Metrics in Prometheus' text formats, made of a report of the broker (docs/reference/metrics.md).
 
 Counters count from the start of the broker: what earlier runs counted is left out, since a crash may have cost some of
 it, and a counter that falls a little looks like one that began anew.

@@ -1,4 +1,4 @@
-"""How many messages should gather: buffered-msg-count by path and rate, for the table in docs/delivery.md."""
+"""How many messages should gather: buffered-msg-count by path and rate."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, TextIO

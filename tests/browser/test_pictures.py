@@ -23,7 +23,7 @@ SEEN: Final = {
     "log": "/log",
     "change": "/settings",
 }
-# of these docs/web.md shows the first screen
+# of these docs/how-to/monitor.md shows the first screen
 SHOWN: Final = ("overview-1280-light", "overview-360-dark", "flows-1280-light", "node-1280-dark", "change-1280-light")
 SOMETHING_HELD: Final = "() => Number(document.querySelector('.held b').textContent.replaceAll(',', '')) > 500"
 

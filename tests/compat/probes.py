@@ -227,7 +227,8 @@ def packaging(project: Path) -> Iterator[str]:
     table = tomllib.loads((project / "pyproject.toml").read_text())["project"]
     yield from (f"extra {name}" for name in table["optional-dependencies"])
     yield from (f"script {name} = {target}" for name, target in table["scripts"].items())
-    yield from (f"unit {path.name}" for path in (gateway_root() / "systemd").glob("forebay*"))
+    for units in ("systemd", "gateway/appliance/units"):  # in the source tree, in the wheel
+        yield from (f"unit {path.name}" for path in (gateway_root() / units).glob("forebay*"))
 
 
 def literals(docs: Path) -> Iterator[str]:

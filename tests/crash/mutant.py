@@ -5,8 +5,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
-import gateway.broker
-
+import gateway.server.broker
 from gateway.cli.main import main
 
 
@@ -17,4 +16,4 @@ def serve() -> None:
 
 
 def stay(_path: str, arguments: Sequence[str], _env: Mapping[str, str]) -> NoReturn:
-    sys.exit(gateway.broker.main(arguments[-1]))
+    sys.exit(gateway.server.broker.main(arguments[-1]))

@@ -1,15 +1,15 @@
 """The broker that answers for a held-back message as soon as it has delivered it: the crash tests must catch it."""
 
 from gateway.core.inbound.publisher_acks import release_acks
-from gateway.store.driver import StorePump
+from gateway.store.driver import StoreDriver
 from tests.crash.mutant import serve
 
-real_run = StorePump.run
+real_run = StoreDriver.run
 
 
-def run(self: StorePump, now: int) -> None:
+def run(self: StoreDriver, now: int) -> None:
     core = self._router.core
-    for message in core.hold:
+    for message in core.log.deferred:
         if message.answers and not message.done:
             message.done = True
             release_acks(core, message.client)
@@ -17,7 +17,7 @@ def run(self: StorePump, now: int) -> None:
     real_run(self, now)
 
 
-StorePump.run = run  # type: ignore[method-assign]
+StoreDriver.run = run  # type: ignore[method-assign]
 
 if __name__ == "__main__":
     serve()

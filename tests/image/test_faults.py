@@ -42,7 +42,7 @@ IN_GUEST: Final = ("tests/__init__.py", "tests/faults.py", "tests/wire.py", "tes
 OFTEN: Final = Path("/etc/systemd/timesyncd.conf.d/often.conf")  # a server that does not answer is asked less and less
 FAULTS: Final = f"cd /etc/agent && python3 -m tests.faults --data /var --user {USER} --password '{PASSWORD}' "
 DISK_BYTES: Final = 2 << 30
-READY: Final = "Enter: show again"
+READY: Final = "Enter: refresh"
 DAY: Final = [(mqtt.SESSION_EXPIRY, 86_400)]
 HOUR_S, TEN_YEARS_S = 3600, 10 * 365 * 86_400
 MESSAGES: Final = 100
@@ -223,7 +223,7 @@ def test_emergency_mode_says_what_is_wrong_and_asks_nobody_for_a_password(box: B
     box.vm.write(
         "loader/entries/a.conf", entry.replace("quiet", "quiet systemd.unit=emergency.target").encode(), "boot"
     )
-    shown = box.start("Nothing is served.")
+    shown = box.start("The broker is not running. The gateway reboots")
     assert "Forebay cannot start: emergency mode" in shown
     with contextlib.suppress(WireError, OSError):
         box.connect("").close()

@@ -37,7 +37,7 @@ addresses = ["nonsense"]
 EXPIRY = [(mqtt.SESSION_EXPIRY, 86_400)]
 MESSAGES = 3000
 DISK_BYTES = 4 << 30
-READY = "Enter: show again"  # on the console, once the gateway serves
+READY = "Enter: refresh"  # on the console, once the gateway serves
 HELD_S = 120.0  # 30 s of store.error_hold_s on a slow machine
 QUOTA_EXCEEDED = 0x97
 
@@ -67,7 +67,7 @@ def shut_down(gateway: Machine, since: int) -> None:
     """By the console."""
     gateway.wait_for(READY, since)
     gateway.type("r\n")
-    gateway.wait_for("start again? y", since)
+    gateway.wait_for("reboot? y/N", since)
     gateway.type("y\n")
     gateway.wait()
 

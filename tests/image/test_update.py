@@ -23,10 +23,10 @@ CUTS: Final = int(os.environ.get("FOREBAY_UPDATE_CUTS", "10"))
 TOUCHED: Final = "head -c 32M /dev/vda3 | cksum; find /boot -type f | sort | xargs cksum"  # by an installation
 REFUSED: Final = {
     "alien": "signature verification failed",
-    "tampered": "its payload is not what was signed",
+    "tampered": "the payload does not match the signature",
     "board": "for the board forebay-rpi",
-    "old": "cannot read the data that are here",
-    "one-way": "no way back, which --no-rollback accepts",
+    "old": "cannot read the data on this gateway",
+    "one-way": "rollback would be impossible; use --no-rollback",
 }
 # a web server on the appliance itself, without and with TLS
 SERVER: Final = f"""
@@ -85,7 +85,7 @@ def test_a_good_one_stays_and_goes_on_request(tmp_path: Path, bundles: Bundles, 
         box.fill(200)
         first = box.status()
         assert (first["slot"], first["on_trial"], first["ended"]) == ("a", False, [])
-        assert "nothing that boots (slot b)" in box.ok("forebay update status")
+        assert "not bootable (slot b)" in box.ok("forebay update status")
         box.mount_stick()
         before = box.ok(TOUCHED)
         for name, said in REFUSED.items():
@@ -126,7 +126,7 @@ def from_the_web(box: Appliance) -> None:
 
 @pytest.mark.parametrize(
     ("bundle", "version", "said"),
-    [("unhealthy", "98.0.0", "cannot write to /var/lib/forebay"), ("dead", "95.0.0", "did not come up")],
+    [("unhealthy", "98.0.0", "cannot write to /var/lib/forebay"), ("dead", "95.0.0", "every boot attempt failed")],
 )
 def test_the_way_back(tmp_path: Path, bundles: Bundles, stick: Path, bundle: str, version: str, said: str) -> None:
     """By itself, with the reason, and with the queue as it was."""
@@ -154,12 +154,12 @@ def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stic
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
         box.fill(200)
-        comes_back(box, "masked", "97.0.0", "does not run")
+        comes_back(box, "masked", "97.0.0", "is not running")
         comes_back(box, "emergency", "88.0.0", "emergency mode")
-        comes_back(box, "panic", "94.0.0", "did not come up")
+        comes_back(box, "panic", "94.0.0", "every boot attempt failed")
         comes_back(box, "hollow", "96.0.0", "could not be confirmed: ModuleNotFoundError")
         box.mount_stick()
-        assert "no kernel for x86_64" in box.refused(f"install {STICK}/kernel.raucb")
+        assert "not a kernel for x86_64" in box.refused(f"install {STICK}/kernel.raucb")
         assert box.status()["ended"][-1]["outcome"] == "not installed"
         assert box.boots_into("a")["slot"] == "a"
         box.drain()
@@ -168,7 +168,7 @@ def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stic
         found = box.boots_into("b")
         last = found["ended"][-1]
         assert (last["version"], last["outcome"], found["on_trial"]) == ("92.0.0", "kept, though unhealthy", False)
-        assert "does not run" in last["reason"]
+        assert "is not running" in last["reason"]
         assert box.boots_into("a", "forebay update rollback --reboot")["slot"] == "a"
         box.drain()
 
@@ -198,7 +198,7 @@ def test_the_power_goes_while_it_is_written(tmp_path: Path, bundles: Bundles, st
             if found["slot"] == "b":
                 assert box.boots_into("a", "forebay update rollback --reboot")["slot"] == "a"
             box.mount_stick()
-        assert "the installation was cut short" in seen
+        assert "the installation was interrupted" in seen
         box.drain()
 
 

@@ -17,7 +17,7 @@ from gateway.store.admin.backup import BackupError, take
 from gateway.store.admin.queue_reader import QueueError, waiting
 from gateway.store.db import read_errors
 from gateway.store.db.connection import StoreError
-from gateway.store.read_only import FrozenStore
+from gateway.store.read_only import ReadOnlyStore
 from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.segments import segment
@@ -149,7 +149,7 @@ def burst_in_export_backup_and_the_read_only_store(path: Path) -> None:
     for _ in bursts(3):
         take(path.parent, {}, path.with_name("backup"), "", "", lambda *_: None)
     for _ in bursts():
-        with closing(FrozenStore(path, "test", print, print)) as store:
+        with closing(ReadOnlyStore(path, "test", print, print)) as store:
             assert len(store.open().segments) == len(IDS)
             assert store.read_now(IDS) == rows()
 

@@ -209,11 +209,11 @@ def test_out_of_descriptors_it_rests_and_comes_back(tmp_path: Path) -> None:
         for _ in range(80):
             sock = sockets.enter_context(socket.socket())
             sock.connect(("127.0.0.1", broker.port))
-        wait_until(lambda: "accepts nobody for now" in broker.log(), broker.log())
+        wait_until(lambda: "temporarily cannot accept" in broker.log(), broker.log())
         used = broker.cpu_s()
         time.sleep(2.5)
         assert broker.cpu_s() - used < 0.5
-        assert broker.log().count("accepts nobody for now") == 1
+        assert broker.log().count("temporarily cannot accept") == 1
         sockets.close()
         with Wire.connect(broker.port, "after"):
             pass
@@ -327,7 +327,7 @@ def test_users_and_anonymous(tmp_path: Path) -> None:
 def test_other_than_loopback_listeners_refuse_anonymous_clients(tmp_path: Path) -> None:
     port = free_port()
     with Broker(tmp_path / "data", arguments=["--listen", f"0.0.0.0:{port}"]) as broker:
-        assert "admits nobody: no users" in broker.log()
+        assert "rejects all clients: no users" in broker.log()
         Wire.connect(port, "a", code=5).close()
         Wire.connect(port, "b", version=5, code=0x87).close()
         Wire.connect(port, "c", version=5, username="ann", password="secret", code=0x86).close()
@@ -403,7 +403,7 @@ def test_the_control_socket_shows_and_removes_sessions(broker: Broker) -> None:
         assert ask(path, {"cmd": "session", "client_id": "kept"})["subscriptions"][0]["filter"] == "a/#"
         ask(path, {"cmd": "remove", "client_id": "kept"})
         wire.expect_closed()
-    with pytest.raises(RefusedError, match="no session of kept"):
+    with pytest.raises(RefusedError, match="no session for kept"):
         ask(path, {"cmd": "session", "client_id": "kept"})
     with pytest.raises(RefusedError, match="no such command"):
         ask(path, {"cmd": "explode"})

@@ -154,8 +154,8 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict[st
             devices["journal"].kill()
             devices["journal"].start()
 
-        probes["journal"].answer("Go on?")
-        probes["journal"].answer("off and on again", restart)
+        probes["journal"].answer("Continue?")
+        probes["journal"].answer("Power-cycle it now", restart)
         found = {kind: (probe.result(), read(probe.file)) for kind, probe in probes.items()}
         assert not [kind for kind, device in devices.items() if device.process.poll() is not None], outputs(devices)
         return found
@@ -172,7 +172,7 @@ def test_each_kind_of_device_gets_its_verdict(results: dict[str, tuple[dict[str,
     assert result["findings"]["counter"].endswith("Counter")
     assert profile.retry.survives_reboot is (True if kind == "journal" else None)
     if kind != "journal":
-        assert result["findings"]["skipped"]["reboot"] == "nobody restarted the device"
+        assert result["findings"]["skipped"]["reboot"] == "the device was not restarted"
 
 
 @pytest.mark.timeout(200)
@@ -193,7 +193,7 @@ def test_how_each_of_them_does_it(results: dict[str, tuple[dict[str, Any], Profi
 def test_a_probe_that_is_killed_leaves_nothing_behind(tmp_path: Path) -> None:
     with plant(tmp_path, "paho1") as (broker, devices):
         probe = Probe("paho1", broker, "--yes", "--step", "outage", "--outage", "600")
-        probe.wait_for("turning it away")
+        probe.wait_for("refusing the node's connections")
         until(lambda: not ask(broker.data_dir / "control.sock", {"cmd": "sessions"}), broker.log)
         count = devices["paho1"].connections()
         probe.process.send_signal(signal.SIGKILL)

@@ -89,7 +89,7 @@ def test_crashes_lead_to_safe_mode_and_a_command_out_of_it(tmp_path: Path) -> No
                 packet = sees.wait_for(mqtt.PUBLISH, LONG_S)
                 assert packet["payload"] == b"kept"
             assert safe(broker) is None
-            with pytest.raises(RefusedError, match="this is not safe mode"):
+            with pytest.raises(RefusedError, match="is not in safe mode"):
                 ask(broker.data_dir / "control.sock", {"cmd": "safe_mode_leave"})
             broker.kill9()
             broker.start()

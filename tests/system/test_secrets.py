@@ -125,7 +125,7 @@ def failures(planted: Planted) -> None:
     assert page.post("/login", token=token, user="anna", password=PAGE_WRONG).status == 401
     assert page.get("/metrics", headers=basic("anna", BASIC_WRONG)).status == 401
     wrong = [*planted.url[:-1], planted.url[-1] + ".wrong"]
-    assert "token is not known" in forebay(*wrong, "status")
+    assert "token is unknown" in forebay(*wrong, "status")
     assert page.post("/login", token=token, user="anna", password=USER).status == 303
     with Wire.connect(planted.broker.port, "good", username="anna", password=USER) as wire:
         wire.publish_done("out/1", b"x", qos=1)
@@ -202,7 +202,7 @@ def test_a_settings_file_that_is_changed_is_shown_without_its_passwords(planted:
     for number, bad in enumerate(broken, 1):
         config.write_text(bad)
         broker.hangup()
-        wait_for(lambda number=number: broker.log().count("everything stays as it was") == number, bad)  # type: ignore[misc]
+        wait_for(lambda number=number: broker.log().count("the running configuration is unchanged") == number, bad)  # type: ignore[misc]
         clean(planted, bad, forebay("config", "check", "-c", str(config), *local))
         clean(planted, bad, forebay("config", "diff", "-c", str(config), *local))
     config.write_text(text)

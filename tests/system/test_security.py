@@ -223,7 +223,7 @@ def test_renewed_certificates_and_lists_count_for_the_next_and_links_stay(plant:
     wait_until(lambda: is_refused(plant.trust("leaving"), ports["mtls"]), "revoked", WAIT_S)
     good = authority.certificate.read_bytes()
     authority.certificate.write_text("half a file")
-    wait_until(lambda: "TLS goes on with the files of before" in plant.broker.log(), plant.broker.log(), WAIT_S)
+    wait_until(lambda: "TLS continues with the previous files" in plant.broker.log(), plant.broker.log(), WAIT_S)
     changes = plant.broker.log().count("certificate files have changed")
     authority.certificate.write_bytes(good)
     wait_until(lambda: plant.broker.log().count("certificate files have changed") > changes, "changed", WAIT_S)
@@ -248,7 +248,7 @@ def test_rules_that_change_while_serving(plant: Plant, reader: Wire) -> None:
     wire.ping()
     assert not wire.waiting
     assert wire.subscribe("plant/#", qos=1) == [0x87]
-    assert "no longer allowed and ended: its subscription to plant/#" in plant.broker.log()
+    assert "subscription removed by the ACL: plant/#" in plant.broker.log()
     forebay(plant, "acl", "remove", "1")
     assert wire.subscribe("plant/#", qos=1) == [1]
     forebay(plant, "user", "ban", "--client-id", "the-device-*")

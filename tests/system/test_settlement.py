@@ -1,8 +1,8 @@
 """Settlement on MQTT, row by row and arrow by arrow, over connections whose bytes are read.
 
 Against Forebay, which delays copies itself, and against mosquitto, which does not. The two differences from the
-settlement that RustStream documents stand in docs/consumer.md: a copy is safe before its original is acknowledged, and
-a copy that waits is on disk.
+settlement that RustStream documents stand in docs/reference/consumer.md: a copy is safe before its original is
+acknowledged, and a copy that waits is on disk.
 """
 
 import asyncio
@@ -177,7 +177,7 @@ async def test_retry_with_nothing_declared_sends_nothing_and_it_comes_back_on_re
         await case.settled()
         await case.passed("d1", lines=[delivered(case.topic)])
         assert case.app.stats.unsettled == (1 if qos else 0)
-        assert "MQTT sends nothing again on a live connection" in errors(caplog)[0]
+        assert "MQTT does not redeliver on a live connection" in errors(caplog)[0]
     async with case.running():
         await case.settled(2 if qos else 1)
         assert len(case.got) == (2 if qos else 1)  # of QoS 0 it is lost
@@ -273,7 +273,7 @@ async def test_unsettled_deliveries_fill_the_window_until_the_session_resumes(
         assert (case.app.stats.unsettled, case.app.stats.slots, case.app.stats.receive_maximum) == (4, 4, 4)
         warned = [record.getMessage() for record in caplog.records if "Receive Maximum" in record.getMessage()]
         assert warned[0] == "3 of 4 slots of the Receive Maximum are held by unsettled deliveries"
-        assert "nothing of QoS 1 and 2 comes" in warned[1]
+        assert "no QoS 1 or 2 message arrives" in warned[1]
         case.recorder.cut()  # a new connection resumes the session
         await case.settled(10)
         assert [message.payload for message in case.got[4:]] == [b"%d" % number for number in range(6)]
@@ -466,7 +466,7 @@ async def test_what_does_not_start(case: Case) -> None:
     name = case.name
     wrong: list[tuple[dict[str, Any], Source, dict[str, Any], str]] = [
         ({}, MqttFilter(f"{name}/#"), {"max_attempts": 3}, "retries need a topic"),
-        ({}, MqttFilter(f"{name}/#"), {"dead_letter": f"{name}/dead"}, "would come straight back"),
+        ({}, MqttFilter(f"{name}/#"), {"dead_letter": f"{name}/dead"}, "dead letters would loop"),
         ({"version": "3.1.1"}, MqttTopic(name), {"max_attempts": 3}, "3.1.1 has none"),
     ]
     for said, source, declared, why in wrong:
@@ -533,7 +533,7 @@ def errors(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 def test_the_differences_are_documented() -> None:
-    page = (REPO / "docs" / "consumer.md").read_text()
+    page = (REPO / "docs/reference/consumer.md").read_text()
     section = page[page.index("## Two differences") :]
     rows = [
         line.strip("| ").split(" | ") for line in section[: section.index("\n## ")].splitlines() if line[:2] == "| "

@@ -225,4 +225,4 @@ def test_sockets_go_by_address_and_by_name(tmp_path: Path, port: int) -> None:
     with Supervisor(tmp_path, lambda: line, handed, path) as unit:
         for at in (port, by_name):
             Wire.connect(at).close()
-        assert f"127.0.0.1:{nobodys} was opened by systemd and nobody serves it" in unit.log()
+        assert f"127.0.0.1:{nobodys} was opened by systemd but is unused" in unit.log()

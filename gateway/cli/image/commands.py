@@ -36,7 +36,10 @@ def build(
     as_json: JsonOption = False,
 ) -> None:
     """Build an image, with its block map, bill of materials and signature beside it. Needs root."""
-    from gateway.image.build import Order, source_epoch
+    try:
+        from gateway.image.build import Order, source_epoch
+    except ModuleNotFoundError as error:
+        raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     from gateway.image.build import build as build_image
     from gateway.image.plan import BuildError, boards, read_plan
     from gateway.image.signing import open_signing

@@ -10,7 +10,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import ClientHistory
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.session import Group, Route, Session, Target
-from gateway.core.outbound.client_policy import of_session
+from gateway.core.outbound.client_policy import is_internal, of_session
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.engine_reader import target_of
 from gateway.core.status import report
@@ -28,9 +28,17 @@ def facts(core: Core, now: i64) -> Row:
         "keepers": keeper_rows(core, now),
         "flows": flow_rows(core, leads),
         "flows_left_out": left_out,
+        "revoked": revoked_rows(core),
         "flush_evicted": flush.evicted if flush is not None else 0,
         "up_ms": now - core.started,
     }
+
+
+def revoked_rows(core: Core) -> Iterator[Row]:
+    """Yield the persistent sessions whose user was removed."""
+    for s in list(core.sessions.values()):
+        if s.durable and not is_internal(s.client_id) and core.limits.users.is_removed(s.user, s.proof):
+            yield {"client_id": s.client_id, "user": s.user}
 
 
 def client_rows(core: Core, now: i64) -> Iterator[Row]:

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.facts import about, parse, read, why_forgotten
+from gateway.appliance.facts import about, parse, read, volatile_reason
 
 TEXT = """DISK=/dev/vda
 SLOT=a
@@ -40,8 +40,8 @@ def test_what_outlives_this_start(state: str, writable: bool) -> None:
 )
 def test_nothing_is_taken_for_kept_on_a_data_partition_in_ram(tmp_path: Path, text: str, why: str) -> None:
     (tmp_path / "boot.env").write_text(text)
-    assert why_forgotten(tmp_path / "boot.env") == why
-    assert why_forgotten(tmp_path / "another") == ""
+    assert volatile_reason(tmp_path / "boot.env") == why
+    assert volatile_reason(tmp_path / "another") == ""
 
 
 def test_what_is_missing_is_named() -> None:

@@ -25,7 +25,7 @@ def test_no_appliance(tmp_path: Path) -> None:
     good = env.read_bytes()
     for bad, said in (
         (good.replace(b"SLOT=a", b"SLOT=c"), "does not name the running slot"),
-        (good[:40], "ROOT_A.*: not there"),
+        (good[:40], "ROOT_A.*: missing"),
         (b"\xff\xfe", "not an appliance"),
     ):
         env.write_bytes(bad)

@@ -139,9 +139,9 @@ def test_what_no_firmware_starts_is_not_made_bootable(root: Path) -> None:
     (bundle / "vmlinuz").write_bytes(b"\x7fELF")
     made = updates(root)
     made.where.state_dir.mkdir(parents=True)
-    with pytest.raises(OSError, match="vmlinuz: no kernel for"):
+    with pytest.raises(OSError, match="vmlinuz: not a kernel for"):
         made.place("b")
-    assert "no kernel for" in (made.where.state_dir / LAST_WORDS).read_text()
+    assert "not a kernel for" in (made.where.state_dir / LAST_WORDS).read_text()
     assert entries(root) == ["a.conf"]
 
 

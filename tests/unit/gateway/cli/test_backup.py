@@ -111,7 +111,7 @@ def test_refused_in_one_line(forebay: Forebay, tmp_path: Path) -> None:
     code, _, err = forebay("restore", str(target), *data)
     assert code == 1 and "--replace" in err and err.count("\n") == 1
     code, _, err = forebay("backup", str(tmp_path / "data" / "forebay.db"), *data)
-    assert code == 1 and "no backup" in err and err.count("\n") == 1
+    assert code == 1 and "not a backup" in err and err.count("\n") == 1
     target.write_bytes(target.read_bytes()[:5000])
     code, _, err = forebay("restore", str(target), *data, "--replace")
     assert code == 1 and str(target) in err and err.count("\n") == 1

@@ -33,8 +33,8 @@ def test_every_command_with_every_option_is_in_it() -> None:
                 assert name in sections[title], (path, name)
 
 
-def test_the_readme_has_the_same_exit_codes() -> None:
-    table = re.findall(r"^\| (\d) \| (.+) \|$", (REPO / "README.md").read_text(), re.MULTILINE)
+def test_the_reference_has_the_same_exit_codes() -> None:
+    table = re.findall(r"^\| (\d) \| (.+) \|$", (REPO / "docs/reference/cli.md").read_text(), re.MULTILINE)
     assert tuple(table) == EXIT
 
 

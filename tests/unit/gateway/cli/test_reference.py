@@ -1,11 +1,11 @@
-"""docs/settings.md says what the table says."""
+"""docs/reference/settings.md says what the table says."""
 
 from pathlib import Path
 
 from gateway.cli.reference import lines
 from gateway.settings.table import TABLE
 
-PAGE = Path(__file__).parents[4] / "docs" / "settings.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/settings.md"
 
 
 def test_the_page_is_as_generated() -> None:

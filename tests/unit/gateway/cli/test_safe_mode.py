@@ -14,7 +14,7 @@ def test_shown_and_left(forebay: Forebay, tmp_path: Path) -> None:
         assert forebay("safe-mode", "show", *there) == (0, "not in safe mode\n", "")
         assert forebay("safe-mode", "show", *there, "--json").out == "null\n"
         code, _, err = forebay("safe-mode", "leave", *there)
-        assert (code, err) == (1, "forebay: this is not safe mode\n")
+        assert (code, err) == (1, "forebay: the broker is not in safe mode\n")
         broker.kill9()
         broker.start()
         code, out, _ = forebay("safe-mode", "show", *there)

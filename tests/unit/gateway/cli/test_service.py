@@ -32,7 +32,7 @@ def test_who_is_not_root_is_told(forebay: Forebay, monkeypatch: pytest.MonkeyPat
         assert forebay("service", word, "--root", str(tmp_path)) == (
             1,
             "",
-            "forebay: only root can do that: try again with sudo\n",
+            "forebay: this command requires root: try again with sudo\n",
         )
 
 

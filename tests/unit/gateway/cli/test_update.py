@@ -89,13 +89,13 @@ def test_an_unhealthy_one_comes_back_by_itself(forebay: Forebay, root: Path, tmp
     boots(root, "b", "second")
     (root / TRIAL).touch()
     result = forebay("update", "confirm", "--wait", "0", "--root", str(root))
-    assert result.code == 1 and result.err.startswith("leave: the broker does not run")
+    assert result.code == 1 and result.err.startswith("leave: the broker is not running")
     assert (root / "systemctl").read_text() == "reboot\n"
     assert (root / TRIAL).exists()  # should that not come to pass, the unit that watches sees to it
     boots(root, "a", "third")
     out = update(forebay, root, "status").out
     assert "running   1.2.0 (slot a)" in out and "next      slot a" in out
-    assert "1.3.0: rolled back: the broker does not run" in out
+    assert "1.3.0: rolled back: the broker is not running" in out
 
 
 def test_what_is_refused_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_what_is_refused_before_anything_is_written(forebay: Forebay, root: Path
     tampered.write_bytes(
         data.replace(b"xxxxxxxx", b"xxxxyxxx", 1) if b"xxxxxxxx" in data else data[:300] + b"?" + data[301:]
     )
-    assert "its payload is not what was signed" in refused(forebay, root, "install", str(tampered))
+    assert "the payload does not match the signature" in refused(forebay, root, "install", str(tampered))
     board = make(tmp_path / "board.raucb", compatible="forebay-rpi")
     assert "for the board forebay-rpi, this one is forebay-test" in refused(forebay, root, "install", str(board))
     assert "none.raucb" in refused(forebay, root, "install", "none.raucb")
@@ -116,7 +116,7 @@ def test_what_is_refused_before_anything_is_written(forebay: Forebay, root: Path
     )
     good = make(tmp_path / "good.raucb")
     assert "the data partition is read-only" in refused(forebay, root, "install", str(good))
-    assert "no appliance" in refused(forebay, tmp_path, "status")
+    assert "not an appliance" in refused(forebay, tmp_path, "status")
 
 
 def test_data_that_only_the_new_version_can_read(forebay: Forebay, root: Path, tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_data_that_only_the_new_version_can_read(forebay: Forebay, root: Path, t
         database.execute("UPDATE meta SET value = ? WHERE key = 'store.min_reader'", (SCHEMA + 1,))
     database.close()
     old = bundle(tmp_path / "old.raucb", tmp_path / "keys", NEW)
-    assert "cannot read the data that are here" in refused(forebay, root, "install", str(old), "--no-rollback")
+    assert "cannot read the data on this gateway" in refused(forebay, root, "install", str(old), "--no-rollback")
 
 
 def test_an_installation_that_fails_has_a_name(forebay: Forebay, root: Path, tmp_path: Path) -> None:

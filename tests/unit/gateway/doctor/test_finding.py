@@ -55,7 +55,7 @@ def test_the_page_lists_every_code_with_its_severity() -> None:
     for path in (ROOT / "gateway" / "doctor").glob("*.py"):
         for code, severity in re.findall(r'\b(?:Finding|_kept)\(\s*"(\w+)",\s*(\w+)?', path.read_text()):
             found.setdefault(code, set()).add(severity.lower() if severity in ("WARNING", "NOTE") else "error")
-    page = (ROOT / "docs" / "doctor.md").read_text()
+    page = (ROOT / "docs/reference/doctor.md").read_text()
     listed = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", page, re.MULTILINE))
     assert listed.keys() == found.keys()
     assert {code: severity for code, severity in listed.items() if severity not in found[code]} == {}

@@ -167,7 +167,7 @@ async def test_a_message_with_the_packet_id_of_one_that_is_gone_is_another(gatew
     router = gateway.broker.router
     assert router.discard(ENGINE_ID, gateway.broker.now) == 3
     writer = router.core.sessions[ENGINE_ID]
-    writer.next_id = 0  # as after 65,535 more
+    writer.packet_ids.counter = 0  # as after 65,535 more
     gateway.engine.up = True
     await gateway.until(lambda: gateway.state == "up")
     p.publish("plant/a", b"3")

@@ -76,4 +76,4 @@ def test_one_listener_of_any_kind_is_enough(sets: tuple[str, ...]) -> None:
 
 
 def test_the_page_has_the_table_that_is_tried() -> None:
-    assert markdown() in (REPO / "docs" / "security.md").read_text()
+    assert markdown() in (REPO / "docs/reference/security.md").read_text()

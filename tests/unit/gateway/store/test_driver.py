@@ -10,7 +10,7 @@ from gateway.core.model.session import Client
 from gateway.core.router import Router
 from gateway.mqtt import packets
 from gateway.mqtt.decode import Decoder
-from gateway.store.driver import STAMP_ALONE, STAMP_MS, StorePump
+from gateway.store.driver import STAMP_ALONE, STAMP_MS, StoreDriver
 from gateway.store.sqlite import Store
 from gateway.system.clock import KEY_BOOT_ID, KEY_GATEWAY_MS, boottime_ms
 from gateway.util.log import Log
@@ -23,7 +23,7 @@ class Rig:
     def __init__(self, folder: Path, limits: Limits | None = None, min_free_bytes: int = 0) -> None:
         self.later_ms = 0
         self.text = io.StringIO()
-        self.pump = StorePump(self.now, Log(self.text))
+        self.pump = StoreDriver(self.now, Log(self.text))
         self.store = Store(
             folder / "test.db",
             min_free_bytes=min_free_bytes,
@@ -155,8 +155,8 @@ async def test_a_store_in_trouble_is_told_once_and_tried_again(tmp_path: Path) -
     assert "disk full" in str(rig.router.status(rig.now())["store"])
     assert rig.store._writer is not None
     rig.store._writer._min_free_bytes = 0
-    await rig.until(lambda: rig.router.core.segments != {} and rig.pump.idle)
-    assert rig.router.take_alarms()[0].startswith("the store fails: disk full")
+    await rig.until(lambda: rig.router.core.log.segments != {} and rig.pump.idle)
+    assert rig.router.take_alarms()[0].startswith("store write failed: disk full")
     await rig.close()
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import Batch
-from gateway.store.read_only import UNREADABLE, FrozenStore, read_only_reason
+from gateway.store.read_only import UNREADABLE, ReadOnlyStore, read_only_reason
 from gateway.store.sqlite import Store
 
 
@@ -21,8 +21,8 @@ class Told:
     def on_read(self, token: int, rows: list[tuple[int, bytes]]) -> None:
         self.read.append((token, rows))
 
-    def frozen(self, path: Path) -> FrozenStore:
-        return FrozenStore(path, "/data: Read-only file system", self.on_done, self.on_read)
+    def frozen(self, path: Path) -> ReadOnlyStore:
+        return ReadOnlyStore(path, "/data: Read-only file system", self.on_done, self.on_read)
 
 
 def filled(path: Path) -> None:

@@ -46,7 +46,7 @@ def test_batch_scheduling_keeps_the_niceness() -> None:
     code = """
 import os
 nice = os.nice(3)
-process.give_way()
+process.use_batch_scheduling()
 print(os.sched_getscheduler(0) == os.SCHED_BATCH, os.nice(0) == nice)
 """
     assert printed(code) == "True True\n"

@@ -47,7 +47,7 @@ def test_the_page_comes_and_goes_with_the_broker_and_harms_nobody_when_it_is_kil
         first = page_pid(page)
         assert os.getpriority(os.PRIO_PROCESS, first) == min(os.getpriority(os.PRIO_PROCESS, 0) + NICENESS, 19)
         os.kill(first, signal.SIGKILL)
-        wait_for(lambda: "status page ended with -9" in broker.log(), "nobody noticed")
+        wait_for(lambda: "status page exited with status -9" in broker.log(), "nobody noticed")
         page.wait()
         assert page_pid(page) != first
         assert page_pid(page) != broker.pid

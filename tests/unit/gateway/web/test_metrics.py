@@ -122,7 +122,7 @@ def test_openmetrics_for_who_asks_for_it() -> None:
 
 
 def documented() -> set[str]:
-    text = (ROOT / "docs" / "metrics.md").read_text()
+    text = (ROOT / "docs/reference/metrics.md").read_text()
     return set(re.findall(r"^\| `(forebay_\w+)`", text, re.MULTILINE))
 
 
@@ -135,7 +135,7 @@ def test_the_documentation_names_every_metric_and_no_other() -> None:
 
 
 def test_the_documentation_names_every_reason_to_drop_a_message() -> None:
-    text = (ROOT / "docs" / "metrics.md").read_text()
+    text = (ROOT / "docs/reference/metrics.md").read_text()
     _, _, paragraph = text.partition("Reasons of `forebay_messages_dropped_total`")
     assert set(REASONS) <= set(re.findall(r"`(\w+)`", paragraph.partition("\n\n")[0]))
 

@@ -48,7 +48,7 @@ def test_check_tells_what_would_be_subscribed_to(forebay: Forebay) -> None:
         ("con_e", "1 / 0", "con_e:app", '"con_e:app": the module cannot be imported: ZeroDivisionError'),
         ("con_f", PROGRAM.format(port="x", name="con"), "con_f:app", 'con_f:app: url "mqtt://127.0.0.1:x": expected'),
         ("con_g", 'from gateway.consumer.app import Consumer\napp = Consumer("mqtt://x", client_id="c")', "con_g:app",
-         "con_g:app: nothing is subscribed to"),
+         "con_g:app: no handlers are registered"),
     ],
 )  # fmt: skip
 def test_what_cannot_start_is_one_line(forebay: Forebay, name: str, text: str, target: str, line: str) -> None:

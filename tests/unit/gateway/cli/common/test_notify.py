@@ -20,6 +20,8 @@ def test_a_running_broker_takes_changes_over(tmp_path: Path) -> None:
             wire.expect(14, code=0x8A)
         Wire.connect(broker.port, "bad", version=5, code=0x8A).close()
         access.write_text("bans = [")
-        with pytest.raises(RefusedError, match=r"access\.toml: not valid TOML: .*; everything stays as it was"):
+        with pytest.raises(
+            RefusedError, match=r"access\.toml: not valid TOML: .*; the running configuration is unchanged"
+        ):
             tell_broker(settings)
         Wire.connect(broker.port, "bad", version=5, code=0x8A).close()

@@ -76,7 +76,7 @@ def test_the_commands_as_processes(far: Far) -> None:
     assert json.loads(forebay(*reader, "status", "--json").out)["queue"]["messages"] == 1
     code, out, err = forebay(*reader, "queue", "drop", "s1", "--yes")
     assert (code, out) == (1, "")
-    assert err.endswith("the token read-only is read-only: discard needs one of an operator\n")
+    assert err.endswith("the token read-only is read-only: discard requires the operator role\n")
     assert forebay(*operator, "queue", "drop", "s1", "--yes").out == "s1: 1 messages dropped\n"
     assert "by the token operator from 127.0.0.1" in far.broker.log()
 
@@ -96,7 +96,7 @@ def test_each_command_of_the_list(far: Far, forebay: Forebay) -> None:
         (("uplink", "resume", "u"), "no uplink"),
         (("uplink", "drain", "u"), "no uplink u"),
         (("sparkplug", "rebirth", "G/E"), "G/E"),
-        (("sessions", "remove", "nobody"), "no session of nobody"),
+        (("sessions", "remove", "nobody"), "no session for nobody"),
     ):
         code, out, err = forebay(*operator, *words)
         assert (code, out) == (1, ""), words
@@ -151,7 +151,7 @@ def test_only_the_pinned_authority_and_the_right_token(far: Far, forebay: Foreba
     assert code == 3, "the certificate is for another name"
     code, _, err = forebay(*far.at("foreign"), "status")
     assert code == 1
-    assert "the token is not known here, or was revoked" in err
+    assert "the token is unknown or was revoked" in err
 
 
 def test_nobody_there(far: Far, forebay: Forebay) -> None:

@@ -122,9 +122,9 @@ def test_what_does_not_carry_over_is_a_line_each_and_tells_no_secret(forebay: Fo
     err = forebay("config", "import", "tbmq", "b.env").err
     lines = err.splitlines()
     assert len([line for line in lines if ": no counterpart" in line]) == 1
-    assert "line 11: TB_KAFKA_SERVERS: application_log.kafka.servers differs: in force only with " in err
+    assert "line 11: TB_KAFKA_SERVERS: application_log.kafka.servers differs: applies only with " in err
     assert "forebay: b.env: line 12: SPRING_DATASOURCE_PASSWORD: no counterpart: Forebay needs no PostgreSQL" in err
-    assert "line 6: MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT: " in err and "pushed back" in err
+    assert "line 6: MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT: " in err and "backpressure" in err
     assert "hush" not in err
 
 

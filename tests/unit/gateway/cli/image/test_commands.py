@@ -42,4 +42,4 @@ def test_verify(forebay: Forebay, tmp_path: Path) -> None:
     image.write_bytes(b"disc")
     bad = forebay("image", "verify", str(image), "--ca", str(signing.authority))
     assert bad.code == 1
-    assert bad.err.startswith(f"forebay: {image}: not what was signed")
+    assert bad.err.startswith(f"forebay: {image}: does not match the signed manifest")

@@ -171,7 +171,7 @@ def test_bad_input_is_one_line(forebay: Forebay, image: Path, tmp_path: Path) ->
     for arguments, code, said in (
         (("none", "new"), 1, "none: No such file"),
         (("image", "/dev/null"), 1, "neither a disk nor a file"),
-        (("image", "new", "--bmap", "image"), 2, "image: no block map"),
+        (("image", "new", "--bmap", "image"), 2, "image: not a block map"),
         (("image", "none/new"), 1, "none/new: No such file"),
         (("image", "image", "--force", "image"), 1, "image: the image itself"),
         (("link", "image", "--force", "image"), 1, "image: the image itself"),

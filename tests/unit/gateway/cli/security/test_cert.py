@@ -36,11 +36,11 @@ def test_what_cannot_be_done_is_one_line(forebay: Forebay, tmp_path: Path) -> No
     assert forebay("cert", "issue", "plc-1") == (
         1,
         "",
-        "forebay: var/ca: holds no authority (forebay cert init)\n",
+        "forebay: var/ca: no certificate authority found (forebay cert init)\n",
     )
     assert forebay("cert", "init", "--dir", "here").code == 0
     assert (tmp_path / "here" / "ca.key").exists()
-    assert forebay("cert", "init", "--dir", "here").err == "forebay: here: holds an authority already\n"
+    assert forebay("cert", "init", "--dir", "here").err == "forebay: here: already contains a certificate authority\n"
     assert forebay("cert", "issue", "../x", "--dir", "here").code == 2
     assert forebay("cert", "issue", "x", "--host", "a b\u00fc", "--dir", "here").code == 2
     assert forebay("cert", "issue", "x", "--days", "0", "--dir", "here").code == 2

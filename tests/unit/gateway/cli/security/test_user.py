@@ -47,7 +47,7 @@ def test_damage_is_told(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "passwd").write_text("rubbish\n")
     code, out, err = forebay("user", "list", "--data-dir", ".")
     assert (code, out) == (0, "")
-    assert err == "forebay: passwd: line 1: not NAME:$argon2id$...; it lets nobody in\n"
+    assert err == "forebay: passwd: line 1: not NAME:$argon2id$...; line ignored\n"
 
 
 def test_roles(forebay: Forebay, tmp_path: Path) -> None:

@@ -55,7 +55,7 @@ def test_a_node_stands_where_the_wire_shows_it(forebay: Forebay, edge: Wire, dat
     folder = ("--data-dir", str(data_dir))
     (row,) = json.loads(forebay("sparkplug", "ladder", *folder, "--json").out)
     assert (row["node"], row["step"], row["profile"]) == ("g/e", "ingest", "acme-press")
-    assert row["why"][0] == "data comes at QoS 0, so the device has nothing to send again"
+    assert row["why"][0] == "data arrives at QoS 0, so the device does not retransmit"
     assert (row["advice"][0]["to"], row["advice"][0]["text"]) == ("device", "Set QoS to 1.")
     assert forebay("sparkplug", "ladder", *folder).out.splitlines()[1].split()[:2] == ["g/e", "ingest"]
     shown = forebay("sparkplug", "ladder", "g/e", *folder).out
@@ -98,11 +98,11 @@ def test_an_upgrade_is_written_and_seen_on_the_wire(forebay: Forebay, edge: Wire
     assert (code, err, device.written) == (0, "", 1)
     assert out.splitlines() == [
         "g/e: write 1 to its metric QoS",
-        "g/e: all 4 messages came at QoS 1 or 2",
+        "g/e: all 4 messages arrived at QoS 1 or 2",
         "g/e: to test retransmission, run: forebay sparkplug probe g/e",
     ]
     (row,) = json.loads(forebay("sparkplug", "ladder", "--data-dir", str(data_dir), "--json").out)
-    assert row["why"][0] == "data comes at QoS 1, but no message was seen to come again"
+    assert row["why"][0] == "data arrives at QoS 1, but no retransmission was observed"
     assert [advice["to"] for advice in row["advice"]].count("device") == 1, "only the probe is left to do"
 
 
@@ -113,8 +113,8 @@ def test_a_device_that_does_not_obey_stays_where_it_is(forebay: Forebay, edge: W
     )
     device.join(30)
     assert code == 1
-    assert out.splitlines()[1] == "g/e: 4 of 4 messages still came at QoS 0"
-    assert out.splitlines()[2].startswith("g/e: stays at ingest: data comes at QoS 0")
+    assert out.splitlines()[1] == "g/e: 4 of 4 messages still arrived at QoS 0"
+    assert out.splitlines()[2].startswith("g/e: stays at ingest: data arrives at QoS 0")
 
 
 def test_without_leave_nothing_is_written(forebay: Forebay, edge: Wire, data_dir: Path) -> None:

@@ -81,7 +81,7 @@ def test_nothing_happens_without_leave(forebay: Forebay, broker: Broker, data: t
         assert code == 1
         assert "plant/press: client press-1 from 127.0.0.1:" in err
         assert "will be disconnected several times" in err
-        assert out == "plant/press: unknown, confidence none\n  ended early: it was not allowed\n"
+        assert out == "plant/press: unknown, confidence none\n  ended early: declined by the user\n"
         press.ping()
     assert list(tmp_path.glob("*.toml")) == []
 
@@ -102,7 +102,7 @@ def test_a_device_that_stays_away_is_unknown_and_gets_no_profile(
         press.expect_closed()
     answer = json.loads(out)
     assert (code, answer["verdict"]) == (1, "unknown")
-    assert answer["findings"]["failed"] == "it did not come back within 1 s"
+    assert answer["findings"]["failed"] == "the node did not reconnect within 1 s"
     assert list(tmp_path.glob("*.toml")) == []
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
         press.ping()

@@ -11,8 +11,8 @@ from tests.harness import Broker, free_port
     ("arguments", "said"),
     [
         (["Out"], 'GROUP/NODE "Out": expected two ids with a / between them'),
-        (["Out/a/b"], "GROUP/NODE 'a/b' holds '/': expected text without + / #"),
-        (["Out/a", "--source", "p/+"], "--source '+' holds '+': expected text without + / #"),
+        (["Out/a/b"], "GROUP/NODE 'a/b' contains '/': expected text without + / #"),
+        (["Out/a", "--source", "p/+"], "--source '+' contains '+': expected text without + / #"),
         (["Out/a", "--primary-host", ""], "--primary-host is empty: expected text without + / #"),
         (["Out/a", "--expiry", "soon"], '--expiry "soon": expected'),
         (["Out/a", "--to-password-file", "x"], "--to-password-file: expected --to-user too"),

@@ -167,7 +167,7 @@ async def test_waiting_for_the_primary_host(broker: Broker) -> None:
 
 def test_bad_options(forebay: Forebay) -> None:
     done = forebay("sparkplug", "simulate", "--group", "a/b")
-    assert (done.code, done.err) == (2, "forebay: --group 'a/b' holds '/': expected text without + / #\n")
+    assert (done.code, done.err) == (2, "forebay: --group 'a/b' contains '/': expected text without + / #\n")
     assert forebay("sparkplug", "simulate", "--nodes", "0").code == 2
     done = forebay("sparkplug", "simulate", "--port", str(free_port()), "--retry", "0", "--json")
     assert done.code == 3
