@@ -64,6 +64,7 @@ from gateway.mqtt.reasons import (
     reason_name,
 )
 
+READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
 FLUSH_BYTES: Final = 4_194_304
 
 
@@ -332,8 +333,10 @@ class Router:
         return take_batch(self.core, now)
 
     def take_reads(self) -> list[tuple[int, list[int]]]:
-        reads = self.core.reads
-        self.core.reads = []
+        core = self.core
+        free = max(0, READS_MAX - (len(core.readings) - len(core.reads)))
+        reads = core.reads[:free]
+        core.reads = core.reads[free:]
         return reads
 
     def take_auth(self) -> list[Client]:

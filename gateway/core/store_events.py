@@ -24,7 +24,7 @@ from gateway.core.model.session import Client, Group, Session
 from gateway.core.outbound import retained_delivery, subscriber_acks
 from gateway.core.outbound.scheduler import pump, send_staged
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, pump_owner
-from gateway.core.pressure import read_errors, reclaim
+from gateway.core.pressure import memory_limit, read_errors, reclaim
 from gateway.core.session import lifecycle, subscribe
 
 
@@ -134,3 +134,4 @@ def arrived(core: Core, token: int, rows: list[ReadRow], now: i64) -> None:
     else:
         for ready in readahead.loaded(core, reading, rows, now):
             pump_owner(core, ready, now)
+            memory_limit.after_read(core, ready, now)

@@ -331,7 +331,7 @@ class Settings(CollectorSettings):
         limits.own_topics = state_topics(self.bridge_host_id)
         limits.collectors = [rule.client_id for rule in self.collector]
         if limits.waiting_bytes_max:  # a commit exists in several copies on its way to the disk
-            limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 8, 1 << 20))
+            limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 32, 1 << 20))
         return limits
 
     def reload(self) -> "Settings":

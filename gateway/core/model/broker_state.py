@@ -158,7 +158,7 @@ class RowCache:
     def add(self, id: int, part: Part, most: i64) -> None:
         self.found[id] = part
         self.bytes += part.size
-        while self.bytes > most:
+        while self.bytes > most and len(self.found) > 1:
             self.forget(next(iter(self.found)))
 
     def forget(self, id: int) -> None:

@@ -20,6 +20,7 @@ from gateway.mqtt.reasons import QUOTA_EXCEEDED
 
 DELIVERY_BYTES: Final = 400  # the objects around a message
 SPARED_BYTES: Final = 262_144  # a client that holds no more is never disconnected
+SILENT_MS: Final = 2000
 TIGHT_MS: Final = 10_000  # for so long after the pressure, buffers stay small
 
 
@@ -82,10 +83,17 @@ def audit(core: Core, now: i64) -> None:
             memory.progress[s] = s.settled
     for s in stalled:
         for b in s.backlogs():
-            if b.ram:
+            if b.ram or b.parts:
                 unload(core, b)
     memory.held = _held(core)
     _shed(core, stalled, most, now)
+
+
+def after_read(core: Core, b: Backlog, now: i64) -> None:
+    """Under pressure, a client that has not acknowledged lately keeps only what was sent to it."""
+    s = b.session
+    if s is not None and (core.memory.tight or core.quota.evicting) and s.lags() and now - s.rate_at > SILENT_MS:
+        unload(core, b)
 
 
 def _held(core: Core) -> i64:
@@ -104,7 +112,7 @@ def _held(core: Core) -> i64:
 
 
 def _window(b: Backlog) -> i64:
-    return b.ram_bytes + len(b.ram) * DELIVERY_BYTES + b.fetched_bytes
+    return b.ram_bytes + len(b.ram) * DELIVERY_BYTES + 2 * b.fetched_bytes  # rows are held packed and unpacked
 
 
 def _release_inflight(core: Core, s: Session) -> None:

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.core_rig import broker, connect, core_of
-from tests.pressure_rig import MIB, numbers, payload, send, status
+from tests.core_rig import backlog_of, broker, connect, core_of
+from tests.pressure_rig import MIB, numbers, offline, payload, send, status
 
 
 def inflight_bytes(b):
@@ -37,3 +37,14 @@ def test_clients_that_hold_the_same_message_are_not_disconnected():
     send(b, "t", [1], 500_000)
     b.advance(4000)
     assert [numbers(client) for client in clients] == [[1]] * 20
+
+
+def test_silent_clients_keep_no_rows_of_the_log_under_pressure():
+    b = broker(waiting_bytes_max=MIB, max_inflight=1)
+    names = [f"panel{n}" for n in range(10)]
+    for name in names:
+        offline(b, name, name)
+        send(b, name, range(30))
+    clients = [connect(b, name) for name in names]
+    assert sum(backlog_of(b, name).ram_bytes for name in names) < MIB
+    assert [numbers(client) for client in clients] == [list(range(30))] * 10
