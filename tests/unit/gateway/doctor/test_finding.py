@@ -53,7 +53,7 @@ def test_ranked_is_the_worst_first_and_each_once() -> None:
 def test_the_page_lists_every_code_with_its_severity() -> None:
     found: dict[str, set[str]] = {}
     for path in (ROOT / "gateway" / "doctor").glob("*.py"):
-        for code, severity in re.findall(r'\b(?:Finding|_kept)\(\s*"(\w+)",\s*(\w+)?', path.read_text()):
+        for code, severity in re.findall(r'\b(?:Finding|_queue_limit)\(\s*"(\w+)",\s*(\w+)?', path.read_text()):
             found.setdefault(code, set()).add(severity.lower() if severity in ("WARNING", "NOTE") else "error")
     page = (ROOT / "docs/reference/doctor.md").read_text()
     listed = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", page, re.MULTILINE))
