@@ -22,13 +22,13 @@ test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, b
 	$(INSTALLED) -m slow
 	$(INTERPRETED) -m 'both_builds and slow'
 
-image: $(if $(filter test faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi); TASK=test, faults, update-test: in QEMU; TASK=twice compares
+image: $(if $(filter test faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi); TASK=test, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
-soak: .venv/.dev .venv/.installed  ## ten minutes on a full store in 256 MiB, with faults; SOAK_S sets the seconds
+soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
 	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
 
-soak-uplinks: .venv/.dev .venv/.installed  ## five minutes of uplinks under load while links, brokers and the gateway fail at random
+soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks for five minutes while links, brokers and the gateway fail at random
 	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/test_uplink_chaos.py
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter
@@ -37,21 +37,21 @@ lint: .venv/.dev  ## ruff, mypy --strict, import-linter
 	.venv/bin/mypy
 	.venv/bin/lint-imports
 
-format: .venv/.dev  ## write the code in the one format
+format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev .venv/.installed  ## measure against an installed mosquitto; fails when a target is missed
+bench: .venv/.dev .venv/.installed  ## benchmark against an installed mosquitto; fails when a target is missed
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check
 
-drill: .venv/.dev .venv/.installed  ## ten hours without a collector, two kills and a dead link, by Sparkplug nodes
+drill: .venv/.dev .venv/.installed  ## simulate a ten-hour collector outage with Sparkplug nodes, two crashes and a link failure
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill
 
-docs: .venv/.dev .venv/.installed  ## write docs/reference/settings.md from the settings table, and pictures of the status page
+docs: .venv/.dev .venv/.installed  ## regenerate docs/reference/settings.md and the screenshots
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
 
-lock:  ## pin the dependencies anew (needs uv)
+lock:  ## update the pinned dependencies (needs uv)
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --group build pyproject.toml -o requirements/run.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --no-emit-package pip -c requirements/run.txt pyproject.toml -o requirements/deb.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --extra image --group build -c requirements/run.txt pyproject.toml -o requirements/builder.txt
@@ -59,7 +59,7 @@ lock:  ## pin the dependencies anew (needs uv)
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
 
-clean:  ## remove what the other targets made, but not ./var
+clean:  ## remove build output; keeps ./var
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache tests/system/node/node_modules
 
 .venv/.dev: requirements/dev.txt tools/setup

@@ -35,8 +35,7 @@ def backup(
 ) -> None:
     """Back up the database, settings, users and certificates to one file.
 
-    The gateway can keep running. The backup includes everything acknowledged before it started. It contains private
-    keys, so only its owner can read it.
+    The gateway can keep running. The backup contains private keys, so only its owner can read it.
     """
     if verify:
         manifest = check(file)

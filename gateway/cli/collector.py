@@ -69,7 +69,7 @@ def add(
     check(path, text)
     passwords = Passwords(settings.passwords)
     if name in passwords.names():
-        raise AuthError(f'{settings.passwords}: there is a user "{name}" already')
+        raise AuthError(f'{settings.passwords}: user "{name}" already exists')
     password = secrets.token_urlsafe(18)
     check_user(name, password.encode())
     _allow(settings, wanted)  # first: a user without rules could do more

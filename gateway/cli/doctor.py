@@ -84,7 +84,7 @@ def _print(report: dict[str, Any]) -> None:
         console.print(f"  why: {shown(finding['why'])}")
         console.print(f"  fix: {shown(finding['setting'])}")
         console.print(f"  on:  {finding['where']}, {shown(finding['machine'])}")
-    counts = ", ".join(f"{count} {severity}s" for severity, count in report["counts"].items())
+    counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report["counts"].items())
     console.print()
     console.print(f"For an outage of {span(report['outage_s'] * 1000)}: {counts}.")
 

@@ -43,8 +43,8 @@ def watch_sessions(
 def _table(rows: list[dict[str, Any]]) -> Table:
     table = Table(box=None, pad_edge=False)
     table.add_column("client id", overflow="fold")
-    for heading in ("state", "queued", "bytes", "oldest", "in flight", "empty in", "dropped", "ends"):
-        table.add_column(heading, justify="left" if heading in ("state", "ends") else "right")
+    for heading in ("state", "queued", "bytes", "oldest", "in flight", "empty in", "dropped", "expires"):
+        table.add_column(heading, justify="left" if heading in ("state", "expires") else "right")
     for row in sorted(rows, key=lambda row: (-int(row["queue_messages"]), str(row["client_id"]))):
         table.add_row(
             shown(row["client_id"]),
@@ -78,7 +78,7 @@ def show(
         table.add_row("user", shown(row["user"]))
     if row.get("path"):
         table.add_row("client type", row["path"])
-    table.add_row("ends", _end(row))
+    table.add_row("expires", _end(row))
     table.add_row(
         "queued", f"{row['queue_messages']} messages, {size(row['queue_bytes'])}, oldest {span(row['oldest_ms'])}"
     )

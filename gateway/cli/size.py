@@ -153,7 +153,7 @@ def _lines(load: Load, board: Board, sized: Sized) -> list[tuple[str, str]]:
         return f"{shown_size(round(year))} a year, lasts {board.endurance_bytes / year:.3g} years"
 
     return [
-        ("load", f"{load.rate:.4g} messages/s of {load.payload:.0f} bytes for {load.collectors} collectors"),
+        ("load", f"{load.rate:.4g} messages/s of {load.payload:.0f} bytes for {load.collectors} collector(s)"),
         ("outage", f"{span(load.outage_s * 1000)}: {sized.messages} messages"),
         ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),

@@ -72,6 +72,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         *(_engine(answer["engine"]) if answer["engine"]["name"] != "sqlite" else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
         ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
+        ("counters", ""),
         *((f"  {name}", str(value)) for name, value in sorted(answer["counters"].items()) if value),
     ]
 

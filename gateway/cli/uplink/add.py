@@ -83,9 +83,9 @@ def _apply(config: Path, data_dir: str | None, name: str) -> str:
         ask(path, {"cmd": "reload"})
         rows = ask(path, {"cmd": "uplinks"})
     except NoBrokerError:
-        return "used from the next start"
+        return "applies at the next start"
     except RefusedError as error:
         return f"but the running broker could not apply it: {error}"
     if any(row["name"] == name for row in rows):
-        return "in use"
+        return "applied"
     return "but the running broker reads other settings"

@@ -88,7 +88,7 @@ def test_a_name_that_is_taken(forebay: Forebay, tmp_path: Path, file: Path) -> N
     Passwords(tmp_path / "data" / "passwd").add("h", b"x")
     result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
     assert result.code == 1
-    assert 'there is a user "h" already' in result.err
+    assert 'user "h" already exists' in result.err
     assert file.read_text() == START
 
 

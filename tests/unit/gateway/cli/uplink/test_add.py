@@ -20,7 +20,7 @@ def test_it_is_appended_to_what_is_there(forebay: Forebay, tmp_path: Path) -> No
         *("--out", "line/#", "--out", "alarm/+", "--in", "command/#", "--remote-prefix", "site1/", "--qos", "2"),
         *("--set", "user=gw", "--set", "password=geheim", "--set", "keep_alive=20s", "--set", "alpn=mqtt"),
     )
-    assert (code, out, err) == (0, f"plant: added to {path}, used from the next start\n", "")
+    assert (code, out, err) == (0, f"plant: added to {path}, applies at the next start\n", "")
     settings = load(Sources(path), {})
     (row,) = settings.uplink
     assert settings.mqtt_max_inflight == 7
@@ -87,7 +87,7 @@ def test_a_running_gateway_takes_it_over(forebay: Forebay, tmp_path: Path) -> No
         code, out, _ = forebay(
             "uplink", "add", "far", f"mqtt://127.0.0.1:{far.port}", "--out", "#", "-c", str(path), *data
         )
-        assert (code, out) == (0, f"far: added to {path}, in use\n")
+        assert (code, out) == (0, f"far: added to {path}, applied\n")
 
         def forwards() -> bool:
             return [row["state"] for row in json.loads(forebay("uplink", "list", "--json", *data).out)] == [
