@@ -17,6 +17,7 @@ from gateway.core.inbound.publisher_acks import pong, release_acks
 from gateway.core.log import priority_queues
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
+from gateway.core.model.probe_capture import Watch
 from gateway.core.model.read_gate import OUTPUT_UNREAD
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
@@ -58,6 +59,7 @@ from gateway.mqtt.packets import (
 )
 from gateway.mqtt.reasons import (
     ADMINISTRATIVE_ACTION,
+    BANNED,
     PROTOCOL_ERROR,
     SERVER_SHUTTING_DOWN,
     UNSUPPORTED_PROTOCOL_VERSION,
@@ -187,6 +189,22 @@ class Router:
 
     def on_authenticated(self, c: Client, ok: bool, now: int) -> None:
         lifecycle.on_authenticated(self.core, c, ok, now)
+
+    def disconnect(self, c: Client, reason: int, now: int, why: str = "") -> None:
+        """Close a connection; one that is not admitted yet gets the reason in a CONNACK."""
+        if c.session is None:
+            lifecycle.turn_away(self.core, c, reason, why)
+        else:
+            lifecycle.disconnect(self.core, c, reason, now, why)
+
+    def on_banned(self, client_id: str, alarm: str, now: int) -> None:
+        self.core.alarms.append(alarm)
+        s = self.core.sessions.get(client_id)
+        if s is not None and s.client is not None:
+            lifecycle.disconnect(self.core, s.client, BANNED, now)
+
+    def schedule_send(self, c: Client) -> None:
+        self.core.touch(c)
 
     def on_closed(self, c: Client, now: int) -> None:
         core = self.core
@@ -396,6 +414,18 @@ class Router:
         return log
 
     # status and administration
+
+    def clients(self) -> list[Client]:
+        return list(self.core.clients)
+
+    def watch(self, w: Watch, now: int) -> None:
+        probe.watch(self.core, w, now)
+
+    def unwatch(self, w: Watch) -> None:
+        probe.unwatch(self.core, w)
+
+    def release_withheld(self, c: Client) -> None:
+        probe.release(self.core, c)
 
     def status(self, now: int) -> dict[str, object]:
         return report.status(self.core, now)

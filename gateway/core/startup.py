@@ -9,16 +9,24 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
 from gateway.core.inbound.delayed import load_delayed
-from gateway.core.log import gaps, priority_queues
-from gateway.core.log.durable_queue import all_backlogs, by_sid, delivery
+from gateway.core.log import gaps, priority_queues, replay
+from gateway.core.log.durable_queue import (
+    add_pending,
+    all_backlogs,
+    await_reload,
+    by_sid,
+    delivery,
+    open_restored,
+    restore_cursor,
+    restore_released,
+)
 from gateway.core.log.priority_queues import enable, find, restored
 from gateway.core.log.readahead import target_of
-from gateway.core.log.replay import resume
 from gateway.core.log.segments import RECORD_BYTES, absorb, can_merge, part_of, retire
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
-from gateway.core.model.inflight import RELEASED, SENT
+from gateway.core.model.inflight import SENT
 from gateway.core.model.log_row import Part
-from gateway.core.model.message import Message, Segment
+from gateway.core.model.message import Segment
 from gateway.core.model.record_format import (
     Corrupt,
     Reader,
@@ -29,8 +37,7 @@ from gateway.core.model.record_format import (
     unpack_will,
     will_publisher,
 )
-from gateway.core.model.replay_filter import History
-from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Gap, Session
+from gateway.core.model.session import LANE, ZERO, Backlog, Gap, Session
 from gateway.core.outbound import retained_delivery
 from gateway.core.outbound.client_policy import apply_all, rights_of
 from gateway.core.pressure import full_store
@@ -68,7 +75,6 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
 def load_sessions(core: Core, snapshot: Snapshot) -> None:
     for sid, client_id, kind, expiry_s, deadline in snapshot.sessions:
         core.next_sid = max(core.next_sid, sid + 1)
-        b = Backlog(sid, 0)
         if kind == 1:
             try:
                 _, plain = split_share(client_id)
@@ -76,15 +82,12 @@ def load_sessions(core: Core, snapshot: Snapshot) -> None:
                 core.alarms.append(f"stored group {client_id!r} is not a shared subscription: skipped")
                 continue
             g = new_group(core, sid, client_id, plain)
-            g.backlog = b
-            b.group = g
-            b.ordered = False
+            g.backlog = Backlog(sid, 0, group=g)
         else:
             s = Session(sid, client_id)
             core.sessions[client_id] = s
             core.by_sid[sid] = s
-            s.backlog = b
-            b.session = s
+            s.backlog = Backlog(sid, 0, s)
             enable(core, s)
             s.expiry_s = expiry_s
             s.deadline = deadline
@@ -104,8 +107,7 @@ def load_states(core: Core, snapshot: Snapshot) -> None:
         except Corrupt:
             core.alarms.append(f"stored state of session {sid} is damaged: its messages in the log will be redelivered")
             continue
-        b.cursor = state.cursor
-        b.ahead = set(state.ahead)
+        restore_cursor(b, state.cursor, state.ahead)
         core.log.skip_to(max([state.cursor, *state.ahead]) + 1)
         s = b.session
         if s is not None and s.backlog is b:
@@ -120,10 +122,7 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
     b = s.backlog
     if b is not None and state.history >= 0:
         filters = [Subscription.from_row(s.sid, filter, options, id) for filter, options, id in state.filters]
-        b.history = History(state.history, filters)
-        b.history.rights = s.rights
-        if state.history:
-            core.apps.histories[b] = True
+        replay.prepare(core, b, state.history, filters, s.rights)
     for packet_id in state.awaiting:
         s.awaiting[packet_id] = 0
     for packet_id, owner, seq in state.sent:
@@ -131,14 +130,6 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
         core.log.skip_to(seq + 1)
     for packet_id in state.released:
         restore_released(s, packet_id)
-
-
-def restore_released(s: Session, packet_id: int) -> None:
-    """Schedule a PUBREL. Without it the client would take the next message with this id for a duplicate."""
-    d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
-    d.state = RELEASED
-    d.packet_id = packet_id
-    s.inflight.add(d)
 
 
 def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
@@ -159,8 +150,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
         if g is None:
             g = new_group(core, core.next_sid, filter, plain)
             core.next_sid += 1
-            g.backlog = Backlog(g.sid, 0)
-            g.backlog.group = g
+            g.backlog = Backlog(g.sid, 0, group=g)
             core.commit.sessions[g.sid] = (g.sid, filter, 1, 0, 0)
         g.members.append(s)
         g.options[sid] = sub
@@ -243,13 +233,6 @@ def add_segment(core: Core, part: Segment) -> Segment:
     return part
 
 
-def add_pending(b: Backlog, segment: Segment, messages: int, size: int) -> None:
-    b.count += messages
-    b.bytes += size
-    b.owed[segment.id] = b.owed.get(segment.id, 0) + messages
-    segment.pending += messages
-
-
 def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
     for topic, data in snapshot.retained:
         try:
@@ -313,17 +296,14 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         if packet_id > 0 and packet_id not in owner_session.inflight.by_id:  # QoS 2 whose record is lost
             restore_released(owner_session, packet_id)
     for b in all_backlogs(core):
-        b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
-        b.loaded = b.cursor
-        b.read_to = 0  # a will may have moved it
-        b.live = b.count == len(b.held)
+        open_restored(b)
     for s in core.by_sid.values():
         own = s.backlogs()
         elsewhere = [d for d in s.inflight.by_id.values() if d.backlog not in own]  # released, or of a group
         s.matched = (
             sum([b.count + b.unreadable() for b in own]) + len(elsewhere) + sum(priority_queues.drops(core, s).values())
         )
-    resume(core, now)
+    replay.resume(core, now)
     for segment in [one for one in core.log.segments.values() if one.pending == 0]:
         retire(core, segment, now)
     core.partial_rows = {}
@@ -347,7 +327,7 @@ def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -
             add_pending(b, segment, 1, m.size)
     missing: int = min(total - len(own), segment.last - int(b.cursor))  # at most: some may have been settled
     if part.unreadable:
-        b.loaded = b.cursor
+        replay.rewind_to_cursor(b)
         gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
     elif part.damaged and missing > 0:
         core.ledger.drop(b.sid, DAMAGED, missing)
@@ -376,6 +356,6 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
         d.packet_id = abs(packet_id)
         s.inflight.add(d)
         if b.session is s:
-            b.restored[seq] = d
+            await_reload(b, d)
         else:
             b.held.add(d)

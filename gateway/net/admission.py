@@ -10,7 +10,6 @@ from typing import Final, final
 
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.model.session import Client
-from gateway.core.session.lifecycle import disconnect, turn_away
 from gateway.mqtt.packets import Connect
 from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZED
 from gateway.net.connection import Connection, Turn
@@ -172,7 +171,7 @@ class Admission:
         return made.digest()
 
     def _refuse(self, client: Client, reason: int, why: str) -> None:
-        turn_away(self._turn.router.core, client, reason, why)
+        self._turn.router.disconnect(client, reason, self._turn.now(), why)
         self._turn.touch()
 
     def _answer(self, client: Client, ok: bool) -> None:
@@ -187,22 +186,19 @@ class Admission:
 
         Only authenticated connections count; otherwise anyone could get another client banned.
         """
-        connect, now, core = client.connect, self._turn.now(), self._turn.router.core
+        connect, now = client.connect, self._turn.now()
         assert connect is not None
         name = connect.client_id
         ban = flapping.came(name, client.peer, now) if name else None
         if ban is None:
             return False
         count, window_ms, ban_ms = flapping.rule
-        core.alarms.append(
+        alarm = (
             f"{name} has connected more than {count} times within {window_ms / 1000:g} s, the last time from "
             f"{' and '.join(ban.addresses)}: banned for {ban_ms / 1000:g} s (forebay user unban --client-id {name})"
         )
-        session = core.sessions.get(name)
-        if session is not None and session.client is not None:
-            disconnect(core, session.client, BANNED, now)
-        turn_away(core, client, BANNED, "it reconnects too often")
-        self._turn.touch()
+        self._turn.router.on_banned(name, alarm, now)
+        self._refuse(client, BANNED, "it reconnects too often")
         return True
 
 

@@ -186,7 +186,7 @@ class Connection:
 
     def resume_writing(self) -> None:
         if self._unwritten and self._client is not None:
-            self.turn.router.core.touch(self._client)
+            self.turn.router.schedule_send(self._client)
         self._report_unsent()
         self.turn.touch()
 

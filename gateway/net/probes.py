@@ -9,7 +9,7 @@ import base64
 from typing import Any, Final, final
 
 from gateway.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, Seen, Watch
-from gateway.core.session import probe as probing
+from gateway.core.session.probe import withhold
 from gateway.mqtt.packets import Connect
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol
@@ -73,9 +73,9 @@ class Probe:
         connection = client.link
         assert isinstance(connection, Connection)
         if action == "withhold":
-            probing.withhold(client)
+            withhold(client)
         elif action == "release":
-            probing.release(self._turn.router.core, client)
+            self._turn.router.release_withheld(client)
         elif action == "cut":
             connection.abort()
         else:
@@ -92,7 +92,7 @@ class Probe:
         self._dead.clear()
 
     def undo(self) -> None:
-        probing.unwatch(self._turn.router.core, self.watch)
+        self._turn.router.unwatch(self.watch)
         self._revive()
         self._turn.touch()
 
@@ -136,14 +136,13 @@ class Probes:
             raise CommandError("probe needs a node: expected GROUP/NODE and an optional client_id")
         group, _, edge = node.partition("/")
         will = f"spBv1.0/{group}/NDEATH/{edge}".encode()
-        core = self._turn.router.core
         watch = Watch(client_id, will)
-        if peer in self._probes or any(_same(watch, other) for other in core.watches):
+        if peer in self._probes or any(_same(watch, other.watch) for other in self._probes.values()):
             raise CommandError(f"{node} is already being probed")
-        probing.watch(core, watch, self._turn.now())
+        self._turn.router.watch(watch, self._turn.now())
         client = watch.client
         if client is None or client.session is None:
-            probing.unwatch(core, watch)
+            self._turn.router.unwatch(watch)
             raise CommandError(f"{node}: no client with the id or with a will on {will.decode()} is connected")
         self._probes[peer] = Probe(self._turn, watch)
         peer.at_end = lambda: self._end(peer)

@@ -7,7 +7,6 @@ from gateway.auth.passwords import Passwords
 from gateway.auth.policy import HEALTH_ID, Access
 from gateway.core.base.identity import PASSWORD, Users
 from gateway.core.base.limits import GATEWAY_ID, Limits
-from gateway.core.session.lifecycle import disconnect, turn_away
 from gateway.mqtt.reasons import BANNED, NOT_AUTHORIZED
 from gateway.net.admission import Admission
 from gateway.net.connection import Turn
@@ -108,24 +107,21 @@ class AccessControl:
         self._admission.verify = self._passwords.verify if settings.passwords.exists() else None
         for line in self._passwords.damage + self._access.damage:
             self._log.warning(line)
-        core = self._turn.router.core
-        for client in list(core.clients):
+        router = self._turn.router
+        for client in router.clients():
             session, connect = client.session, client.connect
             if connect is not None and not client.closing:
                 client_id = connect.client_id if session is None else session.client_id
                 if self._is_banned(host_of(client.peer), client_id, connect.username or ""):
                     self._log.info(f"{client_id} at {client.peer} is banned: closed")
-                    if session is None:  # its password is being checked
-                        turn_away(core, client, BANNED)
-                    else:
-                        disconnect(core, client, BANNED, self._turn.now())
+                    router.disconnect(client, BANNED, self._turn.now())
                 elif (
                     session is not None
                     and client.remote is None
                     and client.proof == PASSWORD
                     and self._admission.verify is None
                 ):
-                    disconnect(core, client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")
+                    router.disconnect(client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")
         self._turn.touch()
 
     def bans(self, now: int) -> dict[str, Any]:

@@ -98,10 +98,7 @@ class Rights:
                 return False
         if shared and overlaps_denial(self.unreadable, filter):
             return False
-        for allowed in self.readable:
-            if covers(allowed, asked) or covers(allowed, filter):
-                return True
-        return False
+        return any(covers(allowed, asked) or covers(allowed, filter) for allowed in self.readable)
 
     def may_read_all(self, filter: str) -> bool:
         """Tell whether every topic of the filter is readable. Cached, since shared groups ask for each message."""
@@ -229,10 +226,7 @@ def overlaps_denial(denials: list[str], filter: str) -> bool:
 
 
 def _any_matches(filters: list[str], topic: str) -> bool:
-    for filter in filters:
-        if filter_matches(filter, topic):
-            return True
-    return False
+    return any(filter_matches(filter, topic) for filter in filters)
 
 
 def covers(outer: str, inner: str) -> bool:

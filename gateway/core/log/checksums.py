@@ -18,6 +18,7 @@ from gateway.core.model.record_format import (
     field,
     number,
     pack_segment_targets,
+    put_number,
     read_message,
 )
 
@@ -31,13 +32,6 @@ def checksum(data: bytes, start: i64, end: i64, seq: i64) -> i64:
         crc = crc32(data[start:stop], crc)
         start = stop
     return crc
-
-
-def put_number(out: bytearray, value: i64) -> None:
-    while value >= 128:
-        out.append((value & 127) | 128)
-        value >>= 7
-    out.append(value)
 
 
 def put_crc(out: bytearray, crc: int) -> None:

@@ -65,7 +65,7 @@ def expire(core: Core, now: i64) -> None:
     longer: list[Message] = []
     while deferred and (deferred.head().missing == 0 or deferred.head().until <= now):
         m = core.log.pop_deferred()
-        if m.missing and core.engine.client is not None and only_engine(core, m):
+        if m.missing and only_engine(core, m):
             longer.append(m)
             continue
         if m.missing == 0:
@@ -86,10 +86,7 @@ def expire(core: Core, now: i64) -> None:
 
 def only_engine(core: Core, m: Message) -> bool:
     """Tell whether only the engine has yet to acknowledge; while it is up, the write stays deferred."""
-    for t in pending_targets(m):
-        if t.owner is not core.engine.writer:
-            return False
-    return True
+    return core.engine.client is not None and all(t.owner is core.engine.writer for t in pending_targets(m))
 
 
 def commit_all(core: Core) -> None:

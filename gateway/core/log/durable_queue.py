@@ -2,27 +2,30 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DAMAGED, DISK
+from gateway.core.base.counters import DAMAGED, DISK, QUEUE_FULL
 from gateway.core.log import gaps
 from gateway.core.log.group_commit import prune_ahead, skip_write
 from gateway.core.log.segments import retire as settle_segment
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASED, SENT
+from gateway.core.model.inflight import RELEASED, SENT, WAITING
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.session import AHEAD_MAX, LANE, Backlog, Delivery, Session, Target
+
+
+def placeholder(engine_reader: Session | None) -> Backlog:
+    """Make a queue outside the log, for deliveries from an engine or, with None, for evicted ones."""
+    b = Backlog(0 if engine_reader is None else engine_reader.sid, 0, engine_reader)
+    b.ended = True
+    b.external = engine_reader is not None
+    return b
 
 
 def online(b: Backlog) -> bool:
     s = b.session
     if s is not None:
         return s.client is not None
-    g = b.group
-    if g is not None:
-        for member in g.members:
-            if member.client is not None:
-                return True
-    return False
+    return b.group is not None and any(member.client is not None for member in b.group.members)
 
 
 def delivery(core: Core, m: Message, qos: i64, rap: bool, ids: list[int] | None, b: Backlog | None) -> Delivery:
@@ -50,6 +53,61 @@ def add(core: Core, b: Backlog, m: Message, t: Target) -> None:
         b.live = False
         b.loaded = m.seq - 1
         b.read_to = core.log.next_segment - 1
+
+
+def add_direct(b: Backlog, m: Message) -> None:
+    """Count a new message that bypasses the RAM window."""
+    b.count += 1
+    b.bytes += m.size
+    if b.live:
+        b.loaded = m.seq
+
+
+def drop_newest(core: Core, b: Backlog, m: Message, now: i64) -> None:
+    """Drop a new message for a full queue; it stays in the log for other queues."""
+    add_direct(b, m)
+    core.ledger.drop(b.sid, QUEUE_FULL, 1)
+    m.dropped = True
+    settle_offset(core, b, m, False, now)
+
+
+def add_pending(b: Backlog, segment: Segment, messages: int, size: int) -> None:
+    b.count += messages
+    b.bytes += size
+    b.owed[segment.id] = b.owed.get(segment.id, 0) + messages
+    segment.pending += messages
+
+
+def restore_cursor(b: Backlog, cursor: int, ahead: list[int]) -> None:
+    b.cursor = cursor
+    b.ahead = set(ahead)
+
+
+def open_restored(b: Backlog) -> None:
+    b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
+    b.loaded = b.cursor
+    b.read_to = 0  # a will may have moved it
+    b.live = b.count == len(b.held)
+    b.ordered = b.group is None
+
+
+def await_reload(b: Backlog, d: Delivery) -> None:
+    """Keep a sent delivery aside until its message is read from the log again."""
+    b.restored[d.message.seq] = d
+
+
+def forget_id(d: Delivery) -> None:
+    """Turn a restored, not yet retransmitted delivery into an ordinary queued one."""
+    b = d.backlog
+    assert b is not None
+    b.restored.pop(d.message.seq, None)
+    d.packet_id = 0
+    d.state = WAITING
+
+
+def skip(b: Backlog, seq: int) -> None:
+    if seq > b.cursor:
+        b.ahead.add(seq)
 
 
 def push(b: Backlog, d: Delivery) -> None:
@@ -98,8 +156,7 @@ def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
             b.ordered = True
     elif d.packet_id:  # acknowledged before its retransmission
         d.state = RELEASED
-        seq: int = m.seq
-        b.restored.pop(seq, None)
+        b.restored.pop(m.seq, None)
     settle_offset(core, b, m, in_order and not (b.ram and b.ram.head().message.seq < m.seq), now)
 
 
@@ -123,8 +180,7 @@ def settle_offset(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) 
         skip_write(core, m, b.sid)
         return
     if not in_order:
-        seq: int = m.seq
-        b.ahead.add(seq)
+        b.ahead.add(m.seq)
     if len(b.ahead) > b.ahead_max:
         prune_ahead(core, b)
         b.ahead_max = max(AHEAD_MAX, 2 * len(b.ahead))
@@ -179,7 +235,7 @@ def unload(core: Core, b: Backlog) -> None:
         b.read_to = segment.id - 1 if segment is not None else core.log.next_segment - 1
         for d in b.ram:
             if d.packet_id and d.state == SENT:
-                b.restored[d.message.seq] = d
+                await_reload(b, d)
         b.ram.clear()
         b.ram_bytes = 0
     b.live = False
@@ -191,17 +247,21 @@ def in_ram(b: Backlog, segment: Segment) -> int:
     return len([d for d in [*b.held, *waiting] if d.message.segment is segment])
 
 
+def restore_released(s: Session, packet_id: int) -> None:
+    """Schedule a PUBREL. Without it the client would take the next message with this id for a duplicate."""
+    d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
+    d.state = RELEASED
+    d.packet_id = packet_id
+    s.inflight.add(d)
+
+
 def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
     """Stop retransmitting a delivery that holds no window slot. QoS 2 still gets its PUBREL, which frees the id."""
-    packet_id: int = d.packet_id
     if d.qos == 2 and d.state == SENT:
-        rest = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
-        rest.state = RELEASED
-        rest.packet_id = packet_id
-        s.inflight.add(rest)
+        restore_released(s, d.packet_id)
         s.matched += 1  # its PUBCOMP will count as an acknowledgement
         if s.client is not None and s.client.connected:
-            s.inflight.schedule_resend(packet_id)
+            s.inflight.schedule_resend(d.packet_id)
     else:
         s.inflight.remove(d)
     core.dirty_session(s)
@@ -320,3 +380,15 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     b.bytes = 0
     b.reading = 0
     return n
+
+
+def reopen(core: Core, b: Backlog) -> None:
+    """Reopen the queue, empty, at the end of the log."""
+    b.ended = False
+    b.history = None
+    b.ahead = set()
+    b.loaded = core.log.next_seq - 1
+    b.read_to = core.log.next_segment - 1
+    b.live = True
+    b.ordered = True
+    b.ram_bytes = 0

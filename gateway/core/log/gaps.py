@@ -39,6 +39,14 @@ def remove_row(core: Core, b: Backlog, id: int, now: i64) -> None:
         del core.read_errors.gapped[b]
 
 
+def rotate(b: Backlog) -> Gap:
+    """Move the first gap to the end and return it."""
+    gap = next(iter(b.gaps.values()))
+    for id in gap.rows:
+        b.gaps[id] = b.gaps.pop(id)
+    return gap
+
+
 def drop_all(core: Core, b: Backlog, reason: str, now: i64) -> int:
     """Drop and count the messages in this queue's gaps; return their number."""
     if not b.gaps:

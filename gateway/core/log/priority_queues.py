@@ -80,9 +80,7 @@ def backlog_for(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
 
 
 def make(s: Session, r: PriorityQueue, zero: bool, cursor: i64) -> Backlog:
-    at: int = cursor
-    b = Backlog(s.sid + LANE * (r.priority + (ZERO if zero else 0)), at)
-    b.session = s
+    b = Backlog(s.sid + LANE * (r.priority + (ZERO if zero else 0)), cursor, s)
     if zero:
         r.zero = b
     else:

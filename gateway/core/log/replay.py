@@ -8,9 +8,11 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.acl import Rights
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import Subscription
 from gateway.core.log.deferred_write import commit_all
+from gateway.core.log.durable_queue import add_pending
 from gateway.core.log.readahead import READ_BYTES, has_unreadable, request, retry_later, rows_by_segment, target_of
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import HISTORY, Core, Reading
@@ -20,6 +22,14 @@ from gateway.core.model.replay_filter import History
 from gateway.core.model.session import Backlog, Session
 
 COUNT: Final = "count"  # the reason of such a read
+
+
+def prepare(core: Core, b: Backlog, end: int, filters: list[Subscription], rights: Rights | None) -> None:
+    """Give the queue a replay up to offset ``end``; with 0 it waits for begin()."""
+    b.history = History(end, filters)
+    b.history.rights = rights
+    if end:
+        core.apps.histories[b] = True
 
 
 def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> None:
@@ -120,17 +130,9 @@ def count_part(core: Core, b: Backlog, h: History, id: int, part: Part) -> None:
         if m.seq <= b.cursor or m.seq in b.ahead or m.seq in b.restored or target_of(e.targets, b.sid) is not None:
             continue
         if id not in b.gaps and h.target(m, b.sid) is not None:
-            add_pending(b, part.segment, m.size)
+            add_pending(b, part.segment, 1, m.size)
+            if b.session is not None:
+                b.session.matched += 1
     if part.damaged:
         part.segment.damaged = True
         core.alarms.append(f"segment {id} of the log is damaged: it cannot be replayed in full")
-
-
-def add_pending(b: Backlog, segment: Segment, size: i64) -> None:
-    b.owed[segment.id] = b.owed.get(segment.id, 0) + 1
-    segment.pending += 1
-    b.count += 1
-    b.bytes += size
-    s = b.session
-    if s is not None:
-        s.matched += 1

@@ -109,13 +109,9 @@ def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[i
 def can_postpone(open: Commit) -> bool:
     """Tell whether the commit has data that can be postponed."""
     for kept in (open.retained, open.bridge):
-        for data in kept.values():
-            if data is not None:
-                return True
-    for row in open.delayed.values():
-        if row is not None:
+        if any(data is not None for data in kept.values()):
             return True
-    return bool(open.messages or open.acks)
+    return any(row is not None for row in open.delayed.values()) or bool(open.messages or open.acks)
 
 
 def undo_segment(core: Core, open: Commit) -> None:

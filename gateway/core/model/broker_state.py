@@ -105,10 +105,7 @@ class Commit:
         """Tell whether no message or pending response depends on this commit."""
         if self.segment is not None or self.waiters or self.wills or self.delayed or self.sessions or self.gone:
             return False
-        for a in self.acks:
-            if not a.done:
-                return False
-        return True
+        return all(a.done for a in self.acks)
 
 
 @final

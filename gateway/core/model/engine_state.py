@@ -59,10 +59,7 @@ class EngineState:
 
     def captures(self, topic: str) -> bool:
         """Whether APPLICATIONs get this topic from the engine."""
-        for filter in self.capture:
-            if matches(filter, topic):
-                return True
-        return False
+        return any(matches(filter, topic) for filter in self.capture)
 
     def tell(self, kind: str, client_id: str, filters: list[str], fresh: bool = False) -> None:
         """Queue an event; consecutive FILTERS events of one client are coalesced."""

@@ -133,10 +133,7 @@ class QueueInflight:
     def has(self, seq: i64) -> bool:
         if seq > self.highest:
             return False
-        for d in self._items:
-            if d.held and d.message.seq == seq:
-                return True
-        return False
+        return any(d.held and d.message.seq == seq for d in self._items)
 
     def seqs(self) -> set[int]:
         found: set[int] = set()

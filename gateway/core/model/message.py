@@ -106,6 +106,10 @@ class Message(PendingAck):
             self._middle = publish_properties(self.forwarded(), -1, 0, None)
         return self._middle
 
+    def expiry_s(self, now: i64) -> int:
+        """Return the Message Expiry Interval less the time waited [MQTT-3.3.2-6], or -1."""
+        return max(0, (self.deadline - now + 999) // 1000) if self.deadline else -1
+
     def forwarded(self) -> bytes:
         """Return the publisher's properties and the ingest properties."""
         if self.received:

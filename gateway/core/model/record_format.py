@@ -83,15 +83,19 @@ def u64(value: i64) -> bytes:
     return number.to_bytes(8, "big")
 
 
+def put_number(out: bytearray, value: i64) -> None:
+    while value >= 128:
+        out.append((value & 127) | 128)
+        value >>= 7
+    out.append(value)
+
+
 def number(value: i64) -> bytes:
     """Like varint, without its four-byte limit."""
     if value < 128:
         return bytes((value,))
     out = bytearray()
-    while value >= 128:
-        out.append((value & 127) | 128)
-        value >>= 7
-    out.append(value)
+    put_number(out, value)
     return bytes(out)
 
 

@@ -150,7 +150,7 @@ class Backlog:
     window reaches the end of the log and new messages join it directly.
     """
 
-    def __init__(self, sid: int, cursor: int) -> None:
+    def __init__(self, sid: int, cursor: int, session: "Session | None" = None, group: "Group | None" = None) -> None:
         self.sid = sid
         self.cursor: i64 = cursor
         self.loaded: i64 = cursor
@@ -178,8 +178,8 @@ class Backlog:
         self.bytes: i64 = 0
         self.dirty: bool = False
         self.external: bool = False  # a placeholder for deliveries from an engine
-        self.session: Session | None = None
-        self.group: Group | None = None
+        self.session = session
+        self.group = group
 
     def at_end(self) -> bool:
         """Return ``live`` through a call, so that mypy does not narrow it across a refill."""

@@ -6,9 +6,9 @@ from gateway.core.base.limits import UNSET, ClientRule, Limits
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.log import replay
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
-from gateway.core.model.replay_filter import History
 from gateway.core.model.session import Session
 
 
@@ -118,4 +118,4 @@ def prepare_replay(core: Core, s: Session) -> None:
     if rule is None or b is None:
         return
     if core.limits.app_start if rule.earliest == UNSET else rule.earliest:
-        b.history = History(0, [])
+        replay.prepare(core, b, 0, [], None)

@@ -4,13 +4,13 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import CONGESTED, QOS0_OFFLINE, QUEUE_FULL, TOO_LARGE
+from gateway.core.base.counters import CONGESTED, QOS0_OFFLINE, QUEUE_FULL
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import DROP_NEWEST, PUSH_BACK
 from gateway.core.log.priority_queues import queue_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Delivery, Session
-from gateway.core.outbound.send import drop, start, write
+from gateway.core.outbound.send import drop, send_qos0, start
 
 SHARE_BYTES: Final = 65_536  # every queue may use this much, even above the broker-wide limit
 
@@ -25,10 +25,8 @@ def deliver0(core: Core, s: Session, d: Delivery, now: i64) -> None:
             enqueue(core, s, d, now)
         else:
             drop(core, s, d, CONGESTED, now)
-    elif write(core, c, d, False, now):
-        s.settled += 1
     else:
-        drop(core, s, d, TOO_LARGE, now)
+        send_qos0(core, s, c, d, now)
 
 
 def offer(core: Core, s: Session, d: Delivery, now: i64) -> None:

@@ -4,14 +4,14 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.fifo import Fifo
-from gateway.core.log.durable_queue import pop, settle
+from gateway.core.log.durable_queue import pop, put_back
 from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_round
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, PriorityQueue, Session
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
-from gateway.core.outbound.send import drop, retransmit_restored, start, write
+from gateway.core.outbound.send import drop, retransmit_restored, send_qos0, start, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
 
@@ -114,10 +114,8 @@ def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -
     d = s.queue.pop(core, queue0)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
-    elif write(core, c, d, False, now):
-        s.settled += 1
     else:
-        drop(core, s, d, TOO_LARGE, now)
+        send_qos0(core, s, c, d, now)
 
 
 def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i64) -> bool:
@@ -209,16 +207,11 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
         pop(b)
         if s.drain_limit is not None:
             s.drain_limit.spend(d.message.size)
-        if write(core, c, d, False, now):
-            s.settled += 1
-            settle(core, b, d, now)
-        else:
-            drop(core, s, d, TOO_LARGE, now)
+        send_qos0(core, s, c, d, now)
     else:
         pop(b)
         if not start(core, s, c, d, now):
-            b.ram.appendleft(d)
-            b.ram_bytes += d.message.size
+            put_back(b, d)
             return False
         if s.drain_limit is not None:
             s.drain_limit.spend(d.message.size)

@@ -4,17 +4,16 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import LOOP, TOO_LARGE
+from gateway.core.base.counters import TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop
-from gateway.core.log.durable_queue import push, settle
+from gateway.core.log.durable_queue import add_direct, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
 from gateway.core.model.broker_state import IDS, STAGED_SEND, Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
-from gateway.core.model.uplink_state import DeadLetter
+from gateway.core.outbound import uplink_send
 from gateway.core.outbound.flush_policy import coalesce
-from gateway.core.outbound.uplink_encode import bare, drop_reason, encode_for_remote
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
@@ -29,15 +28,15 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     """Put the PUBLISH on the connection; False when it is above the client's Maximum Packet Size [MQTT-3.1.2-24]."""
     m = d.message
     out = c.out
-    remote = c.remote
     if d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
         out.write_publish(m.topic, d.packet_id, m.middle() if c.version == V5 else b"", m.payload)
-    elif remote is not None and d.qos == 1 and not dup and bare(d):  # start() has checked it
-        out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
+    elif c.remote is not None:
+        if not uplink_send.write(c, c.remote, d, dup, now):
+            return False
     else:
-        rest: int = len(m.payload) if remote is None and len(m.payload) >= SHARED_MIN else 0
-        frame = encoded(c, d, dup, now, True, rest) if remote is None else encode_for_remote(c, remote, d, dup, now)
-        if not frame or (c.max_packet and len(frame) + rest > c.max_packet):
+        rest: int = len(m.payload) if len(m.payload) >= SHARED_MIN else 0
+        frame = encoded(c, d, dup, now, True, rest)
+        if c.max_packet and len(frame) + rest > c.max_packet:
             return False
         out.write(frame)
         if rest:
@@ -47,11 +46,19 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
         congest(c)
     if c.coalesces:
         coalesce(core, c, d, now)
-    elif not c.in_sends:
-        c.in_sends = True
-        core.sends.append(c)
+    else:
+        core.touch(c)
     count_sent(core, d)
     return True
+
+
+def send_qos0(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
+    if write(core, c, d, False, now):
+        s.settled += 1
+        if d.backlog is not None:
+            settle(core, d.backlog, d, now)
+    else:
+        drop(core, s, d, TOO_LARGE, now)
 
 
 def count_sent(core: Core, d: Delivery) -> None:
@@ -80,9 +87,7 @@ def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: in
     version: int = c.version
     if version != V5:
         return encode_publish(version, m.topic, payload, qos, d.retain, dup, packet_id, b"", -1, 0, None, rest)
-    expiry: int = -1
-    if m.deadline:
-        expiry = max(0, (m.deadline - now + 999) // 1000)  # reduced by the time waited [MQTT-3.3.2-6]
+    expiry = m.expiry_s(now)
     ids = d.identifiers
     topic = m.topic
     alias = 0
@@ -136,9 +141,8 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
             s.matched -= 1  # evicted while inflight, and its acknowledgement will not come
         return  # counted when its queue ended
     if s.uplink is not None and reason == TOO_LARGE:
-        reason = uplink_drop_reason(s, d, now)
-        if b is not None and reason != LOOP:
-            dead_letter(core, s, d, reason, 0)
+        reason = uplink_send.reject(core, s, d, now)
+        if not reason:
             return
     if g is not None:
         core.ledger.drop(g.sid, reason, 1)
@@ -147,23 +151,6 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
     if b is not None:
         d.message.dropped = True
         settle(core, b, d, now)
-
-
-def uplink_drop_reason(s: Session, d: Delivery, now: i64) -> str:
-    c = s.client
-    if c is None or c.remote is None:
-        return TOO_LARGE
-    return drop_reason(c, c.remote, d, now) or TOO_LARGE
-
-
-def dead_letter(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
-    """Schedule a message that the uplink's remote refuses for the dead-letter queue."""
-    b = d.backlog
-    assert b is not None
-    if not d.held:
-        b.held.add(d)
-    core.uplinks.dead.append(DeadLetter(s, d, reason, code))
-    core.commit.urgent = True
 
 
 def reserve_ids(core: Core, s: Session, now: i64) -> None:
@@ -203,7 +190,7 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
         limit_inflight(core, s, c, d.message.size)
     if d.backlog is not None:
         d.backlog.held.add(d)
-        if d.qos == 2 and stays_qos2(c, d):
+        if d.qos == 2 and uplink_send.stays_qos2(c.remote, d):
             s.inflight.stage(d)
             core.dirty_session(s)
             core.wait(STAGED_SEND, None, s, packet_id, b"")
@@ -226,24 +213,11 @@ def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
 
 def fits(c: Client, d: Delivery, now: i64) -> bool:
     """Check the Maximum Packet Size and, for an uplink, its forwarding rules."""
-    remote = c.remote
-    if remote is not None:
-        remote.there = remote.name(d.message.topic)
-        if remote.there and c.max_packet == 0 and bare(d):
-            return True
-        return not drop_reason(c, remote, d, now)
+    if c.remote is not None:
+        return uplink_send.accepts(c, c.remote, d, now)
     if c.max_packet == 0 or (d.identifiers is None and d.message.size + ROOM <= c.max_packet):
         return True
     return len(encoded(c, d, False, now, False)) <= c.max_packet
-
-
-def stays_qos2(c: Client, d: Delivery) -> bool:
-    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2."""
-    remote = c.remote
-    if remote is not None and remote.qos_max < 2:
-        d.qos = 1
-        return False
-    return True
 
 
 def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now: i64) -> bool:
@@ -257,12 +231,9 @@ def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now
         return False
     if s.ranks is not None and not idle(s):
         return False
-    b.count += 1
-    b.bytes += m.size
+    add_direct(b, m)
     d = Delivery(m, 1, m.retain and t.retain_as_published, t.identifiers, b)
-    if start(core, s, c, d, now):
-        b.loaded = m.seq
-    else:
+    if not start(core, s, c, d, now):
         push(b, d)
     return True
 

@@ -6,7 +6,7 @@ remains available to the others.
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2, TOO_LARGE
+from gateway.core.base.counters import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2
 from gateway.core.base.limits import HASH_TOPIC
 from gateway.core.log.durable_queue import add, delivery, online, pop, put_back, requeue, settle, take, unload
 from gateway.core.log.priority_queues import in_memory
@@ -17,7 +17,7 @@ from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Group, Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import drop, start, write
+from gateway.core.outbound.send import drop, send_qos0, start
 from gateway.core.outbound.shared_strategies import next_pair, pick
 
 
@@ -79,11 +79,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             adapt(core, g, s, d)
             take(b, d)
             if d.qos == 0:
-                if write(core, c, d, False, now):
-                    s.settled += 1
-                    settle(core, b, d, now)
-                else:
-                    drop(core, s, d, TOO_LARGE, now)
+                send_qos0(core, s, c, d, now)
             elif not start(core, s, c, d, now):
                 s.matched -= 1
                 put_back(b, d)

@@ -15,7 +15,7 @@ from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import dead_letter
+from gateway.core.outbound.uplink_send import dead_letter
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,

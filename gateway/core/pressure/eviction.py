@@ -12,7 +12,16 @@ from gateway.core.base.counters import EVICTED
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
 from gateway.core.log import gaps
-from gateway.core.log.durable_queue import forget_inflight, in_ram, settle, take, unload, unreachable, write_off
+from gateway.core.log.durable_queue import (
+    forget_inflight,
+    in_ram,
+    placeholder,
+    settle,
+    take,
+    unload,
+    unreachable,
+    write_off,
+)
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.inflight import SENT
@@ -107,8 +116,7 @@ def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) ->
     d.message.dropped = True
     settle(core, b, d, now)
     if d.counted:  # it keeps its slot of the window, and may yet be acknowledged
-        d.backlog = Backlog(0, 0)
-        d.backlog.ended = True
+        d.backlog = placeholder(None)
         d.group = None
         s.matched += 1
         core.dirty_session(s)

@@ -9,7 +9,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.log.durable_queue import put_back, unload
+from gateway.core.log.durable_queue import await_reload, put_back, unload
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
@@ -135,7 +135,7 @@ def _release_inflight(core: Core, s: Session) -> None:
             if m.seq <= b.loaded:
                 put_back(b, d)
             else:
-                b.restored[m.seq] = d
+                await_reload(b, d)
         unload(core, b)
 
 

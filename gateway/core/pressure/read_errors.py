@@ -13,7 +13,7 @@ from gateway.core.base.counters import DAMAGED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import gaps, replay
 from gateway.core.log.deferred_write import append_copy
-from gateway.core.log.durable_queue import online, owner_name
+from gateway.core.log.durable_queue import online, owner_name, skip
 from gateway.core.log.readahead import RETRY_MS_MAX, owed_target, request, rows_by_segment
 from gateway.core.log.write_stall import disk_behind, must_wait
 from gateway.core.model.broker_state import Core, Reading
@@ -94,9 +94,7 @@ def _retry_gap(core: Core) -> None:
         return
     b = next(iter(errors.gapped))
     errors.gapped[b] = errors.gapped.pop(b)
-    gap = next(iter(b.gaps.values()))
-    for id in gap.rows:
-        b.gaps[id] = b.gaps.pop(id)
+    gap = gaps.rotate(b)
     errors.recovering = True
     request(core, Reading(b, list(dict.fromkeys(gap.rows.values())), 0, RECOVER))
 
@@ -138,8 +136,7 @@ def _requeue(core: Core, b: Backlog, gap: Gap, part: Part) -> None:
             gap.count -= 1
         elif b.session is not None:
             b.session.matched += 1
-        if seq > b.cursor:
-            b.ahead.add(seq)
+        skip(b, seq)
     gap.corrupt = gap.corrupt or part.damaged
     core.dirty_backlog(b)
 

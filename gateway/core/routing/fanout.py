@@ -2,9 +2,9 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DISK, QUEUE_FULL, RETAINED_FULL
+from gateway.core.base.counters import DISK, RETAINED_FULL
 from gateway.core.log.deferred_write import append_copy, defer_write
-from gateway.core.log.durable_queue import add, delivery, settle_offset
+from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
@@ -75,17 +75,6 @@ def enqueue_durable(core: Core, o: Session, b: Backlog, m: Message, t: Target, n
 
 def is_full(o: Session, m: Message) -> bool:
     return sum([b.bytes for b in o.backlogs()]) + m.size > o.full_bytes
-
-
-def drop_newest(core: Core, b: Backlog, m: Message, now: i64) -> None:
-    """Drop a new message for a full queue; it stays in the log for other queues."""
-    b.count += 1
-    b.bytes += m.size
-    if b.live:
-        b.loaded = m.seq
-    core.ledger.drop(b.sid, QUEUE_FULL, 1)
-    m.dropped = True
-    settle_offset(core, b, m, False, now)
 
 
 def deliver_durable(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:

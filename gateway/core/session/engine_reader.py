@@ -9,12 +9,12 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import UNSET
 from gateway.core.base.topics import Subscription, matches
-from gateway.core.log.durable_queue import delivery
+from gateway.core.log.durable_queue import delivery, placeholder
 from gateway.core.log.priority_queues import in_memory, put
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED, Arrived
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, EngineReader, Session, Target
+from gateway.core.model.session import EngineReader, Session, Target
 from gateway.core.outbound.client_policy import of_session, rule_of
 from gateway.core.outbound.memory_queue import deliver0
 from gateway.core.outbound.scheduler import pump
@@ -35,11 +35,7 @@ def update_source(core: Core, s: Session) -> None:
     if wanted == (s.external is not None):
         return
     if wanted:
-        b = Backlog(s.sid, 0)
-        b.session = s
-        b.ended = True  # it has no part in the local log
-        b.external = True
-        s.external = EngineReader(b)
+        s.external = EngineReader(placeholder(s))
     else:
         withdraw(core, s)
         s.external = None

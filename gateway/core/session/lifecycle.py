@@ -257,9 +257,7 @@ def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
     core.sessions[client_id] = s
     core.by_sid[sid] = s
     if durable:
-        b = Backlog(sid, core.log.next_seq - 1)
-        b.session = s
-        s.backlog = b
+        s.backlog = Backlog(sid, core.log.next_seq - 1, s)
         s.packet_ids.start_at(0)
         core.dirty_session(s)
     enable(core, s)

@@ -5,10 +5,10 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import DISCARDED
-from gateway.core.log.durable_queue import end, forget_inflight
+from gateway.core.log.durable_queue import end, forget_inflight, reopen
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Backlog, Session
+from gateway.core.model.session import Session
 
 NO_QUEUE: Final = -1
 PRESENT: Final = -2  # the client is connected, and sent messages cannot be recalled
@@ -32,15 +32,3 @@ def discard(core: Core, s: Session, now: i64) -> int:
     if core.paused_clients:
         core.retry = True
     return dropped
-
-
-def reopen(core: Core, b: Backlog) -> None:
-    """Reopen the queue, empty, at the end of the log."""
-    b.ended = False
-    b.history = None
-    b.ahead = set()
-    b.loaded = core.log.next_seq - 1
-    b.read_to = core.log.next_segment - 1
-    b.live = True
-    b.ordered = True
-    b.ram_bytes = 0

@@ -128,11 +128,9 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
         s.groups.append(g)
     g.options[s.sid] = sub
     if s.durable and g.backlog is None:
-        b = Backlog(g.sid, core.log.next_seq - 1)
-        b.group = g
-        g.backlog = b
+        g.backlog = Backlog(g.sid, core.log.next_seq - 1, group=g)
         core.commit.sessions[g.sid] = (g.sid, share, 1, 0, 0)
-        core.dirty_backlog(b)
+        core.dirty_backlog(g.backlog)
         enter(core, g)  # invalidates the routes: the group is durable now
 
 

@@ -48,10 +48,7 @@ class BridgePort:
         c = node.client if node.client is not None else node.speaker
         if c is None or c.session is None:
             return False
-        for t in route_of(self._core, topic).targets:
-            if t.owner is c.session:
-                return True
-        return False
+        return any(t.owner is c.session for t in route_of(self._core, topic).targets)
 
     def set_utc(self, utc_ms: int, exact: bool, now: int) -> None:
         """Set the wall-clock time and whether it is synchronised."""

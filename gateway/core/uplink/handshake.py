@@ -19,11 +19,11 @@ from gateway.core.base.uplink_config import (
     Login,
     Uplink,
 )
-from gateway.core.log.durable_queue import requeue
+from gateway.core.log.durable_queue import forget_id, requeue
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT, WAITING
-from gateway.core.model.session import APPLICATION, Client, Delivery, Session
+from gateway.core.model.inflight import SENT
+from gateway.core.model.session import APPLICATION, Client, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.outbound import flush_policy
 from gateway.core.outbound.send import reserve_ids
@@ -339,18 +339,8 @@ def reset_session(core: Core, s: Session) -> None:
         elif b is not None and d.held:
             requeue(core, b, d)
         elif b is not None:
-            forget_id(s, d)
+            forget_id(d)
     s.inflight.clear()
     s.awaiting = {}
     s.awaiting_since = {}
     core.dirty_session(s)
-
-
-def forget_id(s: Session, d: Delivery) -> None:
-    """Turn a restored, not yet retransmitted delivery into an ordinary queued one."""
-    b = d.backlog
-    assert b is not None
-    seq: int = d.message.seq
-    b.restored.pop(seq, None)
-    d.packet_id = 0
-    d.state = WAITING

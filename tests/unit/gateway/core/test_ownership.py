@@ -6,8 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from gateway.core.model.session import Backlog
+
 GATEWAY = Path(__file__).parents[4] / "gateway"
+# ``held`` has operations of its own, and ``dirty`` belongs to the commit.
+BACKLOG_FIELDS = "|".join(name for name in dir(Backlog(0, 0)) if name not in ("held", "dirty"))
 OWNERS = {
+    "log": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})",
     "inflight.py": r"\.inflight\.\w+|\.counted",
     "packet_ids.py": r"\.packet_ids\.\w+",
     "session_queue.py": r"\.queue\.\w+|\.qos0|\.qos12",
@@ -16,17 +21,18 @@ OWNERS = {
     "store_health.py": r"\.health\.\w+",
 }
 MUTATORS = {"append", "appendleft", "clear", "insert", "pop", "popitem", "popleft", "remove", "setdefault", "update"}
+SET_MUTATORS = {"add", "discard"}
 
 
 def changed_by(node: ast.AST) -> ast.AST | None:
     if isinstance(node, ast.Attribute | ast.Subscript) and not isinstance(node.ctx, ast.Load):
         return node if isinstance(node, ast.Attribute) else node.value
-    return node.value if isinstance(node, ast.Attribute) and node.attr in MUTATORS else None
+    return node.value if isinstance(node, ast.Attribute) and node.attr in MUTATORS | SET_MUTATORS else None
 
 
-def violations(source: str, module: str) -> list[str]:
+def violations(source: str, module: Path) -> list[str]:
     """Find changes to owned fields, also through a local alias (but not through a parameter)."""
-    owned = "|".join(pattern for owner, pattern in OWNERS.items() if owner != module)
+    owned = "|".join(pattern for owner, pattern in OWNERS.items() if owner not in module.parts[-2:])
     found = []
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.FunctionDef):
@@ -35,18 +41,39 @@ def violations(source: str, module: str) -> list[str]:
             for target in filter(None, map(changed_by, nodes)):
                 name, dot, rest = ast.unparse(target).partition(".")
                 path = aliases.get(name, name) + dot + rest
-                if re.search(f"({owned})$", path) and not re.fullmatch(r"self\.\w+", path):
+                names = (path, name + dot + rest)
+                if any(re.search(f"({owned})$", one) for one in names) and not re.fullmatch(r"self\.\w+", path):
                     found.append(path)
     return found
 
 
 def test_only_owners_change_their_fields() -> None:
     for path in [*GATEWAY.glob("core/**/*.py"), *GATEWAY.glob("net/*.py")]:
-        assert violations(path.read_text(), path.name) == [], path
+        assert violations(path.read_text(), path) == [], path
 
 
 @pytest.mark.parametrize(
-    "code", ["s.inflight.used -= 1", "del s.inflight.by_id[1]", "r.qos0.clear()", "x = core.log; x.deferred.popleft()"]
+    "code",
+    [
+        "s.inflight.used -= 1",
+        "del s.inflight.by_id[1]",
+        "r.qos0.clear()",
+        "x = core.log; x.deferred.popleft()",
+        "b = find(); b.count += 1",
+        "d.backlog.ahead.add(1)",
+    ],
 )
 def test_a_foreign_change_is_found(code: str) -> None:
-    assert violations(f"def f(): {code}", "other.py")
+    assert violations(f"def f(): {code}", Path("other.py"))
+
+
+def modules_with(pattern: str, *folders: str) -> list[str]:
+    return [p.name for folder in folders for p in (GATEWAY / folder).glob("*.py") if re.search(pattern, p.read_text())]
+
+
+def test_drivers_reach_the_core_only_through_the_router() -> None:
+    assert modules_with(r"router\.core\b", "net", "server", "store", "uplink", "engine", "bridge") == []
+
+
+def test_the_engine_attaches_to_the_publish_path_in_the_route() -> None:
+    assert modules_with(r"core\.engine\b", "core/inbound", "core/routing", "core/outbound") == ["route_cache.py"]

@@ -1,0 +1,90 @@
+"""What differs when sending on an uplink: remote topic, loop prevention, the remote's limits and dead letters."""
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import LOOP, NO_RULE, TOO_LARGE
+from gateway.core.base.loop_prevention import add_hop, hops
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink_state import DeadLetter
+from gateway.mqtt.encode import encode_publish, publish_properties
+from gateway.mqtt.packets import V5
+
+
+def accepts(c: Client, remote: Remote, d: Delivery, now: i64) -> bool:
+    remote.there = remote.name(d.message.topic)
+    if remote.there and c.max_packet == 0 and bare(d):
+        return True
+    return not drop_reason(c, remote, d, now)
+
+
+def stays_qos2(remote: Remote | None, d: Delivery) -> bool:
+    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2."""
+    if remote is not None and remote.qos_max < 2:
+        d.qos = 1
+    return d.qos == 2
+
+
+def write(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
+    m = d.message
+    if d.qos == 1 and not dup and bare(d):  # accepts() has checked it
+        c.out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
+        return True
+    topic = remote.name(m.topic)
+    if not topic or (m.props and c.version == V5 and hops(m.props) >= remote.hops_max):
+        return False
+    props = add_hop(m.forwarded(), remote.mark) if c.version == V5 and not bare(d) else remote.mark
+    retain = d.retain and remote.retains
+    frame = encode_publish(c.version, topic, m.payload, d.qos, retain, dup, d.packet_id, props, m.expiry_s(now))
+    if c.max_packet and len(frame) > c.max_packet:
+        return False
+    c.out.write(frame)
+    return True
+
+
+def reject(core: Core, s: Session, d: Delivery, now: i64) -> str:
+    """Return the drop reason of a delivery that cannot be forwarded, or dead-letter it and return ""."""
+    c = s.client
+    reason = TOO_LARGE
+    if c is not None and c.remote is not None:
+        reason = drop_reason(c, c.remote, d, now) or TOO_LARGE
+    if d.backlog is None or reason == LOOP:
+        return reason
+    dead_letter(core, s, d, reason, 0)
+    return ""
+
+
+def dead_letter(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
+    """Schedule a message that the uplink's remote refuses for the dead-letter queue."""
+    b = d.backlog
+    assert b is not None
+    if not d.held:
+        b.held.add(d)
+    core.uplinks.dead.append(DeadLetter(s, d, reason, code))
+    core.commit.urgent = True
+
+
+def bare(d: Delivery) -> bool:
+    """Tell whether the delivery has no properties and no RETAIN flag."""
+    m = d.message
+    return not d.retain and m.deadline == 0 and not m.props and not m.received
+
+
+def drop_reason(c: Client, remote: Remote, d: Delivery, now: i64) -> str:
+    """Return the drop reason if the message cannot be forwarded, else ""."""
+    m = d.message
+    topic = remote.name(m.topic)
+    if not topic:
+        return NO_RULE
+    if m.props and c.version == V5 and hops(m.props) >= remote.hops_max:
+        return LOOP
+    if c.max_packet:
+        size: i64 = 2 + len(topic) + len(m.payload) + (2 if d.qos else 0)
+        if c.version == V5:
+            props = remote.mark if bare(d) else add_hop(m.forwarded(), remote.mark)
+            size += len(remote.bare if bare(d) else publish_properties(props, m.expiry_s(now), 0, None))
+        head: i64 = 2 if size < 128 else (3 if size < 16_384 else (4 if size < 2_097_152 else 5))
+        if head + size > c.max_packet:
+            return TOO_LARGE
+    return ""
