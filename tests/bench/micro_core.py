@@ -62,7 +62,7 @@ def acks_of(r: Rig, name: str) -> bytes:
     return b"".join(encode_ack(PUBACK, packet_id, 0, V311) for packet_id in list(session.inflight.by_id))
 
 
-def publish0() -> float:
+def forward_qos0() -> float:
     r = rig()
     r.subscriber("taker", "plant/#", 0, False)
     frames = r.publisher("giver", b"plant/line1", 0, PAYLOAD, COUNT)
@@ -151,7 +151,7 @@ def rows() -> list[tuple[str, float]]:
     kept, kept_ack = publish1(True)
     append, close, refill, unpack = stored()
     return [
-        ("publish QoS 0: route, append", publish0()),
+        ("publish QoS 0: route, append", forward_qos0()),
         ("publish QoS 1, session in memory", memory),
         ("PUBACK, session in memory", memory_ack),
         ("publish QoS 1, persistent, held back", kept),

@@ -58,16 +58,16 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         if c.seen is not None:
             c.seen.published(route.name, p, names_each(core.seen))
     if p.qos:
-        publish12(core, c, s, route, p, now)
+        publish_acknowledged(core, c, s, route, p, now)
         if p.qos == 2 and core.limits.await_rel_ms and p.packet_id in s.awaiting:
             s.awaiting_since.setdefault(p.packet_id, int(now))
     elif p.retain or p.alias or route.special:
-        publish0_other(core, c, s, route, p, now)
+        publish_qos0(core, c, s, route, p, now)
         c.qos0_commit = core.commit.number
     else:
         core.ledger.received_qos0 += 1
         core.ledger.received_bytes_qos0 += len(p.frame) - p.body
-        publish0(core, c, s, route, p, False, now)
+        forward_qos0(core, c, s, route, p, False, now)
 
 
 def by_alias(core: Core, c: Client, p: Publish) -> bytes:
@@ -93,7 +93,7 @@ def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
     return Message(route.topic, p.payload, p.qos, p.retain, p.props, deadline)
 
 
-def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_have_it: bool, now: i64) -> None:
+def forward_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, skip_durable: bool, now: i64) -> None:
     """QoS 0 fast path: forward the frame unchanged wherever versions and options allow."""
     ledger = core.ledger
     frame = p.frame
@@ -104,7 +104,7 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
     for t in route.targets:
         o = t.owner
         assert o is not None
-        if kept_have_it and t.kept:
+        if skip_durable and t.kept:
             continue
         k = o.client
         if k is not None and t.plain and k.quick == version:
@@ -133,7 +133,7 @@ def publish0(core: Core, c: Client, s: Session, route: Route, p: Publish, kept_h
         ledger.no_subscriber += 1
 
 
-def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
     source = route.source
     ingested = source is not None and source.kind < COMMAND
     if must_wait(core) and not c.cut_off and qos0_must_wait(core, route, p, ingested, now):
@@ -142,7 +142,7 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
     core.ledger.received_qos0 += 1
     core.ledger.received_bytes_qos0 += len(p.frame) - p.body
     if route.closed:
-        closed0(core, s, route, p, now)
+        reserved_topic_qos0(core, s, route, p, now)
         return
     m = message_of(core, route, p, now)
     if p.retain:
@@ -155,7 +155,7 @@ def publish0_other(core: Core, c: Client, s: Session, route: Route, p: Publish, 
     if source is not None and ingested:
         ingest(core, c, s, route, source, p, m, now)
     elif _forwards_frame(core, route, p):
-        publish0(core, c, s, route, p, False, now)
+        forward_qos0(core, c, s, route, p, False, now)
     elif not deliver_all(core, route, m, s, False, now):
         core.ledger.no_subscriber += 1
 
@@ -193,11 +193,11 @@ def ingest(
         commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability
         acknowledge(core, c, s, p, True, 0)
     elif p.qos:
-        _route12(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
+        _route_acknowledged(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
     else:
         _log_upgraded(core, s, route, m, late, now)
         if _forwards_frame(core, route, p):
-            publish0(core, c, s, route, p, True, now)
+            forward_qos0(core, c, s, route, p, True, now)
         elif route.targets or route.groups:
             deliver_rest(core, route, m, s, now)
         else:
@@ -294,7 +294,7 @@ def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64)
         core.pause(c, COMMIT)  # ids that await PUBREL do not count: those PUBRELs must be read
         return False
     if route.closed:
-        closed12(core, c, s, route, p, now)
+        reserved_topic(core, c, s, route, p, now)
         return False
     if p.retain and refuses_retained(core, c, s, route, p):
         return False
@@ -311,7 +311,7 @@ def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64)
     return True
 
 
-def closed0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
+def reserved_topic_qos0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
     """Handle QoS 0 on a forbidden or $delayed topic."""
     reason = delayed.refusal(core, route, p)
     if reason == NOT_AUTHORIZED:
@@ -324,7 +324,7 @@ def closed0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
         delayed.schedule(core, s, route, p, now)
 
 
-def closed12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def reserved_topic(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
     """Handle QoS 1 or 2 on a forbidden or $delayed topic. Over quota, 3.1.1 is disconnected so that it retransmits."""
     reason = delayed.refusal(core, route, p)
     if not reason:
@@ -334,7 +334,7 @@ def closed12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i
         if must_wait(core):
             wait_for_store(core, c)
             return
-        received12(core, p)
+        count_received(core, p)
         delayed.schedule(core, s, route, p, now)
         acknowledge(core, c, s, p, True, 0)
         return
@@ -344,7 +344,7 @@ def closed12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i
     acknowledge(core, c, s, p, False, reason if c.version == V5 else 0)
 
 
-def received12(core: Core, p: Publish) -> None:
+def count_received(core: Core, p: Publish) -> None:
     ledger = core.ledger
     size = len(p.frame) - p.body
     if p.qos == 1:
@@ -355,19 +355,21 @@ def received12(core: Core, p: Publish) -> None:
         ledger.received_bytes_qos2 += size
 
 
-def publish12(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def publish_acknowledged(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
     if not admit(core, c, s, route, p, now):
         return
-    received12(core, p)
+    count_received(core, p)
     m = message_of(core, route, p, now)
     source = route.source
     if source is not None and source.kind < COMMAND:
         ingest(core, c, s, route, source, p, m, now)
     else:
-        _route12(core, c, s, route, p, m, m, now)
+        _route_acknowledged(core, c, s, route, p, m, m, now)
 
 
-def _route12(core: Core, c: Client, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64) -> None:
+def _route_acknowledged(
+    core: Core, c: Client, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64
+) -> None:
     """Deliver and acknowledge ``m``. ``plain`` is the version to retain, without ingest properties."""
     if p.retain:
         retain(core, route, plain)
