@@ -270,7 +270,7 @@ class MemoryBroker:
             if client in self.links:
                 self.decode(self.links[client])
             moved = True
-        return moved
+        return moved or self.router.needs_iteration()
 
     def _write(self, client: Client) -> None:
         data = client.take()

@@ -338,8 +338,8 @@ class Router:
             c.in_sends = False
         return sends
 
-    def has_sends(self) -> bool:
-        return len(self.core.sends) > 0 or len(self.core.answering) > 0
+    def needs_iteration(self) -> bool:
+        return len(self.core.sends) > 0 or len(self.core.answering) > 0 or self.core.retry
 
     def must_flush(self) -> bool:
         """Whether so much output has gathered that the driver should write it before it brings the next packet."""

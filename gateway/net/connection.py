@@ -100,7 +100,7 @@ class Turn:
                 connection.read_on()
         if self.router.busy(now):
             self.after(now)
-        if self.router.has_sends():
+        if self.router.needs_iteration():
             self.touch()
 
     def sweep(self, now: int) -> None:

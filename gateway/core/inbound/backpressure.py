@@ -22,6 +22,7 @@ from gateway.mqtt.reasons import QUOTA_EXCEEDED
 PACKET_BYTES: Final = 256  # of RAM that a PUBLISH takes beyond its frame
 SMALL_BYTES: Final = 16_384  # the buffer that every connection gets
 LARGE_BYTES: Final = 4_194_304  # the most that one gets
+SLICE: Final = 256  # deliveries after which a publisher yields to the event loop, under pressure
 BRIEF_MS: Final = 1000  # a wait for a commit this short needs no buffer
 STARVED_MS: Final = 3000  # without progress, while acknowledgements are due
 
@@ -46,7 +47,13 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
 
 
 def _try(core: Core, c: Client, s: Session, p: Publish, metered: bool, now: i64) -> None:
-    if not metered or c.meter is None or rate_limit.take_token(core, c, s, c.meter, now):
+    if metered and c.meter is not None and not rate_limit.take_token(core, c, s, c.meter, now):
+        return
+    if c.routed >= SLICE and (core.quota.evicting or core.memory.tight):
+        # A subscriber gets one window per loop iteration. Publishers that catch up would starve it, and each other.
+        core.pause(c, COMMIT)
+        core.retry = True
+    else:
         publish.on_publish(core, c, s, p, now)
 
 

@@ -57,6 +57,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         route = resolve(core, c, topic)
         if c.seen is not None:
             c.seen.published(route.name, p, names_each(core.seen))
+    c.routed += len(route.targets)
     if p.qos:
         publish_acknowledged(core, c, s, route, p, now)
         if p.qos == 2 and core.limits.await_rel_ms and p.packet_id in s.awaiting:

@@ -321,6 +321,7 @@ class Core:
             c.paused = paused
             self.paused_clients[c] = True
         paused.cause = cause
+        c.routed = 0
         return paused
 
     def send_after_commit(self, c: Client, data: bytes) -> None:

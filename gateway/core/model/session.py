@@ -31,7 +31,7 @@ from gateway.mqtt.packets import V5, Connect, Packet, Publish, Will
 AHEAD_MAX: Final = 4096  # offsets settled out of order before ``Backlog.ahead`` is pruned
 
 # why a PUBLISH is paused
-COMMIT: Final = 1  # the next commit will make room
+COMMIT: Final = 1  # only until the next commit or loop iteration
 FULL: Final = 2  # the store or a queue is, or the disk fails
 RATE: Final = 3
 
@@ -413,6 +413,7 @@ class Client:
         self.nodes: list[Node] = []  # Sparkplug nodes that were born on it
         self.acks: Fifo[PendingAck] = Fifo()  # PUBACK, in the order of the PUBLISHes
         self.recs: Fifo[PendingAck] = Fifo()  # PUBREC
+        self.routed: i64 = 0  # deliveries of its PUBLISHes since it was last paused
         self.unacked: i64 = 0  # inbound QoS 1 without a PUBACK yet
         self.qos0_commit: i64 = 0  # number of the commit with its last persisted QoS 0 message
         self.answering: bool = False  # is in ``Core.answering``

@@ -77,3 +77,19 @@ def test_a_rate_limit_delays_the_disconnect_with_the_messages():
     assert numbers(reader) == [0]
     b.advance(3000)
     assert numbers(reader) == [1, 2] and client.link.closed
+
+
+def test_publishers_that_catch_up_take_turns():
+    b = broker(store_bytes_max=MIB, push_back_ms=2000)
+    for number in range(130):
+        offline(b, f"panel{number}", "#")
+    assert len(send(b, "old", range(11), 100_000)) == 11
+    reader = connect(b, "reader", clean=True, expiry=0)
+    reader.subscribe("live", qos=0)
+    for number in (1, 2):
+        publisher = connect(b, f"plc{number}", clean=True, expiry=0)
+        for _ in range(20):
+            publisher.publish("live", payload(number, 1), 1)
+    b.advance(5000)
+    order = numbers(reader)
+    assert len(order) == 40 and set(order[:5]) == {1, 2}
