@@ -72,6 +72,7 @@ def test_numbers_move_by_themselves(visitor: Any, stand: Stand) -> None:
 def test_a_queue_grows_before_ones_eyes_and_focus_stays_where_it_is(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sessions")
     link = visitor.get_by_role("link", name="historian-away")
+    link.evaluate("link => link.closest('tr').parentNode.append(link.closest('tr'))")  # the next update moves it back
     link.focus()
     cell = "[data-key='s-historian-away'] td[data-label='Queued'] b"
     was = visitor.locator(cell).inner_text()
@@ -228,6 +229,7 @@ def test_nothing_serious_is_found_by_axe(browser: Any, stand: Stand, login: Any,
 
 def serious(page: Any, script: Path, path: str) -> None:
     """With all that is folded away, in which nothing may be wider than the screen either."""
+    page.wait_for_load_state()  # the text is there before the style sheet
     page.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = true; })")
     width = page.viewport_size["width"]
     assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{path} is wider than the screen"

@@ -45,7 +45,10 @@
   const put = (element, html) => {
     const template = document.createElement("template");
     template.innerHTML = html;
+    const focused = document.activeElement;
     morph(element, template.content);
+    // A row that changes its place loses the focus.
+    if (focused && focused !== document.activeElement) focused.focus({ preventScroll: true });
   };
 
   let source = null;
