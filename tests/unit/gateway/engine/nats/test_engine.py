@@ -170,7 +170,7 @@ async def test_a_credentials_file_lets_in_and_is_read_at_each_connection(tmp_pat
     creds = tmp_path / "gateway.creds"
     with NatsServer(tmp_path / "nats", binary=binary, lines=server_lines(operator, account)) as server:
         engine = NatsEngine(options(server, login=Files(creds=creds)), lambda: None)
-        for text, said in (("", "no NATS USER JWT"), (credentials(stranger), "(?i)authorization")):
+        for text, said in (("", "NATS USER JWT is missing"), (credentials(stranger), "(?i)authorization")):
             creds.write_text(text)
             with pytest.raises((EngineRefused, EngineDown), match=said):
                 await engine.connect()
