@@ -47,4 +47,5 @@ def test_silent_clients_keep_no_rows_of_the_log_under_pressure():
         send(b, name, range(30))
     clients = [connect(b, name) for name in names]
     assert sum(backlog_of(b, name).ram_bytes for name in names) < MIB
+    assert core_of(b).memory.tight and backlog_of(b, names[-1]).ram_bytes == 0, "without waiting for an audit"
     assert [numbers(client) for client in clients] == [list(range(30))] * 10
