@@ -1,0 +1,183 @@
+"""Client of the root service (``forebay-root.socket``), which runs a fixed list of operations for the gateway's user.
+
+A request is one JSON line with at most one open file attached. The response is any number of progress lines, then a
+result or an error. All functions block, and raise PrivilegedError.
+"""
+
+import json
+import os
+import socket
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final, TypedDict
+
+SOCKET: Final = "/run/forebay-root.sock"
+SOCKET_VARIABLE: Final = "FOREBAY_ROOT_SOCKET"
+REQUEST_BYTES_MAX: Final = 65_536
+LOG_LINES_MAX: Final = 10_000
+_SILENCE_S: Final = 900.0  # verifying a large file on an SD card reports no progress
+
+Progress = Callable[[int, str], None]
+"""(percent, step)"""
+
+
+class PrivilegedError(Exception):
+    """The root service refused the request or failed; one line for the user."""
+
+
+class UnavailableError(PrivilegedError):
+    """There is no root service here, or the operation needs a flashed gateway."""
+
+
+class LogEntry(TypedDict):
+    time_ms: int
+    unit: str
+    priority: int  # syslog: 3 error, 4 warning, 6 info
+    message: str
+    cursor: str
+
+
+def socket_path() -> Path:
+    return Path(os.environ.get(SOCKET_VARIABLE) or SOCKET)
+
+
+def available() -> bool:
+    """Return whether a root service is installed; ``forebay run`` outside systemd has none."""
+    return socket_path().is_socket()
+
+
+def reboot() -> None:
+    """Reboot, two seconds after returning."""
+    _call("reboot")
+
+
+def restart() -> None:
+    """Restart the gateway service, two seconds after returning."""
+    _call("restart")
+
+
+def set_time(time_ms: int) -> None:
+    """Set the system and hardware clocks to a UTC time."""
+    _call("set_time", time_ms=time_ms)
+
+
+def logs(
+    unit: str = "gateway", *, lines: int = 200, since_ms: int | None = None, boot: int | None = None, after: str = ""
+) -> list[LogEntry]:
+    """Return the last journal entries, oldest first, or the first ones that follow the cursor ``after``.
+
+    ``unit`` is gateway, update, provision, backup, network, kernel or all. ``boot`` is 0 for this boot, -1 for the
+    previous one, and None for all.
+    """
+    found: list[LogEntry] = _call("logs", unit=unit, lines=lines, since_ms=since_ms, boot=boot, after=after)["entries"]
+    return found
+
+
+def update_check(source: int | str = "") -> dict[str, Any]:
+    """Describe a bundle without installing it. ``source`` is as for ``update_install``."""
+    return _with_source("update_check", source, None)
+
+
+def update_install(
+    source: int | str = "", *, no_rollback: bool = False, progress: Progress | None = None
+) -> dict[str, Any]:
+    """Install a bundle from a file descriptor (a file or a pipe), a URL, or a USB stick ("")."""
+    return _with_source("update_install", source, progress, no_rollback=no_rollback)
+
+
+def update_status() -> dict[str, Any]:
+    return _call("update_status")
+
+
+def update_confirm(wait_s: int = 300) -> dict[str, Any]:
+    """Confirm a trial version if it is healthy; otherwise the gateway reboots into the previous one."""
+    return _call("update_confirm", wait_s=wait_s)
+
+
+def update_rollback() -> dict[str, Any]:
+    return _call("update_rollback")
+
+
+def machine_backup() -> dict[str, Any] | None:
+    """Return the host name, network and Wi-Fi (with its password); None if this is not a flashed gateway."""
+    try:
+        return _call("machine_backup")
+    except UnavailableError:
+        return None
+
+
+def restore(descriptor: int, *, data_only: bool = False) -> dict[str, Any]:
+    """Verify the backup in an open regular file, and return ``restore_status`` as the restore begins.
+
+    The root service then stops the gateway, restores and starts it. It keeps its own descriptor, so the caller may
+    close and delete the file.
+    """
+    return _call("restore", descriptor, data_only=data_only)
+
+
+def restore_status() -> dict[str, Any]:
+    """Return the last restore: ``id``, ``state`` (none, running, done or failed), ``at``, ``error`` and ``actions``."""
+    return _call("restore_status")
+
+
+def network_get() -> dict[str, Any]:
+    """Return ``hostname``, ``network``, ``wifi`` (no password), ``addresses``, and ``trial`` if one is unconfirmed."""
+    return _call("network_get")
+
+
+def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> dict[str, Any]:
+    """Change ``hostname``, ``network`` or ``wifi``, given as on the card; None removes a table.
+
+    The change takes effect two seconds after returning ``{"id", "revert_after_s"}``. It is reverted after that time
+    or at the next boot, unless ``network_confirm`` is called.
+    """
+    return _call("network_set", changes=dict(changes), revert_after_s=revert_after_s)
+
+
+def network_confirm(trial: str = "") -> None:
+    """Keep the change with this ID, or any pending one. Refused until the change is in effect."""
+    _call("network_confirm", trial=trial)
+
+
+def _with_source(verb: str, source: int | str, progress: Progress | None, **arguments: object) -> dict[str, Any]:
+    if isinstance(source, int):
+        return _call(verb, source, progress, url="", **arguments)
+    return _call(verb, None, progress, url=source, **arguments)
+
+
+def _call(
+    verb: str, descriptor: int | None = None, progress: Progress | None = None, /, **arguments: object
+) -> dict[str, Any]:
+    request = json.dumps({"verb": verb, "arguments": arguments}).encode() + b"\n"
+    if len(request) > REQUEST_BYTES_MAX:
+        raise PrivilegedError(f"the request is longer than {REQUEST_BYTES_MAX} bytes")
+    with socket.socket(socket.AF_UNIX) as sock:
+        sock.settimeout(_SILENCE_S)
+        _connect(sock)
+        try:
+            sent = socket.send_fds(sock, [request], [] if descriptor is None else [descriptor])
+            if sent < len(request):
+                sock.sendall(request[sent:])
+            with sock.makefile("rb") as lines:
+                for line in lines:
+                    response = json.loads(line)
+                    if "result" in response:
+                        return dict(response["result"])
+                    if "error" in response:
+                        raise (UnavailableError if response.get("unavailable") else PrivilegedError)(response["error"])
+                    if progress is not None:
+                        progress(response["percent"], response["step"])
+        except (OSError, ValueError) as error:
+            raise PrivilegedError(f"the root service did not answer: {error}") from None
+    raise PrivilegedError("the root service closed the connection without an answer")
+
+
+def _connect(sock: socket.socket) -> None:
+    try:
+        sock.connect(str(socket_path()))
+    except FileNotFoundError:
+        raise UnavailableError(
+            "this needs the root service, which only a flashed gateway or an installed systemd service has"
+        ) from None
+    except OSError as error:
+        raise PrivilegedError(f"{socket_path()}: cannot connect to the root service: {error.strerror}") from None

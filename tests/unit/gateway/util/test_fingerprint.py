@@ -1,0 +1,13 @@
+import ssl
+import subprocess
+
+import trustme
+
+from gateway.util.fingerprint import fingerprint
+
+
+def test_the_fingerprint_is_the_one_that_openssl_prints() -> None:
+    pem = trustme.CA().cert_pem.bytes().decode()
+    command = ["openssl", "x509", "-noout", "-fingerprint", "-sha256"]
+    printed = subprocess.run(command, input=pem, capture_output=True, text=True, check=True).stdout
+    assert fingerprint(ssl.PEM_cert_to_DER_cert(pem)) == printed.strip().partition("=")[2]
