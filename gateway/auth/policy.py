@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.core.base.acl import READ, WRITE, Acl, Rule
+from gateway.core.base.acl import OPERATOR, READ, WRITE, Acl, Rule
 from gateway.core.base.name_patterns import matches
 from gateway.settings.kinds import quoted
 from gateway.settings.rule_kinds import AclRules
@@ -18,6 +18,7 @@ from gateway.util.files import locked, replace
 
 HEALTH_ID: Final = "forebay-health"  # client ID prefix of the health check
 HEALTH_TOPIC: Final = "$forebay/health"
+ADMIN: Final = "admin"  # an operator who may also manage users, keys, backups and updates
 ADDRESS: Final = "address"
 CLIENT_ID: Final = "client_id"
 USERNAME: Final = "username"
@@ -25,6 +26,9 @@ _KINDS: Final = (ADDRESS, CLIENT_ID, USERNAME)
 _RULES: Final = AclRules()
 # A removed user is stored as a deny rule for this role, which nobody has: older versions keep and ignore such a row.
 _REMOVED: Final = "removed-user"
+# An admin is stored likewise, as an operator with a marker row: it can still log in after a rollback, and a role that
+# the owner named "admin" in ACL rules grants no management rights.
+_ADMIN: Final = "gateway-admin"
 _HEAD: Final = "# Written by forebay user and forebay acl. After a manual edit, send the broker SIGHUP.\n"
 
 
@@ -51,6 +55,7 @@ class Access:
         self.rules: list[Rule] = []
         self.bans: list[Ban] = []
         self.removed: set[str] = set()  # users whose certificates and sessions no longer carry rights
+        self.admins: set[str] = set()  # their entry in ``roles`` is OPERATOR
         self.reload()
 
     def reload(self) -> None:
@@ -69,10 +74,27 @@ class Access:
         damage += [f"{self.path}: {name}: unknown key" for name in table.keys() - {"roles", "rules", "bans"}]
         rules = list(self._good("rules", rows["rules"], _RULES.one, _RULES.allowed, damage))
         self.roles = {user: role if isinstance(role, str) else "" for user, role in given_roles.items()}
-        self.rules = [rule for rule in rules if rule != _removal(rule.username)]
-        self.removed = {rule.username for rule in rules if rule == _removal(rule.username)} - self.roles.keys()
+        self.rules = [
+            rule for rule in rules if not any(rule == _marker(rule.username, one) for one in (_REMOVED, _ADMIN))
+        ]
+        self.removed = _marked(rules, _REMOVED) - self.roles.keys()
+        self.admins = {user for user in _marked(rules, _ADMIN) if self.roles.get(user) == OPERATOR}
         self.bans = list(self._good("bans", rows["bans"], read_ban, f"a table with one of {', '.join(_KINDS)}", damage))
         self.damage = damage
+
+    def role_of(self, user: str) -> str:
+        """Return the role as it is shown to people; "" for none. Check ``admins`` to authorize."""
+        return ADMIN if user in self.admins else self.roles.get(user, "")
+
+    def set_role(self, user: str, role: str) -> None:
+        """Give a user a role, ADMIN included; "" removes it. Call within ``change``."""
+        self.roles.pop(user, None)
+        self.admins.discard(user)
+        self.removed.discard(user)
+        if role == ADMIN:
+            self.admins.add(user)
+        if role:
+            self.roles[user] = OPERATOR if role == ADMIN else role
 
     def acl(self, general: Sequence[Rule]) -> Acl | None:
         """Combine these rules with those of the settings; None if there are none."""
@@ -131,15 +153,20 @@ class Access:
 
     def _text(self) -> str:
         lines = [_HEAD]
-        rules = [*self.rules, *map(_removal, sorted(self.removed))]
+        rules = [*self.rules, *(_marker(user, _REMOVED) for user in sorted(self.removed))]
+        rules += [_marker(user, _ADMIN) for user in sorted(self.admins) if self.roles.get(user) == OPERATOR]
         lines += ["rules = [", *(f"  {_RULES.show_one(rule)}," for rule in rules), "]"]
         lines += ["bans = [", *(f"  {{ {ban.kind} = {quoted(ban.value)} }}," for ban in self.bans), "]"]
         lines += ["", "[roles]", *(f"{quoted(user)} = {quoted(role)}" for user, role in sorted(self.roles.items()))]
         return "\n".join(lines) + "\n"
 
 
-def _removal(user: str) -> Rule:
-    return Rule(False, READ | WRITE, "#", user, role=_REMOVED)
+def _marker(user: str, role: str) -> Rule:
+    return Rule(False, READ | WRITE, "#", user, role=role)
+
+
+def _marked(rules: list[Rule], role: str) -> set[str]:
+    return {rule.username for rule in rules if rule == _marker(rule.username, role)}
 
 
 def read_ban(row: object) -> Ban:

@@ -1,6 +1,7 @@
 """API tokens for remote commands over HTTPS: one ``name:role:hash`` line each.
 
-A token has 256 random bits, so it needs no slow hash.
+A token from ``forebay login`` is stored as ``name:login:hash:mark:user``. It has the current role of its user, and ends
+when the user's password (whose fingerprint is ``mark``) changes. A token has 256 random bits, so it needs no slow hash.
 """
 
 import hashlib
@@ -11,12 +12,16 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.auth.policy import ADMIN as ADMIN
 from gateway.util.files import locked, replace
 
 FILE: Final = "tokens"  # in the data folder
 READ_ONLY: Final = "read-only"
 OPERATOR: Final = "operator"
-ROLES: Final = (READ_ONLY, OPERATOR)
+ROLES: Final = (READ_ONLY, OPERATOR, ADMIN)  # weakest first
+LOGIN: Final = "login"
+LOGINS_MAX: Final = 20  # per user; a further login revokes the oldest
+TOKENS_MAX: Final = 1000  # besides logins
 _PREFIX: Final = "forebay-"  # makes tokens recognizable to people and secret scanners
 _NAME_CHARS_MAX: Final = 100
 
@@ -30,10 +35,12 @@ class HolderError(TokenError):
 
 
 class Holder(NamedTuple):
-    """A token's name and role (one of ROLES)."""
+    """A token's name and role: one of ROLES, or LOGIN with the user and the fingerprint of its password."""
 
     name: str
     role: str
+    user: str = ""
+    mark: str = ""
 
 
 @final
@@ -55,14 +62,14 @@ class Tokens:
         for number, line in enumerate(self._lines(), 1):
             if not line or line.startswith("#"):
                 continue
-            name, _, rest = line.partition(":")
-            role, _, hashed = rest.partition(":")
-            if not _is_name(name) or role not in ROLES or not _is_hash(hashed):
+            name, role, hashed, mark, user, *_ = (*line.split(":", 4), "", "", "", "")
+            complete = bool(mark and user) if role == LOGIN else role in ROLES and line.count(":") == 2
+            if not _is_name(name) or not complete or not _is_hash(hashed):
                 damage.append(f"{self.path}: line {number}: not NAME:ROLE:HASH; line ignored")
             elif any(holder.name == name for holder in found):
                 damage.append(f'{self.path}: line {number}: duplicate entry for "{name}"; the first one is used')
             else:
-                found[Holder(name, role)] = hashed
+                found[Holder(name, role, user, mark)] = hashed
         self._hashes, self.damage = found, damage
 
     def refresh(self) -> None:
@@ -104,8 +111,21 @@ class Tokens:
         with self._changing() as lines:
             if any(holder.name == name for holder in self._hashes):
                 raise TokenError(f'{self.path}: token "{name}" already exists; revoke it first')
+            if sum(holder.role != LOGIN for holder in self._hashes) >= TOKENS_MAX:
+                raise TokenError(f"{self.path}: has {TOKENS_MAX} tokens; revoke one first")
             lines.append(f"{name}:{role}:{_hash(token)}")
         return token
+
+    def make_login(self, user: str, mark: str) -> tuple[str, str]:
+        """Create a token for a user whose password has this fingerprint; return name and token. Raises TokenError."""
+        name, token = f"login-{secrets.token_hex(6)}", _PREFIX + secrets.token_urlsafe(32)
+        with self._changing() as lines:
+            own = [holder for holder in self._hashes if holder.user == user]
+            valid = [holder for holder in own if holder.mark == mark][1 - LOGINS_MAX :]
+            ended = {holder.name for holder in own if holder not in valid}
+            lines[:] = [line for line in lines if line.partition(":")[0] not in ended]
+            lines.append(f"{name}:{LOGIN}:{_hash(token)}:{mark}:{user}")
+        return name, token
 
     def revoke(self, name: str) -> None:
         """Raises TokenError if there is no such token."""

@@ -46,7 +46,9 @@ def list_tokens(config: ConfigOption = None, data_dir: DataDirOption = None, as_
     """List token names and roles."""
     holders = _tokens(settings_from(config, data_dir)).holders()
     if as_json:
-        typer.echo(json.dumps([holder._asdict() for holder in holders], indent=2, ensure_ascii=False))
+        typer.echo(
+            json.dumps([{"name": holder.name, "role": holder.role} for holder in holders], indent=2, ensure_ascii=False)
+        )
         return
     for holder in holders:
         typer.echo(f"{holder.name} ({holder.role})")

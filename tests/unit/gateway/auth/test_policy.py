@@ -134,3 +134,21 @@ def test_a_mistyped_denial_is_an_error(access, row):
     access.path.write_text(f"rules = [{{ {row} }}]")
     with pytest.raises(AccessError, match="row 1"):
         access.reload()
+
+
+def test_an_admin_is_stored_as_an_operator_with_a_marker(tmp_path: Path) -> None:
+    access = Access(tmp_path / "access.toml")
+    with access.change():
+        access.set_role("ann", "admin")
+        access.set_role("bob", "operator")
+    read = Access(access.path)
+    assert (read.roles, read.admins, read.rules) == ({"ann": "operator", "bob": "operator"}, {"ann"}, [])
+    assert [read.role_of(user) for user in ("ann", "bob", "eve")] == ["admin", "operator", ""]
+    with read.change():
+        read.set_role("ann", "operator")
+    assert Access(access.path).admins == set()
+
+
+def test_a_custom_role_named_admin_makes_no_admin(tmp_path: Path) -> None:
+    (tmp_path / "access.toml").write_text('[roles]\nplc = "admin"\n')
+    assert Access(tmp_path / "access.toml").admins == set()

@@ -19,8 +19,8 @@ def test_made_known_and_revoked(tokens: Tokens) -> None:
     assert len(first) > 40
     assert tokens.holders() == [Holder("ann", OPERATOR), Holder("monitor", READ_ONLY)]
     for fresh in (tokens, Tokens(tokens.path)):
-        assert fresh.holder(first) == ("ann", "operator")
-        assert fresh.holder(second) == ("monitor", "read-only")
+        assert fresh.holder(first) == Holder("ann", "operator")
+        assert fresh.holder(second) == Holder("monitor", "read-only")
         for wrong in ("", "x", first[:-1], first + "x", first.swapcase(), "\udcff"):
             assert fresh.holder(wrong) is None
     tokens.revoke("ann")
@@ -85,3 +85,16 @@ def test_damaged_lines_let_nobody_in_and_the_others_hold(tokens: Tokens) -> None
     assert fresh.holder(token) is not None
     assert [text.partition("line ")[2].partition(":")[0] for text in fresh.damage] == ["4", "5", "6", "7", "8"]
     assert hashed not in str(fresh.damage)
+
+
+def test_logins_are_bounded_and_end_with_the_password(tmp_path: Path) -> None:
+    tokens = Tokens(tmp_path / "tokens")
+    other = tokens.make_login("bob", "b")[1]
+    made = [tokens.make_login("ann", "a")[1] for _ in range(21)]
+    assert [tokens.holder(token) is not None for token in made] == [False] + [True] * 20
+    tokens.make_login("ann", "changed")
+    assert [(holder.user, holder.mark) for holder in Tokens(tokens.path).holders()] == [
+        ("bob", "b"),
+        ("ann", "changed"),
+    ]
+    assert tokens.holder(other).role == "login"

@@ -13,9 +13,9 @@ def test_made_listed_revoked(forebay: Forebay, tmp_path: Path) -> None:
     assert code == 0
     assert "http.listen_tls" in err
     holder = Tokens(tmp_path / "data" / "tokens").holder(out.strip())
-    assert holder == ("ann", "operator")
+    assert (holder.name, holder.role) == ("ann", "operator")
     told = json.loads(forebay("token", "add", "monitor", "--json", *data).out)
-    assert Tokens(tmp_path / "data" / "tokens").holder(told["token"]) == ("monitor", told["role"])
+    assert Tokens(tmp_path / "data" / "tokens").holder(told["token"])[:2] == ("monitor", told["role"])
     assert forebay("token", "list", *data).out == "ann (operator)\nmonitor (read-only)\n"
     shown = forebay("token", "list", "--json", *data)
     assert json.loads(shown.out)[0] == {"name": "ann", "role": "operator"}
