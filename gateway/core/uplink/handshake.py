@@ -69,6 +69,8 @@ RETURN_CODES: Final = [
     "not authorized",
 ]  # of a CONNACK of 3.1.1
 PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
+# 3.1.1 has no Receive Maximum. Above 20 open QoS 2 messages, a default mosquitto acknowledges and discards them.
+QOS2_WINDOW_V3: Final = 20
 
 
 def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Client:
@@ -143,12 +145,16 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
     assert uplink is not None
     properties = p.properties if p.properties is not None else Properties()
     most = properties.receive_maximum if properties.receive_maximum > 0 else 65_535
+    if not [rule for rule in uplink.out_rules() if rule.qos == 2]:
+        remote.qos_max = 1  # also for messages that were queued under an earlier rule
+    elif c.version != V5:
+        most = QOS2_WINDOW_V3
     remote.window = min(most, uplink.window or core.limits.max_inflight)
     c.window = remote.window
     c.max_packet = max(properties.maximum_packet_size, 0)
     remote.retains = uplink.retain and properties.retain_available != 0
     if properties.maximum_qos >= 0:
-        remote.qos_max = properties.maximum_qos
+        remote.qos_max = min(remote.qos_max, properties.maximum_qos)
     keep_alive = remote.login.keep_alive_s
     if properties.server_keep_alive >= 0:
         keep_alive = properties.server_keep_alive

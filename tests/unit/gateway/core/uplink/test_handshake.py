@@ -375,3 +375,14 @@ def test_subscriptions_come_in_packets_that_the_remote_takes() -> None:
         peer.send(Unsuback(ended.packet_id, [0] * len(ended.filters)))
     assert sorted(gone) == sorted(found)
     assert kinds(b) == ["forgotten"], "once, when all are answered"
+
+
+@pytest.mark.parametrize(("version", "qos", "window"), [(4, 2, 20), (4, 1, 100), (5, 2, 100)])
+def test_qos2_over_311_stays_within_what_mosquitto_stores(version: int, qos: int, window: int) -> None:
+    up = uplink(Rule(OUT, "t", qos=qos))
+    up.window = 100
+    b = gateway(up)
+    fill(b, "t", 120, qos=2)
+    peer = dial(b, version=version)
+    peer.accept()
+    assert len(peer.publishes()) == window
