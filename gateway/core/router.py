@@ -86,6 +86,7 @@ class Router:
         self.bridge = BridgePort(self.core)
         self.uplinks = UplinkPort(self.core)
         self.engine = EnginePort(self.core)
+        self.dead_letters = dead_letter.DeadLetterPort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
         self.core.admission.meter = rate_limit.shared_meter(self.core, now)

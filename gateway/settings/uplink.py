@@ -14,7 +14,7 @@ from gateway.core.base.uplink_config import Rule, looping
 from gateway.settings.bridge import BridgeSettings
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
-from gateway.settings.uplink_kinds import VERSIONS, Names, Remote, Remotes, Rules, Text, Version, checked
+from gateway.settings.uplink_kinds import VERSIONS, DeadLetters, Names, Remote, Remotes, Rules, Text, Version, checked
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _UNLIMITED: Final = {"unlimited": 0}
@@ -50,7 +50,7 @@ class UplinkRow:
     when_full: str
     max_age_s: int
     max_inflight: int
-    dead_letter: str
+    dead_letter: str | bool  # a topic prefix; True = the private queue, "" = none
     retain: bool
     heartbeat_ms: int
     heartbeat_topic: str
@@ -128,9 +128,9 @@ FIELDS: Final[dict[str, Field]] = {
     ),
     "dead_letter": Field(
         "dead_letter",
-        _TOPIC,
-        "",
-        "Local topic prefix for messages that the remote broker permanently rejects; empty = count and drop them.",
+        DeadLetters(_TOPIC),
+        True,
+        "Where rejected messages go: true = a private queue, or a local topic prefix; empty = count and drop them.",
     ),
     "retain": Field("retain", Boolean(), True, "Forward the retain flag."),
     "heartbeat": Field(

@@ -59,6 +59,24 @@ class Text:
 
 
 @final
+class DeadLetters:
+    """True for the private queue, or a topic prefix. False is the same as the empty prefix."""
+
+    def __init__(self, topic: Text) -> None:
+        self.allowed = f"{topic.allowed}, or true"
+        self._topic = topic
+
+    def parse(self, value: object) -> str | bool:
+        return (value or "") if isinstance(value, bool) else self._topic.parse(value)
+
+    def from_text(self, text: str) -> object:
+        return text
+
+    def show(self, value: object) -> str:
+        return "true" if value is True else self._topic.show(value)
+
+
+@final
 class Version:
     """A version of MQTT, kept as its protocol level."""
 

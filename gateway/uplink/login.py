@@ -36,7 +36,8 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.max_rate = row.max_rate
     uplink.max_bytes_s = row.max_bytes_per_s
     uplink.window = row.max_inflight
-    uplink.dead_topic = row.dead_letter
+    uplink.dead_topic = row.dead_letter if isinstance(row.dead_letter, str) else ""
+    uplink.dead_queue = row.dead_letter is True
     uplink.retain = row.retain
     return uplink
 

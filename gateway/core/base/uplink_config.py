@@ -59,7 +59,8 @@ class Uplink:
         self.max_bytes_s: int = 0  # bytes/s from the queue
         self.window: int = 0  # in flight at most, within the remote's Receive Maximum; 0 = as for clients
         self.retain: bool = True  # forward the RETAIN flag
-        self.dead_topic: str = ""  # topic prefix for permanently refused messages; "" = drop them
+        self.dead_topic: str = ""  # topic prefix for dead letters, which subscribers can read; "" = none
+        self.dead_queue: bool = True  # without that prefix: keep them in a private queue; False = drop them
 
     @property
     def client_id(self) -> str:
@@ -105,6 +106,17 @@ class Event:
         self.text = text
         self.present: bool = False
         self.data: bytes = b""
+
+
+def dead_queue_of(client_id: str) -> str:
+    """Return the client id of an internal session's dead-letter queue."""
+    return DEAD_PREFIX + client_id.removeprefix(SESSION_PREFIX)
+
+
+def source_of(dead_queue: str) -> str:
+    """Reverse dead_queue_of(). Uplink names cannot start with $; those of other internal sessions do."""
+    name = dead_queue.removeprefix(DEAD_PREFIX)
+    return name if name.startswith("$") else SESSION_PREFIX + name
 
 
 def renamed(topic: str, prefix: str, other: str) -> str:

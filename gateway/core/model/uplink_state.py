@@ -11,11 +11,11 @@ from gateway.core.model.session import Client, Delivery, Session
 class DeadLetter:
     """A refused message; it stays queued until its dead-letter copy is durable."""
 
-    def __init__(self, session: Session, delivery: Delivery, reason: str, code: int) -> None:
+    def __init__(self, session: Session, delivery: Delivery, reason: str, why: str) -> None:
         self.session = session
         self.delivery = delivery
         self.reason = reason  # of the drop
-        self.code = code  # the remote's, 0 = it was never sent
+        self.why = why  # stored with the copy, such as "0x87" or "closed"
         self.copy: Message | None = None
 
 

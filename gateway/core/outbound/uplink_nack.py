@@ -49,7 +49,7 @@ def refused(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
         if c is not None and remote is not None:
             pause(core, s, c, remote, reason, now)
         return
-    dead_letter(core, s, d, REFUSED, reason)
+    dead_letter(core, s, d, REFUSED, f"0x{reason:02X}")
     if c is not None and remote is not None and disk_behind(core):
         pause(core, s, c, remote, reason, now)
     pump(core, s, now)
@@ -70,7 +70,7 @@ def isolate_poison(core: Core, s: Session, code: int) -> None:
     elif inflight:
         core.uplinks.count(s, code)
         remove_inflight(core, s, inflight[0])
-        dead_letter(core, s, inflight[0], REFUSED, code)
+        dead_letter(core, s, inflight[0], REFUSED, f"0x{code:02X}")
 
 
 def too_large(core: Core, remote: Remote, p: Publish) -> None:

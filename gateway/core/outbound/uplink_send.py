@@ -51,17 +51,17 @@ def reject(core: Core, s: Session, d: Delivery, now: i64) -> str:
         reason = drop_reason(c, c.remote, d, now) or TOO_LARGE
     if d.backlog is None or reason == LOOP:
         return reason
-    dead_letter(core, s, d, reason, 0)
+    dead_letter(core, s, d, reason, reason)
     return ""
 
 
-def dead_letter(core: Core, s: Session, d: Delivery, reason: str, code: int) -> None:
-    """Schedule a message that the uplink's remote refuses for the dead-letter queue."""
+def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> None:
+    """Schedule a delivery that is not inflight for its session's dead-letter queue; ``reason`` counts the drop."""
     b = d.backlog
     assert b is not None
     if not d.held:
         b.held.add(d)
-    core.uplinks.dead.append(DeadLetter(s, d, reason, code))
+    core.uplinks.dead.append(DeadLetter(s, d, reason, why))
     core.commit.urgent = True
 
 

@@ -3,7 +3,7 @@
 from gateway.core.base.acl import Rights, overlaps_denial
 from gateway.core.base.identity import UNRECORDED, UNVERIFIED, Identity, quoted
 from gateway.core.base.limits import GATEWAY_ID
-from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, source_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
 from gateway.core.outbound.client_policy import is_internal, rights_for
@@ -19,6 +19,8 @@ def connect_refusal(core: Core, p: Connect, proof: int) -> str:
     rights = rights_for(core, p.client_id, user, proof)
     if rights is not None and p.will is not None and not rights.may_write(p.will.topic.decode()):
         return f"its will may not be published on {quoted(p.will.topic.decode())}"
+    if p.client_id.startswith(DEAD_PREFIX) and is_private(core, p.client_id):
+        return "this dead-letter queue is private (see forebay queue peek)"
     if p.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, p.client_id, rights):
         return "it may not read all topics of this dead-letter queue"
     s = core.sessions.get(p.client_id)
@@ -77,13 +79,22 @@ def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
     return all(rights.may_subscribe(filter, False) and not overlaps_denial(denials, filter) for filter in filters)
 
 
+def is_private(core: Core, client_id: str) -> bool:
+    """Tell whether no client may use this dead-letter queue, because no topic was configured for it."""
+    s = core.sessions.get(client_id)
+    source = core.sessions.get(source_of(client_id))
+    if source is not None and source.uplink is not None and source.uplink.dead_topic:
+        return False
+    return s is not None and not s.subscriptions and s.owed() > 0
+
+
 def may_read_dead_letters(core: Core, client_id: str, rights: Rights | None) -> bool:
     """Require the right to read all of a dead-letter queue, because it is filled regardless of the ACL."""
     if rights is None:
         return True
     s = core.sessions.get(client_id)
     filters: list[str] = [] if s is None else plain_filters(core, s)
-    source = core.sessions.get(SESSION_PREFIX + client_id[len(DEAD_PREFIX) :])
+    source = core.sessions.get(source_of(client_id))
     if source is not None and source.uplink is not None and source.uplink.dead_topic:
         filters.append(source.uplink.dead_topic + "/#")
     return all(rights.may_read_all(filter) for filter in filters or ["#"])

@@ -8,9 +8,10 @@ from gateway.core.base.uplink_config import DEAD_PREFIX, Uplink
 from gateway.core.model.broker_state import RETAINED, Core
 from gateway.core.model.session import Session
 from gateway.core.session import stored_state
-from gateway.core.session.lifecycle import new_session
+from gateway.core.session.lifecycle import disconnect, end_session, new_session
 from gateway.core.session.subscribe import subscribe, unsubscribe
 from gateway.mqtt.packets import V5, Filter
+from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 
 def ensure_session(core: Core, client_id: str) -> Session:
@@ -48,3 +49,20 @@ def ensure_dead_letter_session(core: Core, uplink: Uplink) -> None:
     filter = uplink.dead_topic + "/#"
     if filter not in s.subscriptions:
         subscribe(core, V5, s, Filter(filter, 1, False, False, 2), 0)
+
+
+def ensure_private_queue(core: Core, client_id: str, now: i64) -> Session:
+    """Get or create a session without subscriptions, taking it from any client that has used its id."""
+    old = core.sessions.get(client_id)
+    if old is not None and old.client is not None:
+        disconnect(core, old.client, ADMINISTRATIVE_ACTION, now, "the dead-letter queue is private")
+    s = core.sessions.get(client_id)
+    if s is not None and not s.durable:
+        end_session(core, s, now)
+    s = ensure_session(core, client_id)
+    set_subscriptions(core, s, [], now)
+    if s.expiry_s != NEVER:
+        s.expiry_s = NEVER
+        s.deadline = 0
+        core.session_row(s, 0)
+    return s

@@ -1,21 +1,67 @@
-"""An uplink's dead-letter queue.
+"""The dead-letter queues of uplinks and other internal sessions.
 
-A permanently refused message is copied below the dead-letter topic, where a persistent session collects it. The
-original leaves its queue only when the copy is durable.
+A rejected message is copied to the session ``$dead/NAME``: directly, so that no subscriber sees it, or by publishing
+it below the uplink's dead-letter topic. The original leaves its queue only when the copy is durable.
 """
+
+from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.core.base.counters import REFUSED
+from gateway.core.base.identity import quoted
+from gateway.core.base.uplink_config import Uplink, dead_queue_of
+from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import settle
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
+from gateway.core.model.session import Target
 from gateway.core.model.uplink_state import DeadLetter
 from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.uplink_nack import remove_inflight
+from gateway.core.outbound.uplink_send import dead_letter
 from gateway.core.routing.fanout import deliver_all
 from gateway.core.routing.route_cache import route_of
-from gateway.core.session.internal import ensure_dead_letter_session
+from gateway.core.session.internal import ensure_dead_letter_session, ensure_private_queue
 from gateway.mqtt.user_properties import encode_pair
+
+WHY: Final = b"dead-letter-reason"  # user property of a private copy
+WHY_CHARS_MAX: Final = 500
+
+
+@final
+class DeadLetterPort:
+    """The interface for drivers outside the core. ``client_id`` names an internal session, such as ``$engine``."""
+
+    def __init__(self, core: Core) -> None:
+        self._core = core
+
+    def reject(self, client_id: str, packet_id: int, why: str, reason: str = REFUSED) -> bool:
+        """Dead-letter an inflight message and count it as dropped for ``reason``; False if it is not inflight."""
+        core = self._core
+        s = core.sessions.get(client_id)
+        d = s.inflight.by_id.get(packet_id) if s is not None else None
+        if s is None or d is None or d.state != SENT or d.backlog is None:
+            return False
+        remove_inflight(core, s, d)
+        dead_letter(core, s, d, reason, why)
+        return True
+
+    def add(self, client_id: str, m: Message, why: str, now: int) -> Message:
+        """Store a message that is in no queue. Keep the source until is_durable() holds for the returned copy."""
+        return copy_privately(self._core, client_id, m, m.retain, why, now)
+
+    def count(self, client_id: str) -> int:
+        s = self._core.sessions.get(dead_queue_of(client_id))
+        return s.owed() if s is not None else 0
+
+
+def is_durable(copy: Message) -> bool:
+    """Tell whether a copy is committed or already consumed."""
+    segment = copy.segment
+    return copy.missing == 0 or (segment is not None and segment.committed)
 
 
 def publish(core: Core, now: i64) -> None:
@@ -25,41 +71,53 @@ def publish(core: Core, now: i64) -> None:
     fresh = core.uplinks.dead
     core.uplinks.dead = []
     for one in fresh:
-        s = one.session
-        uplink = s.uplink
-        m = one.delivery.message
-        # never copy a dead letter that this uplink forwarded and had refused again: that would loop
-        if uplink is not None and uplink.dead_topic and encode_pair(b"uplink", uplink.name.encode()) not in m.props:
-            name = f"{uplink.dead_topic}/{m.topic.decode()}"
-            if len(name.encode()) <= 65_535:
-                ensure_dead_letter_session(core, uplink)
-                copy(core, one, name, uplink.name, now)
+        uplink = one.session.uplink
+        d = one.delivery
+        if not d.held:
+            continue  # its queue was dropped meanwhile
+        if uplink is not None and uplink.dead_topic:
+            one.copy = copy_to_topic(core, uplink, d.message, one.why, now)
+        elif uplink is None or uplink.dead_queue:
+            one.copy = copy_privately(core, one.session.client_id, d.message, d.retain, one.why, now)
         if one.copy is None:
             end(core, one, now)
         else:
             core.uplinks.copying.append(one)
 
 
-def copy(core: Core, one: DeadLetter, name: str, uplink: str, now: i64) -> None:
-    m = one.delivery.message
-    why = one.reason if one.code == 0 else f"0x{one.code:02X}"
-    props = m.forwarded() + encode_pair(b"uplink", uplink.encode()) + encode_pair(b"uplink-refused", why.encode())
+def copy_privately(core: Core, source: str, m: Message, retain: bool, why: str, now: i64) -> Message:
+    s = ensure_private_queue(core, dead_queue_of(source), now)
+    why = why[:WHY_CHARS_MAX].replace("\0", " ")
+    props = m.forwarded() + encode_pair(WHY, why.encode(errors="replace"))
+    s.matched += 1
+    made = Message(m.topic, m.payload, max(m.qos, 1), retain, props, m.deadline)
+    copy = append_copy(core, Target(s, None, 2, False, True, None), made)
+    copy.promised = True
+    topic = quoted(m.topic.decode())
+    core.alarm_once(s.client_id, f"{source}: a message on {topic} was rejected ({why}) and moved to {s.client_id}")
+    return copy
+
+
+def copy_to_topic(core: Core, uplink: Uplink, m: Message, why: str, now: i64) -> Message | None:
+    mark = encode_pair(b"uplink", uplink.name.encode())
+    name = f"{uplink.dead_topic}/{m.topic.decode()}"
+    if mark in m.props or len(name.encode()) > 65_535:  # copying a rejected copy would loop
+        return None
+    ensure_dead_letter_session(core, uplink)
     route = route_of(core, name)
+    props = m.forwarded() + mark + encode_pair(b"uplink-refused", why.encode())
     made = Message(route.topic, m.payload, max(m.qos, 1), False, props, 0)
     made.promised = True
     deliver_all(core, route, made, None, False, now)
-    if made.seq:
-        one.copy = made
+    return made if made.seq else None
 
 
 def settle_copied(core: Core, now: i64) -> None:
-    """Settle the originals whose copies are committed or already consumed."""
+    """Settle the originals whose copies are durable."""
     waiting: list[DeadLetter] = []
     for one in core.uplinks.copying:
-        made = one.copy
-        assert made is not None
-        segment = made.segment
-        if made.missing == 0 or (segment is not None and segment.committed):
+        assert one.copy is not None
+        if is_durable(one.copy):
             end(core, one, now)
         else:
             waiting.append(one)
@@ -67,7 +125,7 @@ def settle_copied(core: Core, now: i64) -> None:
 
 
 def end(core: Core, one: DeadLetter, now: i64) -> None:
-    """Settle the original and count it as dropped by the uplink."""
+    """Settle the original and count it as dropped by its session."""
     s = one.session
     d = one.delivery
     b = d.backlog

@@ -105,7 +105,9 @@ class UplinkPort:
         row["refused"] = {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()}
         row["too_large"] = core.uplinks.too_large.get(name, 0)
         row["dead_topic"] = s.uplink.dead_topic or None
-        row["dead_session"] = DEAD_PREFIX + name if s.uplink.dead_topic else None
+        row["dead_session"] = DEAD_PREFIX + name if s.uplink.dead_topic or s.uplink.dead_queue else None
+        dead = core.sessions.get(DEAD_PREFIX + name)
+        row["dead_letters"] = dead.owed() if dead is not None else 0
         return row
 
 

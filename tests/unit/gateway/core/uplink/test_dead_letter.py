@@ -3,7 +3,9 @@
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
-from gateway.mqtt.packets import Publish
+from gateway.core.pressure.eviction import is_declared
+from gateway.core.routing.authorize import connect_refusal
+from gateway.mqtt.packets import Connect, Publish
 from gateway.mqtt.user_properties import encode_pair
 from tests.core_rig import backlog_of, broker, connect, fill, session_of
 from tests.uplink_rig import configure, dial, gateway, uplink
@@ -174,3 +176,50 @@ def test_a_copy_that_is_refused_as_well_is_counted_and_copied_no_more(others: bo
         assert topics == ["t", "dead/up/t"]
     assert session_of(b, SESSION).owed() == 0
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"refused": len(topics) // len(ups)}
+
+
+def test_the_default_queue_is_private_and_durable() -> None:
+    b = gateway(uplink(Rule(OUT, "t/#")))
+    connect(b, "p").put("t/big", b"x" * 500, 1)
+    watcher = connect(b, "watcher")
+    watcher.subscribe("#", qos=1)
+    dial(b).accept(maximum_packet_size=300)
+    watcher.nothing()
+    assert session_of(b, SESSION).owed() == 0
+    b.crash()
+    assert backlog_of(b, "$dead/up").count == 1
+    assert is_declared(b.router.core, session_of(b, "$dead/up"))
+    assert connect_refusal(b.router.core, Connect(5, "$dead/up", True, 0), 0).startswith("this dead-letter queue")
+
+
+@pytest.mark.parametrize("expiry", [0, 100])
+def test_a_client_that_took_the_id_first_gets_no_dead_letter(expiry: int) -> None:
+    b = gateway(uplink(Rule(OUT, "t/#")))
+    connect(b, "$dead/up", expiry=expiry).subscribe("other", qos=1)
+    connect(b, "p").put("t/big", b"x" * 500, 1)
+    dial(b).accept(maximum_packet_size=300)
+    b.advance(200_000)
+    s = session_of(b, "$dead/up")
+    assert (s.client, s.subscriptions, s.owed(), len(s.inflight)) == (None, {}, 1, 0)
+
+
+def test_without_a_queue_or_topic_it_is_only_counted() -> None:
+    up = uplink(Rule(OUT, "t/#"))
+    up.dead_queue = False
+    b = gateway(up)
+    connect(b, "p").put("t/big", b"x" * 500, 1)
+    dial(b).accept(maximum_packet_size=300)
+    assert "$dead/up" not in b.router.core.sessions
+    assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"too_large": 1}
+
+
+def test_a_driver_rejects_an_inflight_message() -> None:
+    b = gateway(uplink(Rule(OUT, "t/#")))
+    peer = dial(b)
+    peer.accept()
+    fill(b, "t/1", 1)
+    packet_id = peer.expect(Publish).packet_id
+    assert b.router.dead_letters.reject(SESSION, packet_id, "no")
+    assert not b.router.dead_letters.reject(SESSION, packet_id, "no")
+    b.pump()
+    assert (session_of(b, SESSION).owed(), b.router.dead_letters.count(SESSION)) == (0, 1)
