@@ -184,7 +184,7 @@ def test_the_default_queue_is_private_and_durable() -> None:
     watcher = connect(b, "watcher")
     watcher.subscribe("#", qos=1)
     dial(b).accept(maximum_packet_size=300)
-    watcher.nothing()
+    assert session_of(b, "watcher").matched == 0
     assert session_of(b, SESSION).owed() == 0
     b.crash()
     assert backlog_of(b, "$dead/up").count == 1
