@@ -70,7 +70,7 @@ class Journal:
         database = sqlite3.connect(self._path, timeout=_BUSY_S, isolation_level=None)
         database.text_factory = bytes  # a row that somebody else wrote must not fail before it is looked at
         try:
-            database.execute("PRAGMA journal_mode=WAL")
+            _set_journal_mode(database)
             database.execute("PRAGMA synchronous=FULL")
             database.executescript(_SCHEMA)
             database.execute(
@@ -86,7 +86,7 @@ class Journal:
         number = 1
         while (aside := self._path.with_name(f"{self._path.name}.damaged-{number}")).exists():
             number += 1
-        for suffix in ("-wal", "-shm"):
+        for suffix in ("-wal", "-shm", "-journal"):
             self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
         return self._path.rename(aside)
 
@@ -155,6 +155,21 @@ class Journal:
             yield self._database
         except (sqlite3.Error, OSError) as error:
             raise _named(str(self._path), error) from None
+
+
+def has_wal_reset_bug(version: tuple[int, ...]) -> bool:
+    """Return whether this SQLite can lose a commit when two connections write and checkpoint a WAL at once."""
+    return not (version >= (3, 51, 3) or (3, 50, 7) <= version < (3, 51) or (3, 44, 6) <= version < (3, 45))
+
+
+def _set_journal_mode(database: sqlite3.Connection) -> None:
+    """Use a write-ahead log only where two processes can safely share it."""
+    mode = "TRUNCATE" if has_wal_reset_bug(sqlite3.sqlite_version_info) else "WAL"
+    try:
+        database.execute(f"PRAGMA journal_mode={mode}")
+    except sqlite3.OperationalError as error:  # the mode cannot change while another process has the file open
+        if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
+            raise
 
 
 def _named(where: str, error: sqlite3.Error | OSError) -> JournalError:

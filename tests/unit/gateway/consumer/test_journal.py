@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.consumer.journal import Journal, JournalError
+from gateway.consumer.journal import Journal, JournalError, has_wal_reset_bug
 from gateway.consumer.message import Outgoing
 from gateway.mqtt.packets import Properties
 from tests.forced import needs_root, read_only_by_force
@@ -140,3 +140,26 @@ def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(tmp_path: Path)
     journal.add([(full(), 10)], 0)
     assert journal.count() == 1
     journal.close()
+
+
+def test_versions_with_the_wal_reset_bug() -> None:
+    assert all(map(has_wal_reset_bug, [(3, 40, 1), (3, 44, 5), (3, 46, 1), (3, 50, 6), (3, 51, 2)]))
+    assert not any(map(has_wal_reset_bug, [(3, 44, 6), (3, 50, 7), (3, 51, 3), (3, 53, 0)]))
+
+
+def test_an_affected_sqlite_leaves_wal_mode_once_the_file_is_not_shared(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, wal = tmp_path / "journal", tmp_path / "journal-wal"
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 51, 3))
+    first = opened(path)
+    first.add([(full(), 5)], 0)
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 40, 1))
+    second = opened(path)
+    second.add([(full(), 5)], 0)
+    assert wal.exists()
+    first.close()
+    second.close()
+    third = opened(path)
+    assert (third.count(), wal.exists()) == (2, False)
+    third.close()
