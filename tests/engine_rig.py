@@ -19,8 +19,8 @@ def with_engine(settings: Mapping[str, object] | None = None, up: bool = True) -
     return broker
 
 
-def come_up(broker: MemoryBroker, window: int = 1000, largest: int = 0) -> None:
-    port_of(broker).attach(None, "engine", window, largest, broker.now)
+def come_up(broker: MemoryBroker, window: int = 1000) -> None:
+    port_of(broker).attach(None, "engine", window, broker.now)
     broker.pump()
 
 

@@ -147,7 +147,7 @@ class NatsRig:
 class KafkaRig:
     """The server is that of all tests; topics are its own by their prefix."""
 
-    outside, single, trims = True, False, False
+    outside, single, trims = True, False, True
 
     def __init__(self) -> None:
         self.server = kafka()

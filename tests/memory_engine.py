@@ -14,7 +14,6 @@ class MemoryEngine:
     name = "memory"
 
     def __init__(self, lost: Callable[[], None] = lambda: None) -> None:
-        self.largest = 0
         self.up, self.refusal = True, ""
         self.go = asyncio.Event()
         self.go.set()
@@ -25,6 +24,7 @@ class MemoryEngine:
         self.calls: list[tuple[object, ...]] = []
         self.came = asyncio.Event()
         self.accepts: int | None = None  # so many more, then it is down
+        self.fault: Callable[[Record], Exception | None] = lambda record: None
 
     async def connect(self) -> None:
         if self.refusal:
@@ -45,12 +45,20 @@ class MemoryEngine:
             await self.go.wait()
             if not self.up or self.accepts == 0:
                 raise EngineDown("it is full" if self.up else "lost")
+            if error := self.fault(record):
+                raise error
             if self.accepts is not None:
                 self.accepts -= 1
             self.log.append(record)
             self.numbers.append(number + at)
             self.came.set()
             kept(at + 1)
+
+    def can_witness(self, record: Record) -> bool:
+        return True
+
+    async def append_ahead(self, number: int, record: Record, kept: Callable[[int], None]) -> None:
+        await self.append(number, [record], kept)
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
         self.calls.append(("declare", application, tuple(filters)))

@@ -4,6 +4,7 @@ from typing import final
 
 from mypy_extensions import i64
 
+from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
 from gateway.core.model.session import Client, Session
@@ -60,19 +61,17 @@ class EnginePort:
 
     # writing
 
-    def attach(self, link: object, name: str, window: int, largest: int, now: int) -> None:
-        """Start sending, with ``window`` messages inflight. Drop PUBLISHes above ``largest`` bytes (0 = no limit)."""
+    def attach(self, link: object, name: str, window: int, now: int) -> None:
+        """Start sending, with ``window`` messages inflight."""
         core = self._core
         s = core.engine.writer
         if s is None or s.client is not None:
             return
         c = Client(link, name, core.limits.max_packet_bytes, now)
-        c.decoder = Decoder(core.limits.max_packet_bytes + largest, V5)
+        c.decoder = Decoder(0, V5)
         c.version = V5
         c.session = s
         c.window = window
-        c.max_packet = largest
-        c.simple = largest == 0 or largest >= core.limits.max_packet_bytes
         c.in_sends = True  # no socket: the driver polls after each loop iteration
         s.client = c
         s.version = V5
@@ -134,6 +133,30 @@ class EnginePort:
             return
         for packet_id in packet_ids:
             on_puback(core, s, Ack(PUBACK, packet_id, 0), now)
+
+    def failing(self, on: bool) -> None:
+        """While appends fail, write messages to the local store at once, so that publishers do not wait."""
+        s = self._core.engine.writer
+        if s is not None:
+            s.slow = on
+            s.prompt = 0
+            if on:
+                commit_for_session(self._core, s.sid)
+
+    def dropped(self, reason: str) -> None:
+        """Count a QoS 0 message that the engine rejected."""
+        s = self._core.engine.writer
+        if s is not None:
+            s.settled -= 1  # counted when it was sent
+            self._core.ledger.drop(s.sid, reason, 1)
+
+    def backlog(self) -> int:
+        """Count the messages that are queued locally for the engine."""
+        s = self._core.engine.writer
+        return 0 if s is None else s.owed()
+
+    def alarm(self, text: str) -> None:
+        self._core.alarms.append(text)
 
     def repeats(self) -> int:
         """Count the stored messages that a crash would redeliver to the engine; 0 while the disk fails."""

@@ -16,6 +16,7 @@ READ_S: Final = 1.0
 COMMIT_S: Final = 0.05  # longest delay before acknowledgements are committed
 REJOIN_S: Final = 2.0  # time to resubscribe after moving to another gateway
 RETRY_S: Final = 0.2
+FAILURES: Final = 3  # in a row before an error is reported; a reconnect causes fewer
 
 
 @final
@@ -41,11 +42,13 @@ class Application:
         self._room = asyncio.Event()
         self._told = asyncio.Event()  # set when the filters change
         self._acked = asyncio.Event()
+        self._errors: dict[str, str] = {}  # by activity
+        self._starved = 0  # measurements in a row that found a backlog and no delivery
 
     @property
     def over(self) -> bool:
         """Return whether the application can be discarded."""
-        return not (self.dirty or self._filters or self._connected or self._retired)
+        return not (self.dirty or self._filters or self._connected or self._retired or self._forget is not None)
 
     def on_event(self, event: EngineEvent) -> None:
         self.dirty = True
@@ -73,7 +76,16 @@ class Application:
             self._acked.set()
             self._room.set()
 
+    def failed(self, activity: str, error: str) -> None:
+        """Log the error, and show it in the status until the activity succeeds."""
+        if self._errors.get(activity) != error:
+            text = f"engine {self._engine.name}: {self.client_id}: {error} (cannot {activity})"
+            self._log.noise("engine application", text, "warning")
+        self._errors[activity] = error
+
     def _retire(self) -> None:
+        self._errors = {activity: error for activity, error in self._errors.items() if activity == "subscribe"}
+        self._starved = 0
         for task in self._tasks:
             task.cancel()
         self._tasks = []
@@ -84,7 +96,7 @@ class Application:
     async def settle(self) -> None:
         """Send pending changes to the engine. After EngineDown they remain pending."""
         for cursor in self._retired:
-            with contextlib.suppress(EngineDown):
+            with contextlib.suppress(EngineError):
                 await cursor.committed()
             await cursor.close()
         self._retired = []
@@ -97,6 +109,7 @@ class Application:
         except BaseException:
             self.dirty = True
             raise
+        self._errors.pop("subscribe", None)
 
     async def _tell(self) -> None:
         filters, cursor = self._filters, self._cursor
@@ -133,7 +146,7 @@ class Application:
         """Shut down. Messages with uncommitted acknowledgements will be redelivered."""
         self._retire()
         for cursor in self._retired:
-            with contextlib.suppress(EngineDown, TimeoutError):
+            with contextlib.suppress(EngineError, TimeoutError):
                 async with asyncio.timeout(1):
                     await cursor.committed()
             await cursor.close()
@@ -142,29 +155,27 @@ class Application:
     # reading
 
     async def _read(self, cursor: Cursor) -> None:
-        broken = False
+        failures = 0
         while True:
             try:
-                if broken:
+                if failures:
                     await cursor.resume()
-                    broken = False
                 await self._rejoin(cursor)
                 await self._turn_of(cursor)
+                failures = 0
+                self._errors.pop("read", None)
             except CursorTaken as e:
                 self._log.info(f"{self.client_id}: {e}")
                 self._port.taken(self.client_id, self._turn.now())
                 self._turn.touch()
                 return
-            except EngineError as e:
-                if not isinstance(e, EngineDown):
-                    self._log.noise(f"engine {self.client_id}", f"{self.client_id}: {e}", "warning")
-                broken = True
-                await asyncio.sleep(RETRY_S)
-                await self._up.wait()
             except Exception as e:
-                self._log.defect(f"engine, {self.client_id}", e)
-                broken = True
-                await asyncio.sleep(RETRY_S)
+                failures += 1
+                if not isinstance(e, EngineError):
+                    self._log.defect(f"engine, {self.client_id}", e)
+                if failures >= FAILURES or not isinstance(e, EngineDown):
+                    self.failed("read", str(e) or type(e).__name__)
+                await asyncio.sleep(min(failures, 10) * RETRY_S)
                 await self._up.wait()
 
     async def _rejoin(self, cursor: Cursor) -> None:
@@ -192,6 +203,8 @@ class Application:
         entries = await cursor.read(min(room, max(1, rate // 50)) if rate else room, READ_S)
         if not entries:
             return
+        self._starved = 0
+        self._errors.pop("receive", None)
         self._port.bring(self.client_id, self._arrived(entries), self._turn.now())
         self._turn.touch()
         if rate:
@@ -206,22 +219,34 @@ class Application:
         return out
 
     async def _commit(self, cursor: Cursor) -> None:
+        failures = 0
         while True:
             await self._acked.wait()
             await asyncio.sleep(COMMIT_S)
             self._acked.clear()
             try:
                 await cursor.committed()
-            except EngineError:
+                failures = 0
+                self._errors.pop("commit", None)
+            except EngineError as e:
+                failures += self._up.is_set()
+                if failures >= FAILURES:
+                    self.failed("commit", str(e))
                 self._acked.set()  # retry even without new acknowledgements
                 await asyncio.sleep(RETRY_S)
 
     # status
 
     async def measure(self) -> None:
-        """Measure the consumer lag. Raises EngineDown."""
+        """Measure the consumer lag, and detect a cursor that stands still without an error. Raises EngineDown."""
         cursor = self._cursor
         self.lag = None if cursor is None else await cursor.lag()
+        idle = self._port.room(self.client_id, UNSETTLED_MAX) == UNSETTLED_MAX
+        self._starved = self._starved + 1 if self.lag and idle else 0
+        if self._starved >= FAILURES:
+            self.failed("receive", "the engine holds unread messages but delivers none")
+        else:
+            self._errors.pop("receive", None)
 
     def view(self) -> dict[str, Any]:
         return {
@@ -229,4 +254,5 @@ class Application:
             "connected": self._connected,
             "reads": self._cursor is not None,
             "lag": self.lag,
+            "error": next((f"cannot {activity}: {error}" for activity, error in self._errors.items()), None),
         }

@@ -5,13 +5,26 @@ While the engine is down, the core queues them in the local store.
 
 import asyncio
 import contextlib
+import itertools
 import random
 from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from types import MappingProxyType
 from typing import Any, Final, final
 
-from gateway.core.model.engine_state import EngineEvent
+from gateway.core.base import counters
+from gateway.core.model.engine_state import ENGINE_ID, EngineEvent
 from gateway.engine.application import Application
-from gateway.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Record
+from gateway.engine.base.isolation import Isolation
+from gateway.engine.base.protocol import (
+    CursorTaken,
+    EngineDown,
+    EngineError,
+    EngineRefused,
+    Record,
+    Rejected,
+    Unconfirmed,
+)
 from gateway.engine.making import make
 from gateway.mqtt.packets import Publish
 from gateway.net.connection import Turn
@@ -28,11 +41,19 @@ REFUSED_S: Final = 30.0
 AGAIN_S: Final = 5.0  # retry delay after an application's cursor was refused
 LOOK_S: Final = 10.0  # interval of engine statistics
 STOP_S: Final = 3.0
+ALARM_MS: Final = 5000  # without progress
+DROPS_MAX: Final = 3  # rejected QoS 0 messages in a row that count as a stall
+WITNESSES_MAX: Final = 64  # tried in a row before a pause
+SEARCH_BYTES: Final = 8 * 1024 * 1024  # of the backlog, loaded to find a witness
 
 CONNECTING: Final = "connecting"
 UP: Final = "up"
 DOWN: Final = "down"
 REFUSED: Final = "refused"
+STALLED: Final = "stalled"  # connected, but appends fail
+DEGRADED: Final = "degraded"  # appends work, but not every application gets its messages
+
+Queued = tuple[int, int, Record]  # number, packet id, record
 
 
 @final
@@ -46,11 +67,11 @@ class Driver:
         self._engine = make(settings, self._lost)
         self._up = asyncio.Event()
         self._wake = asyncio.Event()
-        self._queue: deque[tuple[int, int, Record]] = deque()  # number, packet id, record
+        self._queue: deque[Queued] = deque()
         self._bytes = 0
         self._number = 0
         self._numbers: dict[int, int] = {}  # packet ID -> number, for unacknowledged records
-        self._batch: list[tuple[int, int, Record]] = []
+        self._batch: list[Queued] = []
         self._kept = 0  # how many of them are stored
         self._applications: dict[str, Application] = {}
         self._tasks: list[asyncio.Task[None]] = []
@@ -59,6 +80,13 @@ class Driver:
         self._error = ""
         self._tries = 0
         self._stats: dict[str, Any] = {}
+        self._look_now = asyncio.Event()
+        self._isolation = Isolation()
+        self._failing_since: int | None = None  # the first failed append since the last stored record
+        self._witness_due = 0  # number of the record that needs a witness next
+        self._alarmed = False
+        self._dead_letters = 0
+        self._drops = 0
 
     def start(self) -> None:
         self._tasks = [asyncio.create_task(self._run()), asyncio.create_task(self._look())]
@@ -122,7 +150,6 @@ class Driver:
     async def _run(self) -> None:
         while True:
             try:
-                self._set(CONNECTING, "")
                 await self._engine.connect()
                 await self._settle()
                 await self._work()
@@ -153,24 +180,144 @@ class Driver:
                 self._wake.clear()
                 if not self._up.is_set():
                     raise EngineDown("the connection was lost")
+                failing = self._failing_since is not None and self._drops < DROPS_MAX
+                if failing and not self._queue and not self._port.backlog():
+                    self._recovered()
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HELD_S if self._queue else None):
+                    async with asyncio.timeout(HELD_S if self._queue or failing else None):
                         await self._wake.wait()
                 continue
-            batch = self._batch = self._next(min(BATCH, room))
-            self._kept = 0
-            await self._engine.append(batch[0][0], [record for _, _, record in batch], self._on_kept)
-            self._tries = 0
+            if self._isolation.alone(self._queue[0][0]):
+                await self._isolate()
+            else:
+                await self._append(self._next(min(BATCH, room)))
 
     def _attach(self) -> None:
         self._up.set()
-        self._set(UP, "")
-        self._log.info(f"engine {self._engine.name}: up")
-        self._port.attach(self, self._engine.name, WINDOW, self._engine.largest, self._turn.now())
+        if self._failing_since is None:
+            self._recovered()
+        else:
+            self._look_now.set()  # trimming may make room
+        self._port.attach(self, self._engine.name, WINDOW, self._turn.now())
+        self._port.failing(self._failing_since is not None)
         self._turn.touch()
         self.run()
 
-    def _next(self, most: int) -> list[tuple[int, int, Record]]:
+    async def _append(self, batch: list[Queued], ahead: bool = False) -> Rejected | None:
+        """Return the error if the engine rejects a record; the rest is then queued again, unless sent ``ahead``."""
+        self._batch, self._kept = batch, 0
+        try:
+            if ahead:
+                await self._engine.append_ahead(batch[0][0], batch[0][2], self._on_kept)
+            else:
+                await self._engine.append(batch[0][0], [record for _, _, record in batch], self._on_kept)
+        except EngineError as e:
+            if self._failing_since is None:
+                self._failing_since = self._turn.now()
+                self._port.failing(True)
+                self._turn.touch()
+            rest = batch[self._kept :]
+            if isinstance(e, Rejected | Unconfirmed) and rest:
+                if len(batch) == 1:
+                    self._isolation.failed(rest[0][0], e)
+                else:
+                    self._isolation.batch_failed(rest[0][0], len(rest))
+            if not isinstance(e, Rejected):
+                raise
+            if not ahead:
+                self._queue.extendleft(reversed(rest))
+            return e
+        self._isolation.stored(batch[0][0], self._turn.now(), ahead)
+        return None
+
+    # poison messages
+
+    async def _isolate(self) -> None:
+        """Send the first record alone, and decide what to do if it fails."""
+        isolation = self._isolation
+        number, packet_id, record = head = self._queue[0]
+        if self._witness_due == number:
+            self._witness_due = 0
+            await self._find_witness(number)
+            return
+        self._queue.popleft()
+        try:
+            error = await self._append([head])
+        except Unconfirmed as e:
+            if isolation.is_poison(number):
+                self._dead_letter(head, counters.REFUSED, str(e))
+                self._tries = 0
+            elif isolation.needs_witness(number, self._turn.now()):
+                self._witness_due = number
+            raise
+        if error is None:
+            return
+        if not packet_id or isolation.is_poison(number):
+            self._queue.popleft()
+            self._dead_letter(head, counters.TOO_LARGE if error.too_large else counters.REFUSED, str(error))
+            self._release([head])
+            self._drops += not packet_id
+            if self._drops >= DROPS_MAX:
+                self._report(STALLED, str(error))
+        elif isolation.needs_witness(number, self._turn.now()):
+            self._report(STALLED, f"a message on {record.topic[:200]!r} is rejected: {error}")
+            self._witness_due = number
+
+    async def _find_witness(self, head: int) -> None:
+        """Send later records ahead, in order, until one is stored. Pause if none is."""
+        for _ in range(WITNESSES_MAX):
+            witness = self._witness() or await self._await_witness()
+            if witness is None:
+                self._isolation.retry_witnesses(head)
+                return
+            if any(one.dirty for one in self._applications.values()):
+                self._witness_due = head  # after the engine knows the new subscriptions
+                return
+            if await self._append([witness], ahead=True) is None:
+                self._queue.remove(witness)
+                return
+        raise EngineDown(self._error)
+
+    def _witness(self) -> Queued | None:
+        for one in itertools.islice(self._queue, 1, None):
+            if self._isolation.may_witness(one[0]) and self._engine.can_witness(one[2]):
+                return one
+        return None
+
+    async def _await_witness(self) -> Queued | None:
+        """Wait for more of the backlog, or for new traffic."""
+        self._tries += 1
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._pause_s()):
+                while self._up.is_set() and self._port.attached:
+                    self._wake.clear()
+                    if self._bytes < SEARCH_BYTES:
+                        self._port.unsent(0, self._turn.now())
+                        self._turn.touch()
+                    await self._wake.wait()
+                    if (witness := self._witness()) is not None:
+                        return witness
+        return None
+
+    def _dead_letter(self, queued: Queued, reason: str, cause: str) -> None:
+        """Move a record to the dead-letter queue; QoS 0 is dropped and counted."""
+        number, packet_id, record = queued
+        self._isolation.forget(number)
+        self._numbers.pop(packet_id, 0)
+        what = f"engine {self._engine.name}: a message on {record.topic[:200]!r}"
+        self._turn.touch()
+        if not packet_id:
+            self._port.dropped(reason)
+            self._log.noise("engine", f"{what} with QoS 0 was dropped: {cause}", "warning")
+            return
+        if not self._turn.router.dead_letters.reject(ENGINE_ID, packet_id, cause, reason):
+            return  # it expired or was evicted meanwhile
+        self._dead_letters += 1
+        self._log.noise("engine", f"{what} was moved to the dead-letter queue: {cause}", "warning")
+
+    # progress
+
+    def _next(self, most: int) -> list[Queued]:
         """Take the next consecutively numbered records; engines may rely on the numbering."""
         queue = self._queue
         batch = [queue.popleft()]
@@ -178,17 +325,36 @@ class Driver:
             batch.append(queue.popleft())
         return batch
 
-    def _on_kept(self, n: int) -> None:
+    def _on_kept(self, n: int, undelivered: Mapping[int, str] = MappingProxyType({}), /) -> None:
         done = self._batch[self._kept : n]
         self._kept = n
-        ids = [packet_id for _, packet_id, _ in done if packet_id]
+        if undelivered:
+            for one in done:
+                if one[0] in undelivered:
+                    self._dead_letter(one, counters.REFUSED, undelivered[one[0]])
+        ids = [packet_id for number, packet_id, _ in done if packet_id and number not in undelivered]
         for packet_id in ids:
             self._numbers.pop(packet_id, 0)
+        self._port.kept(ids, self._turn.now())
+        self._release(done)
+        self._tries = self._drops = 0
+        self._recovered()
+
+    def _release(self, done: list[Queued]) -> None:
         self._bytes -= sum(_size(record) for _, _, record in done)
-        now = self._turn.now()
-        self._port.kept(ids, now)
-        self._port.unsent(self._bytes, now)
+        self._port.unsent(self._bytes, self._turn.now())
         self._turn.touch()
+
+    def _recovered(self) -> None:
+        if self._failing_since is not None:
+            self._failing_since = None
+            self._port.failing(False)
+        if self._state != UP:
+            self._set(UP, "")
+            self._log.info(f"engine {self._engine.name}: up")
+        if self._alarmed:
+            self._alarmed = False
+            self._port.alarm(f"engine {self._engine.name}: messages are accepted again")
 
     async def _settle(self) -> None:
         """Send subscription changes to the engine. Do not await between this and the next append."""
@@ -197,7 +363,7 @@ class Driver:
                 try:
                     await application.settle()
                 except (EngineRefused, CursorTaken) as e:
-                    self._log.noise("engine", f"engine {self._engine.name}: {application.client_id}: {e}", "warning")
+                    application.failed("subscribe", str(e))
                     application.dirty = False
                     asyncio.get_running_loop().call_later(AGAIN_S, self._again, application)
         self._applications = {key: one for key, one in self._applications.items() if not one.over}
@@ -214,15 +380,23 @@ class Driver:
         self._up.clear()
         self._queue.clear()
         self._batch = []
-        self._bytes = 0
+        self._bytes = self._drops = 0
         self._port.detach(self._turn.now())
         self._turn.touch()
 
     def _fail(self, state: str, error: str) -> None:
         self._down()
+        self._report(STALLED if self._state == STALLED and error == self._error else state, error)
+
+    def _report(self, state: str, error: str) -> None:
         if error != self._error:
-            self._log.warning(f"engine {self._engine.name}: {state}: {error}")
+            self._log.noise("engine state", f"engine {self._engine.name}: {state}: {error}", "warning")
         self._set(state, error)
+        since = self._failing_since
+        if since is not None and not self._alarmed and self._turn.now() - since >= ALARM_MS:
+            self._alarmed = True
+            self._port.alarm(f"engine {self._engine.name} accepts no messages; they stay queued locally: {error}")
+            self._turn.touch()
 
     def _set(self, state: str, error: str) -> None:
         if state != self._state:
@@ -238,30 +412,47 @@ class Driver:
     async def _look(self) -> None:
         while True:
             await self._up.wait()
-            try:
-                await self._engine.trim()
-                self._stats = await self._engine.stats()
-                for application in list(self._applications.values()):
-                    await application.measure()
-            except EngineDown as e:
-                self._log.noise("engine", f"engine {self._engine.name}: {e}")
-            except Exception as e:
-                self._log.defect(f"engine {self._engine.name}", e)
-            await asyncio.sleep(LOOK_S)
+            self._look_now.clear()
+            for step in (self._engine.trim, self._measure, *(one.measure for one in self._applications.values())):
+                await self._upkeep(step)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(LOOK_S):
+                    await self._look_now.wait()
+
+    async def _upkeep(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Run one step, whose failure must not prevent the others."""
+        try:
+            await step()
+        except EngineError as e:
+            self._log.noise("engine", f"engine {self._engine.name}: {e}")
+        except Exception as e:
+            self._log.defect(f"engine {self._engine.name}", e)
+
+    async def _measure(self) -> None:
+        self._stats = await self._engine.stats()
 
     def view(self, now: int) -> dict[str, Any]:
         """For ``forebay status``."""
         row = self._port.row(now) or {}
+        refused = self._stats.get("refused", {})
+        applications = [one.view() for one in self._applications.values()]
+        for one in applications:
+            one["error"] = one["error"] or refused.get(one["client_id"])
+        state, error = self._state, self._error
+        failing = next((one for one in applications if one["error"]), None)
+        if state == UP and failing is not None:
+            state, error = DEGRADED, f"{failing['client_id']}: {failing['error']}"
         return {
             "name": self._engine.name,
-            "state": self._state,
+            "state": state,
             "since_s": max(0, now - self._since) // 1000,
-            "error": self._error or None,
+            "error": error or None,
             "waiting": row.get("queue_messages", 0),
             "waiting_bytes": row.get("queue_bytes", 0),
             "in_flight": row.get("inflight", 0),
             "log": self._stats,
-            "applications": [one.view() for one in self._applications.values()],
+            "dead_letters": self._dead_letters,
+            "applications": applications,
         }
 
 

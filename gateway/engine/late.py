@@ -68,6 +68,7 @@ def idle(name: str, row: dict[str, Any], refused: str) -> dict[str, Any]:
         "waiting_bytes": row.get("queue_bytes", 0),
         "in_flight": row.get("inflight", 0),
         "log": {},
+        "dead_letters": 0,
         "applications": [],
     }
 

@@ -205,7 +205,9 @@ class Exposition(Collector):
         row = self._status["engine"]
         if "state" not in row:
             return
-        up = GaugeMetricFamily(PREFIX + "engine_up", "1 while the engine accepts messages.", labels=["engine"])
+        up = GaugeMetricFamily(
+            PREFIX + "engine_up", "1 while the engine stores and delivers messages.", labels=["engine"]
+        )
         up.add_metric([row["name"]], row["state"] == "up")
         yield up
         for name, help, key in ENGINE_GAUGES:

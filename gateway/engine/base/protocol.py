@@ -4,7 +4,7 @@ With ``application_log.engine = "sqlite"`` there is no engine: the core appends 
 and deletes segments itself. Only the driver calls these methods, on the event loop.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from gateway.core.base.topics import matches
@@ -20,6 +20,18 @@ class EngineDown(EngineError):
 
 class EngineRefused(EngineError):
     """A failure that needs an operator: version, permissions or settings."""
+
+
+class Unconfirmed(EngineDown):
+    """An append met silence or a close. The cause may be the link or one of the records."""
+
+
+class Rejected(EngineRefused):
+    """An append got an error that may be due to one of the records. The connection remains usable."""
+
+    def __init__(self, text: str, too_large: bool = False) -> None:
+        super().__init__(text)
+        self.too_large = too_large
 
 
 class CursorTaken(EngineError):
@@ -42,6 +54,13 @@ class Entry(NamedTuple):
 
     position: int
     record: Record
+
+
+class Kept(Protocol):
+    """Reports the progress of an append."""
+
+    def __call__(self, n: int, undelivered: Mapping[int, str] = ..., /) -> None:
+        """The first n records are done. ``undelivered`` maps the numbers of any that missed an application to why."""
 
 
 class Cursor(Protocol):
@@ -83,22 +102,28 @@ class Engine(Protocol):
     def name(self) -> str:
         """The name used in the settings."""
 
-    @property
-    def largest(self) -> int:
-        """The maximum payload size in bytes, 0 = unlimited. Known after connect()."""
-
     async def connect(self) -> None:
         """Connect, check the server and create missing resources. Raises EngineDown and EngineRefused."""
 
-    async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
+    async def append(self, number: int, records: Sequence[Record], kept: Kept) -> None:
         """Store the records in order, with the engine's durability guarantee.
 
         ``number`` identifies the first record and stays the same on retry. ``kept(n)`` reports that the first n are
         stored. Raises EngineDown; the caller then reconnects and retries the rest. No record is stored after a gap.
+        Only Unconfirmed and Rejected put the records under suspicion; a full or throttling engine raises neither.
         """
 
+    def can_witness(self, record: Record) -> bool:
+        """Return whether storing this record would show that the last failed append was not the engine's fault."""
+
+    async def append_ahead(self, number: int, record: Record, kept: Kept) -> None:
+        """Like append(), for one record that overtakes others with lower numbers."""
+
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
-        """Create the application's position in the log if it has none, without reading."""
+        """Create the application's position in the log if it has none, without reading.
+
+        Here and in open() and forget(), EngineRefused concerns only this application.
+        """
 
     async def open(self, application: str, filters: Sequence[str], earliest: bool, fresh: bool) -> Cursor:
         """Open at the saved position. Without one, or with ``fresh``, start at the end or the ``earliest`` record."""
@@ -107,10 +132,13 @@ class Engine(Protocol):
         """Delete an ended session's position: this gateway's, or with ``wherever`` those of all gateways."""
 
     async def trim(self) -> None:
-        """Delete the records that all applications have acknowledged."""
+        """Delete the records that all applications have acknowledged, and count those deleted unread."""
 
     async def stats(self) -> dict[str, Any]:
-        """Return message and byte counts, and engine-specific figures, for ``forebay status``."""
+        """Return message and byte counts, and engine-specific figures, for ``forebay status``.
+
+        ``warnings`` lists risky settings and failed cleanups; ``refused`` maps applications to why writes fail.
+        """
 
     async def close(self) -> None:
         """Disconnect. Never raises."""

@@ -9,6 +9,7 @@ from typing import Any, Final, final
 from gateway.engine.base.credentials import Login
 
 _BATCH_BYTES: Final = 524_288
+_SEGMENT_BYTES: Final = 26_214_400
 _ROOM_BYTES: Final = 65_536  # upper bound of a record's overhead
 _LEAST_BYTES: Final = 1_048_588  # Kafka's default maximum record size
 
@@ -79,10 +80,12 @@ class KafkaOptions:
 
     def topic_settings(self) -> dict[str, str]:
         """Return the configuration for new topics."""
+        quorum = {"min.insync.replicas": "2"} if self.replication >= 3 else {}
         return {
+            **quorum,
             "retention.ms": str(self.retention_ms),
             "retention.bytes": str(self.retention_bytes),
-            "segment.bytes": "26214400",
+            "segment.bytes": str(max(_SEGMENT_BYTES, self.record_bytes)),
             "max.message.bytes": str(self.record_bytes),
             "cleanup.policy": "delete",
         }

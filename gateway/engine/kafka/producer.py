@@ -12,18 +12,23 @@ from typing import Final, NamedTuple, final
 from aiokafka import AIOKafkaProducer
 from aiokafka.errors import (
     ClusterAuthorizationFailedError,
+    CorruptRecordException,
+    GroupAuthorizationFailedError,
+    InvalidTopicError,
     KafkaError,
     MessageSizeTooLargeError,
     RecordListTooLargeError,
     TopicAuthorizationFailedError,
+    UnknownError,
 )
 
-from gateway.engine.base.protocol import EngineDown, EngineRefused, Record
+from gateway.engine.base.protocol import EngineDown, EngineRefused, Record, Rejected, Unconfirmed
 from gateway.engine.kafka.options import KafkaOptions
 from gateway.engine.kafka.record import pack
 
 REBOOTSTRAP_AFTER: Final = 10  # failed checks before all bootstrap addresses are tried again
 STOP_S: Final = 2.0
+RECORD_BYTES: Final = 128  # upper bound of the overhead of a record and its batch
 
 Numbered = tuple[int, Record]
 
@@ -34,6 +39,7 @@ class Pending(NamedTuple):
     sent: "asyncio.Future[object]"
     last: int
     records: int
+    ahead: bool
 
 
 @final
@@ -43,6 +49,8 @@ class Lane:
     def __init__(self, topic: str) -> None:
         self.topic = topic
         self.last = 0  # number of the last stored record
+        self.ahead: set[int] = set()  # numbers of later records that are stored already
+        self.largest = 0  # bytes per batch, 0 = unknown
         self.end = -1  # the offset after it, -1 = unknown
         self.pending: Pending | None = None
 
@@ -57,6 +65,7 @@ class Writer:
         self._lanes: list[Lane] = []
         self._unanswered = 0
         self._stuck = False  # retrying forever on a deleted topic
+        self._rejected = False  # a failed batch left a gap in the producer's sequence numbers
 
     def lane(self, topic: str) -> Lane:
         lane = Lane(topic)
@@ -77,7 +86,8 @@ class Writer:
     async def connect(self) -> None:
         """Check that the cluster responds. Raises EngineDown and EngineRefused."""
         producer = self._producer
-        if producer is not None and (self._stuck or producer._sender is None or producer._sender.sender_task.done()):
+        broken = self._stuck or self._rejected
+        if producer is not None and (broken or producer._sender is None or producer._sender.sender_task.done()):
             await self._discard()
             producer = None
         if producer is not None:
@@ -91,6 +101,13 @@ class Writer:
                 raise EngineDown(f"no answer from {', '.join(self._options.servers)}")
             await self._discard()
         await self._start()
+
+    async def restart(self, abandon: bool) -> None:
+        """Replace the producer if a batch was rejected, or to ``abandon`` batches that it is still retrying."""
+        waiting = any(lane.pending is not None and not lane.pending.sent.done() for lane in self._lanes)
+        if self._rejected or (abandon and waiting):
+            await self._discard()
+            await self._start()
 
     async def _start(self) -> None:
         producer = AIOKafkaProducer(**self._options.link(), **self._options.writing())
@@ -106,52 +123,60 @@ class Writer:
     async def _discard(self) -> None:
         """Discard the producer. Its inflight records may still arrive: the only source of duplicates here."""
         producer, self._producer = self._producer, None
-        self._unanswered, self._stuck = 0, False
+        self._unanswered, self._stuck, self._rejected = 0, False, False
         for lane in self._lanes:
             lane.pending = None
         if producer is not None:
             await stop(producer)
 
-    async def put(self, lane: Lane, records: Sequence[Numbered]) -> None:
-        """Store all records. Raises EngineDown or EngineRefused, possibly after storing some."""
+    async def put(self, lane: Lane, records: Sequence[Numbered], ahead: bool = False) -> bool:
+        """Store all records; return whether any was new. Raises EngineDown or EngineRefused, possibly after some."""
+        before = lane.last, len(lane.ahead)
         try:
             async with asyncio.timeout(self._options.timeout_s):
-                await self._put(lane, records)
+                await self._put(lane, records, ahead)
         except TimeoutError:
-            raise EngineDown(f"no answer for topic {lane.topic}") from None
+            raise Unconfirmed(f"no answer for topic {lane.topic}") from None
         except KafkaError as e:
             lane.pending = None
+            self._rejected = True
             raise fault(e, f"topic {lane.topic}") from e
+        return before != (lane.last, len(lane.ahead))
 
-    async def _put(self, lane: Lane, records: Sequence[Numbered]) -> None:
-        at = 0
+    async def _put(self, lane: Lane, records: Sequence[Numbered], ahead: bool) -> None:
         while True:
             pending = lane.pending
             if pending is not None:
                 found = await asyncio.shield(pending.sent)
                 lane.pending = None
-                lane.last = max(lane.last, pending.last)
+                if pending.ahead:
+                    lane.ahead.add(pending.last)
+                else:
+                    lane.last = max(lane.last, pending.last)
+                    lane.ahead = {number for number in lane.ahead if number > lane.last}
                 lane.end = getattr(found, "offset", -1 - pending.records) + pending.records
-            while at < len(records) and records[at][0] <= lane.last:
-                at += 1
-            if at == len(records):
+            records = [one for one in records if one[0] > lane.last and one[0] not in lane.ahead]
+            if not records:
                 return
-            await self._send(lane, records[at:])
+            await self._send(lane, records, ahead)
 
-    async def _send(self, lane: Lane, records: Sequence[Numbered]) -> None:
+    async def _send(self, lane: Lane, records: Sequence[Numbered], ahead: bool) -> None:
         producer = self._producer
         if producer is None or self._stuck:
             raise EngineDown("the producer must restart")
         batch = producer.create_batch()
-        last = 0
+        last = size = 0
         for number, record in records:
             key, value, headers = pack(record)
+            size += len(key) + len(value) + len(record.props) + RECORD_BYTES
+            if last and 0 < lane.largest < size:
+                break
             if batch.append(timestamp=None, key=key, value=value, headers=headers) is None:
                 break
             last = number
         sent = await producer.send_batch(batch, lane.topic, partition=0)
         sent.add_done_callback(_heard)
-        lane.pending = Pending(sent, last, batch.record_count())
+        lane.pending = Pending(sent, last, batch.record_count(), ahead)
 
     async def close(self) -> None:
         await self._discard()
@@ -178,10 +203,11 @@ async def stop(producer: AIOKafkaProducer) -> None:
 
 
 def fault(error: Exception, what: str) -> EngineDown | EngineRefused:
-    """Classify a Kafka error as temporary or permanent."""
+    """Classify a Kafka error: the fault of a record (Rejected), permanent or temporary."""
     text = f"{what}: {str(error) or type(error).__name__}"
     if isinstance(error, MessageSizeTooLargeError | RecordListTooLargeError):
-        return EngineRefused(f"{text}; its max.message.bytes must be raised")
-    if isinstance(error, TopicAuthorizationFailedError | ClusterAuthorizationFailedError):
-        return EngineRefused(text)
-    return EngineDown(text)
+        return Rejected(f"{text}; it exceeds max.message.bytes or segment.bytes", too_large=True)
+    if isinstance(error, CorruptRecordException | UnknownError):  # aiokafka does not name INVALID_RECORD
+        return Rejected(text)
+    denied = TopicAuthorizationFailedError | GroupAuthorizationFailedError | ClusterAuthorizationFailedError
+    return EngineRefused(text) if isinstance(error, denied | InvalidTopicError) else EngineDown(text)

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import hashlib
 import json
+import logging
 import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -30,6 +31,8 @@ READ_BYTES: Final = 1_048_576  # per pull, but at least one message
 
 NO_CONSUMER: Final = 10014
 
+log: Final = logging.getLogger(__name__)
+
 
 @final
 class Consumers:
@@ -45,6 +48,9 @@ class Consumers:
         self.identity = identity  # this gateway's suffix for consumer names
         self.epoch = ""  # the stream's creation time; positions are valid within one epoch
         self.rested: dict[str, tuple[str, set[int]]] = {}  # application -> epoch, out-of-order acks
+        self.reserved: dict[str, int] = {}  # name prefix -> start of a consumer that could not be created yet
+        self.fallen_off = 0
+        self._idle: dict[str, tuple[object, int]] = {}  # consumer -> its state and backlog when last seen idle
         self._cursors: dict[NatsCursor, Subscription | None] = {}
 
     def lost(self) -> None:
@@ -100,23 +106,37 @@ class Consumers:
         answer = await self.api(f"INFO.{self.stream}.{name}", {})
         error = answer.get("error")
         if error is None:
+            self._count_losses(name, answer)
             return answer
         if error.get("err_code") == NO_CONSUMER:
             return None
-        raise EngineDown(str(error.get("description")))
+        raise _fault(name, error)
 
-    async def floors(self) -> list[int]:
-        """Return the acknowledgement floors of all consumers, including those of other gateways.
+    def _count_losses(self, name: str, info: dict[str, Any]) -> None:
+        """Count a backlog that shrank without deliveries. New arrivals can mask losses, so this is a lower bound."""
+        before = self._idle.pop(name, None)
+        if info["num_waiting"] or any(cursor.name == name for cursor in self._cursors):
+            return
+        state = (info["created"], info["delivered"]["consumer_seq"], subjects_of(info))
+        self._idle[name] = state, info["num_pending"]
+        if before is not None and before[0] == state and (lost := before[1] - info["num_pending"]) > 0:
+            self.fallen_off += lost
+            log.warning("stream %s: %d messages fell off unread by consumer %s", self.stream, lost, name)
+
+    async def all(self) -> list[dict[str, Any]]:
+        """Describe all consumers, including those of other gateways.
 
         Raises EngineDown if one disappears meanwhile, because it may have been replaced.
         """
-        floors: list[int] = []
-        for name in await self.names():
+        names = await self.names()
+        self._idle = {name: self._idle[name] for name in names if name in self._idle}
+        infos: list[dict[str, Any]] = []
+        for name in names:
             info = await self.info(name)
             if info is None:
                 raise EngineDown(f"consumer {name} is gone")
-            floors.append(floor(info))
-        return floors
+            infos.append(info)
+        return infos
 
     async def make(self, name: str, application: str, filters: Sequence[str], begin: int, earliest: bool) -> None:
         """Create a consumer at position ``begin``; 0 = the default for a new one."""
@@ -131,6 +151,8 @@ class Consumers:
             "filter_subjects": cover(self.stream, filters),
             "metadata": {"application": application, "filters": json.dumps(list(filters))},
         }
+        if not begin and not earliest:
+            begin = self.reserved.get(base(application), 0)
         if begin:
             config |= {"deliver_policy": "by_start_sequence", "opt_start_seq": begin}
         else:
@@ -152,9 +174,7 @@ class Consumers:
         body = {"stream_name": self.stream, "config": config, "action": action}
         answer = await self.api(f"CREATE.{self.stream}.{name}", body)
         if "error" in answer:
-            error = answer["error"]
-            kind = EngineDown if error.get("code") in (500, 503) else EngineRefused
-            raise kind(f"consumer {name}: {error.get('description')}")
+            raise _fault(name, answer["error"])
 
     async def delete(self, names: Sequence[str]) -> None:
         for name in names:
@@ -178,6 +198,12 @@ _NUMBER: Final = re.compile(r"\d{8}[0-9a-f]{8}")
 _SAFE: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
 
+def _fault(name: str, error: dict[str, Any]) -> EngineError:
+    """Classify an API error: only status 503 concerns more than this consumer."""
+    kind = EngineDown if error.get("code") == 503 else EngineRefused
+    return kind(f"consumer {name}: {error.get('description')}")
+
+
 def base(application: str) -> str:
     """Return the application's prefix for consumer names."""
     if _SAFE.fullmatch(application):
@@ -190,6 +216,11 @@ def floor(info: dict[str, Any]) -> int:
     acked: int = info["ack_floor"]["stream_seq"]
     begun: int = info["config"].get("opt_start_seq", 0)
     return max(acked, begun - 1)
+
+
+def subjects_of(info: dict[str, Any]) -> list[str]:
+    config = info["config"]
+    return list(config.get("filter_subjects") or [config.get("filter_subject") or ">"])
 
 
 def filters_of(info: dict[str, Any]) -> list[str]:
@@ -233,6 +264,11 @@ class NatsCursor:
         self._heard = 0.0
         self._event = asyncio.Event()
         self._trouble: EngineError | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of its consumer."""
+        return self._name
 
     # opening
 

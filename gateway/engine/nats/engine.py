@@ -19,23 +19,33 @@ from nats.aio.client import Client as Connection
 from nats.aio.msg import Msg
 
 from gateway.engine.base.credentials import Login
-from gateway.engine.base.protocol import Cursor, EngineDown, EngineError, EngineRefused, Record
+from gateway.engine.base.protocol import (
+    Cursor,
+    EngineDown,
+    EngineError,
+    EngineRefused,
+    Kept,
+    Record,
+    Rejected,
+    Unconfirmed,
+)
 from gateway.engine.nats.consumer import Consumers, NatsCursor
 from gateway.engine.nats.monitoring import syncs
+from gateway.engine.nats.stream import Stream
 from gateway.engine.nats.subjects import is_long, subject, topic
 
 VERSION_MIN: Final = (2, 10)  # several filter subjects for one consumer
 BURST: Final = 512  # records inflight
 BURST_BYTES: Final = 1_048_576
-DUPLICATES_S: Final = 30  # the stream's deduplication window
-HEADER_ROOM: Final = 1024  # bytes of a message reserved for headers
+HEADERS_MAX: Final = 65_535  # JetStream's limit, in bytes
 META: Final = "Forebay"
 TOPIC: Final = "Forebay-Topic"
 ID: Final = "Nats-Msg-Id"
 BEHIND: Final = "Nats-Expected-Last-Msg-Id"
 
 # error codes of the server
-NO_STREAM: Final = 10059
+TOO_LARGE: Final = (10054, 10097)
+STREAM_FAULTS: Final = (10002, 10109)  # account quota and sealed stream, which have status 400 like a bad message
 WRONG_LAST_ID: Final = 10070
 IN_PROCESS: Final = 10158
 CONFLICTS: Final = (WRONG_LAST_ID, IN_PROCESS)
@@ -61,11 +71,13 @@ class NatsEngine:
     name: Final = "nats"
 
     def __init__(self, options: NatsOptions, lost: Callable[[], None]) -> None:
-        self.largest = 0
         self._options = options
         self._lost = lost
         self._connection: Connection | None = None
         self._consumers = Consumers(options.stream, options.identity, options.timeout_s, self._request)
+        self._stream = Stream(options.stream, options.replicas, options.max_bytes, self._api, self._consumers)
+        self._subjects: list[str] = []  # of the current burst
+        self._requests: dict[asyncio.Timeout, str] = {}  # subjects of pending requests
         self._run = secrets.token_hex(5)  # makes message IDs unique to this process
         self._size = BURST
         self._answers: dict[int, dict[str, Any] | None] = {}
@@ -102,7 +114,7 @@ class NatsEngine:
                 connect_timeout=max(1, int(o.timeout_s)),
                 ping_interval=max(1, int(o.timeout_s)),
                 max_outstanding_pings=2,
-                error_cb=_on_error,
+                error_cb=self._on_error,
                 closed_cb=self._closed,
                 user=login.user or None,
                 password=login.password or None,
@@ -132,47 +144,10 @@ class NatsEngine:
             raise EngineRefused(
                 f"nats-server {self._server} is too old: expected 2.10 or newer (several filter subjects)"
             )
-        self.largest = connection.max_payload - HEADER_ROOM
-        await self._make_stream()
+        await self._stream.ensure()
         self._sync = await syncs(self._options.monitors)
         self._inbox = connection.new_inbox()
         await connection.subscribe(f"{self._inbox}.*.*", cb=self._on_answer, pending_bytes_limit=0)
-
-    async def _make_stream(self) -> None:
-        o = self._options
-        config: dict[str, Any] = {
-            "name": o.stream,
-            "description": "Forebay: the log of the applications",
-            "subjects": [f"{o.stream}.>"],
-            "retention": "limits",
-            "discard": "new",  # a full stream rejects new messages and keeps unread ones
-            "storage": "file",
-            "num_replicas": o.replicas,
-            "max_bytes": o.max_bytes or -1,
-            "duplicate_window": DUPLICATES_S * 1_000_000_000,
-        }
-        found = await self._api(f"STREAM.INFO.{o.stream}", {})
-        error = found.get("error")
-        if error is None:
-            there = found["config"]
-            self._consumers.epoch = found["created"]
-            for key in ("subjects", "retention", "discard", "storage"):
-                if there.get(key) != config[key]:
-                    raise EngineRefused(f"stream {o.stream}: {key} is {there.get(key)!r}: expected {config[key]!r}")
-            if all(there.get(key) == config[key] for key in ("num_replicas", "max_bytes")):
-                return
-            config = {**there, "num_replicas": o.replicas, "max_bytes": config["max_bytes"]}
-            error = (await self._api(f"STREAM.UPDATE.{o.stream}", config)).get("error")
-        elif error.get("err_code") == NO_STREAM:
-            made = await self._api(f"STREAM.CREATE.{o.stream}", config)
-            error = made.get("error")
-            self._consumers.epoch = made.get("created", "")
-        if error is None:
-            return
-        text = f"stream {o.stream}: {error.get('description', 'refused')}"
-        if error.get("code") == 503 or error.get("err_code") in (10008, 10023):
-            raise EngineDown(text)
-        raise EngineRefused(text)
 
     async def close(self) -> None:
         connection, self._connection = self._connection, None
@@ -188,9 +163,27 @@ class NatsEngine:
         if connection is not None and connection.is_closed:
             self._connection = None
             if self._all is not None and not self._all.done():
-                self._all.set_exception(EngineDown("the connection was lost"))
+                self._all.set_exception(Unconfirmed("the connection was lost"))
             self._consumers.lost()
             self._lost()
+
+    async def _on_error(self, error: Exception) -> None:
+        """Fail what the server denied, which gets no other reply. Network errors also surface elsewhere."""
+        if not isinstance(error, OSError | nats.errors.Error):
+            logging.getLogger(__name__).error("nats", exc_info=error)
+        _, found, denied = str(error).lower().partition("permissions violation for publish to ")
+        if not found:
+            return
+        denied = denied.strip("\"'")
+        for at, to in enumerate(self._subjects):
+            if to.lower() == denied:
+                self._answers.setdefault(
+                    at, {"error": {"code": 400, "description": f"no permission to publish to {to}"}}
+                )
+        self._finish()
+        for timeout, to in self._requests.items():
+            if to.lower() == denied and not timeout.expired():
+                timeout.reschedule(0)
 
     # the control interface
 
@@ -198,11 +191,19 @@ class NatsEngine:
         connection = self._connection
         if connection is None or connection.is_closed:
             raise EngineDown("not connected")
+        denial = asyncio.timeout(None)
         try:
-            answer = await connection.request(what, payload, timeout=timeout_s)
+            async with denial:
+                self._requests[denial] = what
+                try:
+                    answer = await connection.request(what, payload, timeout=timeout_s)
+                finally:
+                    del self._requests[denial]
         except nats.errors.NoRespondersError as e:
             raise EngineDown("JetStream does not answer: it is disabled or has no leader") from e
         except (OSError, TimeoutError, nats.errors.Error) as e:
+            if denial.expired():
+                raise EngineRefused(f"no permission to publish to {what}") from None
             raise EngineDown(str(e) or "no answer") from e
         return answer.data
 
@@ -213,7 +214,7 @@ class NatsEngine:
 
     # appending
 
-    async def append(self, number: int, records: Sequence[Record], kept: Callable[[int], None]) -> None:
+    async def append(self, number: int, records: Sequence[Record], kept: Kept) -> None:
         done = 0
         while done < len(records):
             n, conflict = await self._send(number + done, records[done : done + self._size])
@@ -227,6 +228,12 @@ class NatsEngine:
             elif self._size < BURST:
                 self._size = min(BURST, self._size + 8)
 
+    def can_witness(self, record: Record) -> bool:
+        return True
+
+    async def append_ahead(self, number: int, record: Record, kept: Kept) -> None:
+        await self.append(number, [record], kept)
+
     async def _send(self, number: int, records: Sequence[Record]) -> tuple[int, bool]:
         """Send a burst. Return how many leading records were stored, and whether another gateway interleaved.
 
@@ -236,29 +243,29 @@ class NatsEngine:
         if connection is None:
             raise EngineDown("not connected")
         self._burst += 1
-        self._answers = {}
+        self._answers, self._subjects = {}, []
         waits = self._all = asyncio.get_running_loop().create_future()
         self._expected = len(records)
         size = 0
         try:
             for at, record in enumerate(records):
                 size += len(record.payload)
-                if at and size > BURST_BYTES:
+                if (at and size > BURST_BYTES) or not await self._publish(connection, number + at, at, record):
                     self._expected = at
                     break
-                await self._publish(connection, number + at, at, record)
             self._finish()
             async with asyncio.timeout(self._options.timeout_s):
                 await waits
         except TimeoutError:
             pass  # use the acknowledgements received so far
         except (OSError, nats.errors.Error) as e:
-            raise EngineDown(str(e)) from e
+            raise Unconfirmed(str(e)) from e
         finally:
             self._all = None
         return self._judge()
 
-    async def _publish(self, connection: Connection, number: int, at: int, record: Record) -> None:
+    async def _publish(self, connection: Connection, number: int, at: int, record: Record) -> bool:
+        """Send a record. An oversized one raises Rejected if it is the first of the burst, else returns False."""
         stream = self._options.stream
         to = subject(stream, record.topic)
         headers = {ID: f"{self._run}-{number}"}
@@ -269,7 +276,20 @@ class NatsEngine:
             headers[META] = meta
         if is_long(stream, to):
             headers[TOPIC] = base64.b64encode(record.topic.encode()).decode()
+        header_bytes = 12 + sum(len(key) + len(value) + 4 for key, value in headers.items())
+        size = header_bytes + len(record.payload)
+        limit = min(connection.max_payload, self._stream.largest(to))  # above max_payload, the server disconnects
+        if header_bytes > HEADERS_MAX or size > limit:
+            if at:
+                return False
+            if size > limit:
+                raise Rejected(
+                    f"{size} bytes exceed the limit of {limit} (max_payload, max_msg_size or max_bytes)", True
+                )
+            raise Rejected(f"properties and topic need {header_bytes} bytes of headers; JetStream allows 64 KiB", True)
+        self._subjects.append(to)
         await connection.publish(to, record.payload, f"{self._inbox}.{self._burst}.{at}", headers)
+        return True
 
     async def _on_answer(self, message: Msg) -> None:
         _, burst, at = message.subject.rsplit(".", 2)
@@ -295,21 +315,29 @@ class NatsEngine:
             conflict = error.get("err_code") in CONFLICTS
             if at or conflict:
                 return at, conflict
-            raise EngineDown(f"stream {self._options.stream}: {error.get('description', 'refused')}")
+            text = f"stream {self._options.stream}: {error.get('description', 'refused')}"
+            if answer is None:
+                raise Unconfirmed(text)
+            if error.get("code") == 400 and error.get("err_code") not in STREAM_FAULTS:
+                raise Rejected(text, error.get("err_code") in TOO_LARGE)
+            raise Rejected(text, True) if "large" in error.get("description", "") else EngineDown(text)
         return self._expected, False
 
     # consumers
 
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
-        await self._consumers.declare(application, filters, earliest)
+        async with self._stream.reserving(application):
+            await self._consumers.declare(application, filters, earliest)
 
     async def open(self, application: str, filters: Sequence[str], earliest: bool, fresh: bool) -> Cursor:
         cursor = NatsCursor(self._consumers, application, filters, earliest, fresh, self._record)
-        await cursor.resume()
+        async with self._stream.reserving(application):
+            await cursor.resume()
         return cursor
 
     async def forget(self, application: str, wherever: bool) -> None:
         await self._consumers.forget(application, wherever)
+        await self._stream.release(application)
 
     def _record(self, message: Msg) -> Record:
         headers = message.headers or {}
@@ -324,19 +352,10 @@ class NatsEngine:
     # upkeep
 
     async def trim(self) -> None:
-        last: int = (await self._info())["state"]["last_seq"]  # later consumers start after this
-        floors = await self._consumers.floors()
-        if last:
-            await self._api(f"STREAM.PURGE.{self._options.stream}", {"seq": min([last, *floors]) + 1})
-
-    async def _info(self) -> dict[str, Any]:
-        info = await self._api(f"STREAM.INFO.{self._options.stream}", {})
-        if "error" in info:
-            raise EngineDown(str(info["error"].get("description")))
-        return info
+        await self._stream.trim()
 
     async def stats(self) -> dict[str, Any]:
-        info = await self._info()
+        info = await self._stream.info()
         state, cluster = info["state"], info.get("cluster") or {}
         replicas = cluster.get("replicas") or []
         behind = [one["name"] for one in replicas if one.get("offline") or not one.get("current")]
@@ -347,13 +366,9 @@ class NatsEngine:
             "replicas": info["config"]["num_replicas"],
             "replicas_behind": behind,
             "sync": self._sync,
+            "fallen_off": self._consumers.fallen_off,
+            "warnings": list(self._stream.warnings.values()),
         }
-
-
-async def _on_error(error: Exception) -> None:
-    """Ignore the callback: network errors also surface as exceptions or as a lost connection."""
-    if not isinstance(error, OSError | nats.errors.Error):
-        logging.getLogger(__name__).error("nats", exc_info=error)
 
 
 def describe(record: Record) -> str:

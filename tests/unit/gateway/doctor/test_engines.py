@@ -38,3 +38,15 @@ def test_what_may_be_lost_on_kafka() -> None:
     assert "7 messages" in found[1].what
     assert codes(name="kafka", state="up", log={"replicas": 3, "replicas_behind": [], "fallen_off": 0}) == []
     assert codes(name="kafka", state="up", log={"replicas": 3, "replicas_behind": ["server 2"]}) == ["engine_replicas"]
+
+
+def test_replicas_without_a_quorum() -> None:
+    assert codes(name="kafka", state="up", log={"replicas": 3, "min_insync_replicas": 1}) == ["engine_min_insync"]
+    assert codes(name="kafka", state="up", log={"replicas": 3, "min_insync_replicas": 2}) == []
+
+
+def test_messages_that_do_not_move() -> None:
+    assert codes(name="nats", state="stalled", error="denied", log={}) == ["engine_down"]
+    applications = [{"client_id": "a", "error": "cannot read: no codec"}, {"client_id": "b", "error": None}]
+    (finding,) = check({"name": "kafka", "state": "degraded", "log": {}, "applications": applications})
+    assert finding.what == "a gets no messages from kafka: cannot read: no codec"

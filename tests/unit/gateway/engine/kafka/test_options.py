@@ -48,3 +48,13 @@ def test_retention_is_that_of_the_application_log() -> None:
     told = KafkaOptions(servers=["k:9092"], retention_ms=604_800_000, retention_bytes=1_048_576_000).topic_settings()
     assert (told["retention.ms"], told["retention.bytes"]) == ("604800000", "1048576000")
     assert KafkaOptions(servers=["k:9092"]).topic_settings()["retention.ms"] == "-1"
+
+
+@pytest.mark.parametrize(("replication", "quorum"), [(0, None), (1, None), (2, None), (3, "2"), (5, "2")])
+def test_three_replicas_need_two_in_sync(replication: int, quorum: str | None) -> None:
+    assert KafkaOptions(servers=[], replication=replication).topic_settings().get("min.insync.replicas") == quorum
+
+
+def test_a_segment_holds_the_largest_message() -> None:
+    settings = KafkaOptions(servers=[], packet_bytes=100_000_000).topic_settings()
+    assert int(settings["segment.bytes"]) >= int(settings["max.message.bytes"]) > 100_000_000
