@@ -304,8 +304,12 @@ def test_kafka_topic_limits_are_reported_and_poison_is_dead_lettered(kafka: Kafk
 def test_kafka_closing_on_a_message_dead_letters_it(kafka: Kafka, tmp_path: Path) -> None:
     settings = {**kafka_settings(kafka, "close."), "application_log.engine_timeout": "2s"}
     with gateway(tmp_path, settings) as site, site.application("app1") as wire:
-        send(site, "plant/large", b"1" * 300_000)
-        site.publish(0, 20)
+        with Wire.connect(site.gateway.port, "odd", 5, timeout=WAIT_S) as odd:  # both in one batch
+            odd.publish("plant/a", b"0", 1)
+            odd.publish("plant/large", b"1" * 300_000, 1)
+            odd.expect(mqtt.PUBACK)
+            odd.expect(mqtt.PUBACK)
+        site.publish(1, 20)
         got: dict[int, None] = {}
         while len(got) < 20:
             got |= dict.fromkeys(numbers(wire.take(1, WAIT_S)))

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 import pytest
-from aiokafka import AIOKafkaProducer, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, RecordsToDelete
 
 from gateway.engine.base.protocol import Cursor, EngineDown, EngineRefused, Record
@@ -205,6 +205,35 @@ async def test_what_fell_off_unread_is_counted(
     assert (found["servers"], found["replicas"], found["replicas_behind"]) == (1, 1, [])
     assert "3 messages fell off unread" in caplog.text
     await cursor.close()
+
+
+async def test_an_absent_application_keeps_its_offset_fresh_after_a_restart(
+    kafka: Kafka, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = engine_of(kafka, "refresh")
+    await before.connect()
+    cursor = await before.open("app", ["#"], False, False)
+    await append(before, 1, records(0, 5))
+    assert await read(cursor, 2) == [0, 1]
+    await cursor.committed()
+    await cursor.close()
+    await before.close()
+    commits: list[int] = []
+    commit = AIOKafkaConsumer.commit
+
+    async def spy(consumer: AIOKafkaConsumer, offsets: dict[TopicPartition, int]) -> None:
+        await commit(consumer, offsets)
+        commits.extend(offsets.values())
+
+    monkeypatch.setattr(AIOKafkaConsumer, "commit", spy)
+    after = engine_of(kafka, "refresh")
+    await after.connect()
+    await after.declare("app", ["#"], False)
+    await after.trim()
+    await after.trim()
+    assert commits == [2]
+    assert (await after.stats())["messages"] == 3
+    await after.close()
 
 
 async def test_a_topic_that_somebody_deletes_is_made_anew(engine: KafkaEngine, kafka: Kafka) -> None:

@@ -86,7 +86,14 @@ class KafkaEngine:
                 size += len(record.payload) + len(record.topic) + len(record.props)
                 done += 1
             if lanes:
-                await self._put(lanes, ahead)
+                try:
+                    await self._put(lanes, ahead)
+                except Unconfirmed:
+                    if len(records) > 1 or all(place.lane.awaits_only(number) for place in self._silent):
+                        raise
+                    # It waited behind an earlier batch, which may hold a poison message: give it its own attempt.
+                    await self._writer.restart(True)
+                    await self._put(lanes, ahead)
             if undelivered := {
                 at: place.refusal for place in lanes if place.refusal for at, _ in lanes[place] if at > place.lane.last
             }:

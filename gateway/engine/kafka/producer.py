@@ -54,6 +54,10 @@ class Lane:
         self.end = -1  # the offset after it, -1 = unknown
         self.pending: Pending | None = None
 
+    def awaits_only(self, number: int) -> bool:
+        """Return whether no other record than this one is inflight."""
+        return self.pending is None or (self.pending.last, self.pending.records) == (number, 1)
+
 
 @final
 class Writer:
