@@ -61,6 +61,16 @@ def stamp_death(topic: str, payload: bytes, now: int) -> bytes:
     return bytes(kept)
 
 
+def split_fields(data: bytes) -> list[tuple[int, bytes]]:
+    """Return the number and the bytes of each field of a protobuf message, up to the first damaged one."""
+    fields = []
+    at = 0
+    while at < len(data) and (end := _field_end(data, at)) >= 0:
+        fields.append((_read(data, at)[0] >> 3, data[at:end]))
+        at = end
+    return fields
+
+
 def _field_end(data: bytes, at: int) -> int:
     """Where the field that starts at ``at`` ends, -1 when it is damaged."""
     tag, at = _read(data, at)

@@ -12,6 +12,7 @@ from gateway.core import startup, store_events, timers
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.core.engine_port import EnginePort
+from gateway.core.host_port import HostPort
 from gateway.core.inbound import backpressure, publish, rate_limit
 from gateway.core.inbound.publisher_acks import pong, release_acks
 from gateway.core.log import priority_queues
@@ -32,6 +33,7 @@ from gateway.core.sparkplug import births
 from gateway.core.sparkplug.port import BridgePort
 from gateway.core.status import report
 from gateway.core.status.diagnostics import facts
+from gateway.core.stream_port import StreamPort
 from gateway.core.uplink import dead_letter, handshake
 from gateway.core.uplink.port import UplinkPort
 from gateway.mqtt.encode import encode
@@ -86,6 +88,8 @@ class Router:
         self.bridge = BridgePort(self.core)
         self.uplinks = UplinkPort(self.core)
         self.engine = EnginePort(self.core)
+        self.streams = StreamPort(self.core)
+        self.host = HostPort(self.core)
         self.dead_letters = dead_letter.DeadLetterPort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
@@ -305,6 +309,8 @@ class Router:
         flush_policy.reload(self.core)
         rate_limit.reload(self.core, now)
         client_policy.apply_all(self.core)
+        for s in self.core.sessions.values():
+            client_policy.identify_host(self.core, s)
         priority_queues.reload(self.core, now)
         owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
@@ -400,7 +406,7 @@ class Router:
         core = self.core
         if core.admission.pending or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
             return True
-        if core.uplinks.events or (core.engine.on and core.engine.busy()):
+        if core.uplinks.events or core.nodes.news or (core.engine.on and core.engine.busy()):
             return True
         committing = core.committing
         if committing is not None:

@@ -16,6 +16,7 @@ from gateway.core.model.broker_state import (
     RETAINED,
     SEND,
     STAGED_SEND,
+    STREAM_READ,
     Core,
     Waiter,
 )
@@ -55,6 +56,8 @@ def committed(core: Core, number: int, now: i64) -> None:
         release_staged(core, commit.staged, now)
     for w in commit.waiters:
         run_commit_waiter(core, w, now)
+    if core.nodes.streams:
+        core.nodes.news = True
     core.retry = True
 
 
@@ -119,6 +122,9 @@ def arrived(core: Core, token: int, rows: list[ReadRow], now: i64) -> None:
     b = reading.backlog
     if reading.reason == reclaim.RECLAIM:
         reclaim.arrived(core, reading, rows, now)
+    elif reading.reason == STREAM_READ:
+        reading.rows = rows
+        core.nodes.news = True
     elif b is None:
         readahead.expire(core, reading, rows, now)
     elif reading.reason == read_errors.PROBE:

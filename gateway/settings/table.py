@@ -26,6 +26,7 @@ from gateway.core.base.limits import (
     ClientRule,
     Limits,
 )
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.settings.board import board_of, defaults_of
 from gateway.settings.bridge import state_topics
 from gateway.settings.client_types import ClientTypes
@@ -45,6 +46,7 @@ from gateway.settings.kinds import (
     Size,
     quoted,
 )
+from gateway.settings.replay import NODE_TOPICS
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
 from gateway.settings.sources import read
@@ -329,6 +331,10 @@ class Settings(CollectorSettings):
                 setattr(limits, entry.limit, value if codes is None else codes[value])
         limits.acl = Acl(self.acl, [], {}) if self.acl else None
         limits.own_topics = state_topics(self.bridge_host_id)
+        limits.host_topics = state_topics(self.primary_host_id)
+        limits.stands_in = self.primary_host_stand_in
+        for row, sparkplug in self.sparkplug_uplinks:
+            limits.withheld[SESSION_PREFIX + row.name] = [NODE_TOPICS, *state_topics(sparkplug.primary_host)]
         limits.collectors = [rule.client_id for rule in self.collector]
         if limits.waiting_bytes_max:  # a commit exists in several copies on its way to the disk
             limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 32, 1 << 20))
@@ -365,6 +371,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
     settings.on_board = board
     _check_together(settings)
+    _check_replay(settings)
     return settings
 
 
@@ -439,6 +446,21 @@ def _check_together(settings: Settings) -> None:
                 settings.notes.append(note)
     if settings.tls_crl is not None and settings.tls_client_ca is None:
         raise SettingsError(f'tls.crl = "{settings.tls_crl}": expected tls.client_ca as well')
+
+
+def _check_replay(settings: Settings) -> None:
+    """Validate the Sparkplug replay: it needs the bridge, and each host's STATE must have one origin."""
+    local, uplinks = settings.primary_host_id, settings.sparkplug_uplinks
+    if (local or uplinks) and not settings.bridge_enabled:
+        raise SettingsError("bridge.enabled = false: expected true, since primary_host.id or uplink.sparkplug is set")
+    if settings.primary_host_stand_in and not local:
+        raise SettingsError('primary_host.id = "": expected a host id, since primary_host.stand_in is set')
+    remote = {sparkplug.primary_host for _, sparkplug in uplinks}
+    if local and local in remote:
+        raise SettingsError(f"primary_host.id = {shown(local)}: expected another id than an uplink's primary host")
+    if settings.bridge_host_id and settings.bridge_host_id in {local, *remote}:
+        own = shown(settings.bridge_host_id)
+        raise SettingsError(f"bridge.host_id = {own}: expected another id than a primary host's; see stand_in")
 
 
 def as_toml(settings: Settings, names: Sequence[str] = ()) -> Iterator[str]:

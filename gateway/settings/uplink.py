@@ -11,9 +11,9 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.uplink_config import Rule, looping
-from gateway.settings.bridge import BridgeSettings
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
+from gateway.settings.replay import ReplaySettings, SparkplugRow, SparkplugTable
 from gateway.settings.uplink_kinds import VERSIONS, DeadLetters, Names, Remote, Remotes, Rules, Text, Version, checked
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
@@ -57,6 +57,7 @@ class UplinkRow:
     status_topics: str
     status_topic: str
     hold_off_ms: int
+    sparkplug: SparkplugRow | None = None
 
 
 class Field(NamedTuple):
@@ -160,6 +161,9 @@ FIELDS: Final[dict[str, Field]] = {
         "60s",
         "Time on a fallback address before the first address is retried.",
     ),
+    "sparkplug": Field(
+        "sparkplug", SparkplugTable(), False, "Forward edge nodes as live Sparkplug nodes, with outage data as history."
+    ),
 }
 
 
@@ -207,6 +211,9 @@ def parsed(row: object, at: str) -> UplinkRow:
             raise RowError(f"{at}.{key}", "***", f"one of the keys {', '.join(FIELDS)}")
     values: dict[str, object] = {}
     for key, field in FIELDS.items():
+        if key == "rules" and row.get("sparkplug", False) is not False and row.get(key, []) == []:
+            values[field.name] = ()
+            continue
         given = row.get(key, field.default)
         try:
             values[field.name] = checked(f"{at}.{key}", field.kind, given)
@@ -263,5 +270,9 @@ def pairs(uplink: UplinkRow) -> list[str]:
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)
-class UplinkSettings(BridgeSettings):
+class UplinkSettings(ReplaySettings):
     uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Uplinks (MQTT bridges) to other brokers.")
+
+    @property
+    def sparkplug_uplinks(self) -> list[tuple[UplinkRow, SparkplugRow]]:
+        return [(row, row.sparkplug) for row in self.uplink if row.sparkplug is not None]

@@ -30,6 +30,10 @@ def tail_of(qos: i64, late: i64, exact: bool) -> i64:
     return qos * 4 + late * 2 + (1 if exact else 0)
 
 
+def is_late(tail: i64) -> bool:
+    return tail & 2 != 0
+
+
 def envelope(id: i64, received: i64, tail: i64) -> bytes:
     """The encoded properties; ``received`` in UTC ms, ``tail`` of tail_of()."""
     first = str(id).encode()

@@ -6,6 +6,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
+STREAM_PREFIX: Final = "$sparkplug/"  # likewise, of the sessions that Sparkplug services read
 DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
 
 # directions of a rule

@@ -28,7 +28,7 @@ from gateway.core.routing.fanout import (
 )
 from gateway.core.routing.route_cache import resolve
 from gateway.core.sparkplug.births import store_birth
-from gateway.core.sparkplug.ingest import LIVE, REPEATED, classify, command_deadline, for_collectors
+from gateway.core.sparkplug.ingest import LIVE, REPEATED, classify, command_deadline, for_collectors, note_request
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
@@ -146,6 +146,8 @@ def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, no
         reserved_topic_qos0(core, s, route, p, now)
         return
     m = message_of(core, route, p, now)
+    if s.is_host and source is not None:
+        note_request(core, source, m.payload)
     if p.retain:
         if p.payload and no_room(core) and not needs_no_room(core, route, p):
             core.ledger.drop(0, DISK, 1)  # QoS 0 may be discarded, which clears the topic [MQTT-3.3.1-5]

@@ -5,6 +5,7 @@ from gateway.core.base.loop_prevention import is_from
 from gateway.core.inbound.publisher_acks import acknowledge, repeat_pubrec
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
+from gateway.core.outbound.client_policy import replayed_by_uplink
 from gateway.core.outbound.uplink_nack import too_large
 from gateway.mqtt.packets import Publish
 
@@ -15,7 +16,13 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish) -> boo
     if remote is not None:
         remote.received += 1
     if not p.cut and (not p.props or not is_from(p.props, core.uplinks.mark)):
-        if remote is None or p.qos or topic != remote.heartbeat_topic:
+        if remote is None:
+            return False
+        if core.limits.withheld and replayed_by_uplink(core, s, remote.local(topic.decode(errors="replace"))):
+            if p.qos:  # an echo of the Sparkplug replay, or a message that the replay receives itself
+                acknowledge(core, c, s, p, False, 0)
+            return True
+        if p.qos or topic != remote.heartbeat_topic:
             return False
         core.ledger.received_qos0 += 1
         core.ledger.received_bytes_qos0 += len(p.frame) - p.body

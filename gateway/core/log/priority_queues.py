@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.base.topic_priority import Priorities
-from gateway.core.base.uplink_config import rule_for
+from gateway.core.base.uplink_config import STREAM_PREFIX, rule_for
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, PriorityQueue, Session
@@ -52,10 +52,12 @@ def order(r: PriorityQueue) -> int:
 
 def queue_for(core: Core, s: Session, topic: bytes) -> PriorityQueue:
     uplink = s.uplink
-    if uplink is not None and s.live_first:
+    if uplink is not None and s.live_first and not topic.startswith(b"spBv1.0/"):  # overtaking would break seq
         rule = rule_for(uplink.rules, topic.decode(), True)
         if rule is not None and rule.live_first:
             return find(core, s, LIVE)
+    if s.client_id.startswith(STREAM_PREFIX):  # it is read in the order of the log
+        return find(core, s, 0)
     return find(core, s, core.priorities.of(topic))
 
 

@@ -7,6 +7,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import Ledger
 from gateway.core.base.limits import Limits
+from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.topics import Trie
@@ -35,6 +36,8 @@ IDS: Final = 4  # packet ids up to ``value`` may be used
 RETAINED: Final = 5  # retained messages for the new subscriptions of a session
 HISTORY: Final = 6  # start counting a replay
 REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
+
+STREAM_READ: Final = "stream"  # the reason of a read that consumes nothing
 
 # A crash makes an uplink resend from its checkpoint, which is written after this many messages or one second.
 CHECKPOINT_ACKS: Final = 16
@@ -120,6 +123,7 @@ class Reading:
         self.ids: list[int] = [id for s in segments for id in range(max(s.id, first), s.upto + 1)]
         self.reason = reason  # the purpose or drop reason; "" = read-ahead
         self.token: int = 0
+        self.rows: list[ReadRow] | None = None  # the result of a STREAM_READ
         self.size: i64 = 0  # bytes to evict from each queue in ``others``
 
 

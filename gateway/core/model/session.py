@@ -294,6 +294,7 @@ class Session:
         self.acks_since_checkpoint: i64 = 0
         self.checkpoint_at: i64 = 0  # deadline of the last scheduled checkpoint
         self.external: EngineReader | None = None
+        self.is_host: bool = False  # the primary host, which gets the messages of edge nodes from the replay
         self.live_first: bool = False  # an uplink's live_first rules are in effect
 
     @property

@@ -27,6 +27,8 @@ TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD"
 ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
 SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
+REQUESTS_MAX: Final = 4096  # of the primary host, waiting for the replay
+REQUEST_BYTES_MAX: Final = 1024
 
 # kinds of node events
 BORN: Final = 0  # ``a`` = 1: the birth repeats the bdSeq of the last death
@@ -200,6 +202,14 @@ class Nodes:
         self.superseded: list[Source] = []  # birth topics that still have earlier births
         self.events: list[Event] = []
         self.scan = Scan()
+        # services that read the stored messages
+        self.streams: bool = False
+        self.stream_limits: dict[str, tuple[int, int]] = {}  # bytes and seconds, by client id
+        self.news: bool = False  # for them
+        # the primary host that is connected to this gateway
+        self.host: Client | None = None
+        self.host_states: dict[str, bytes] = {}
+        self.host_requests: list[tuple[str, bytes]] = []
         # ingest ids, which are log offsets
         self.ids_end: i64 = 0  # ids below it are never reused
         self.ids_wanted: i64 = 0

@@ -5,11 +5,13 @@ from gateway.core.base.identity import UNVERIFIED
 from gateway.core.base.limits import UNSET, ClientRule, Limits
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.token_bucket import DrainLimit
-from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.base.topics import matches as filter_matches
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.core.log import replay
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.session import Session
+from gateway.core.model.sparkplug_nodes import COMMAND, parse
 
 
 def rule_of(limits: Limits, client_id: str, username: str | None) -> ClientRule | None:
@@ -27,13 +29,15 @@ def of_session(core: Core, s: Session) -> ClientRule | None:
     """Return the rule that makes this session an APPLICATION, or None."""
     if s.backlog is None or not core.limits.client_types or s.client_id == ENGINE_ID:
         return None
+    if s.client_id.startswith(STREAM_PREFIX):
+        return None
     rule = rule_of(core.limits, s.client_id, s.user or None)
     return rule if rule is not None and rule.application else None
 
 
 def is_internal(client_id: str) -> bool:
-    """Tell whether this is the session of an uplink or the engine, which no client can use."""
-    return client_id.startswith(SESSION_PREFIX) or client_id == ENGINE_ID
+    """Tell whether this is the session of an uplink, a Sparkplug stream or the engine, which no client can use."""
+    return client_id.startswith(SESSION_PREFIX) or client_id.startswith(STREAM_PREFIX) or client_id == ENGINE_ID
 
 
 def rights_for(core: Core, client_id: str, user: str, proof: int) -> Rights | None:
@@ -70,8 +74,9 @@ def apply(core: Core, s: Session) -> None:
         s.drain_rate = uplink.max_rate
         drain_bytes = uplink.max_bytes_s
     elif rule is None:
-        s.max_bytes = 0
-        s.max_age_ms = 0
+        max_bytes, max_age_s = core.nodes.stream_limits.get(s.client_id, (0, 0))
+        s.max_bytes = max_bytes
+        s.max_age_ms = 1000 * max_age_s
         s.drain_rate = 0
     else:
         s.max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
@@ -86,6 +91,41 @@ def apply(core: Core, s: Session) -> None:
         core.apps.bounded[s] = True
     else:
         core.apps.bounded.pop(s, False)
+
+
+def identify_host(core: Core, s: Session) -> None:
+    """Recognize the primary host by its will, which is its offline STATE. An offline session stays what it was."""
+    c = s.client
+    topics = core.limits.host_topics
+    is_host = s.is_host and len(topics) > 0
+    if c is not None:
+        is_host = s.will is not None and s.will.topic.decode() in topics
+    if is_host != s.is_host:
+        s.is_host = is_host
+        core.trie.generation += 1
+    known = core.nodes.host
+    if not is_host:
+        if known is c:
+            core.nodes.host = None
+    elif c is not None and (known is None or known.closing or known.order < c.order):
+        core.nodes.host = c
+        core.nodes.host_states = {}
+
+
+def withholds(core: Core, s: Session, topic: str) -> bool:
+    """Tell whether a session must not get a message that it subscribes to: by the ACL, or as a replay sends it."""
+    if s.rights is not None and s.rights.withholds(topic):
+        return True
+    if s.is_host:
+        found = parse(topic)
+        return found is not None and found[0] < COMMAND
+    return replayed_by_uplink(core, s, topic)
+
+
+def replayed_by_uplink(core: Core, s: Session, topic: str) -> bool:
+    """Tell whether an uplink's rules do not apply to a topic, in either direction, because of its Sparkplug mode."""
+    filters = core.limits.withheld.get(s.client_id)
+    return filters is not None and any(filter_matches(filter, topic) for filter in filters)
 
 
 def apply_all(core: Core) -> None:

@@ -18,6 +18,7 @@ from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import REPLAYED, Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import RetainedCursor, Session, Target
+from gateway.core.outbound.client_policy import withholds
 from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, waiting
 from gateway.core.outbound.scheduler import pump
 
@@ -87,7 +88,7 @@ def pump_retained(core: Core, s: Session, now: i64) -> None:
         logged = s.durable and granted(core, m, sub) > 0
         # A replacement has gone out live, unless it was QoS 0 and the session was offline.
         replaced = entry.version > f.scan.version and (logged or not s.durable)
-        if replaced or (m.deadline and m.deadline <= now) or (s.rights is not None and s.rights.withholds(entry.topic)):
+        if replaced or (m.deadline and m.deadline <= now) or withholds(core, s, entry.topic):
             pass
         elif logged and budget > 0:
             budget -= max(m.size, BATCH_BYTES // BATCH_MESSAGES)

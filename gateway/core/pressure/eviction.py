@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import EVICTED
 from gateway.core.base.name_patterns import matches
-from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.log import gaps
 from gateway.core.log.durable_queue import (
     forget_inflight,
@@ -23,11 +23,10 @@ from gateway.core.log.durable_queue import (
     write_off,
 )
 from gateway.core.model.broker_state import Core
-from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
 from gateway.core.model.session import Backlog, Delivery, Gap, Session
-from gateway.core.outbound.client_policy import of_session
+from gateway.core.outbound.client_policy import is_internal, of_session
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
 TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
@@ -60,7 +59,7 @@ def _gap_bytes(gap: Gap) -> int:
 def is_declared(core: Core, s: Session) -> bool:
     """Whether the owner's settings name this session."""
     name = s.client_id
-    if name.startswith((SESSION_PREFIX, DEAD_PREFIX)) or name == ENGINE_ID or of_session(core, s) is not None:
+    if name.startswith(DEAD_PREFIX) or is_internal(name) or of_session(core, s) is not None:
         return True
     return any(matches(name, pattern) for pattern in core.limits.collectors)
 

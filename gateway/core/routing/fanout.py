@@ -159,6 +159,17 @@ def qos0_blocked(s: Session) -> bool:
 
 
 def retain(core: Core, route: Route, m: Message) -> None:
+    """Retain a published message. The primary host's STATE is noted, and not retained while the gateway stands in."""
+    topics = core.limits.host_topics
+    if topics and route.name in topics:
+        core.nodes.host_states[route.name] = m.payload
+        core.nodes.news = True
+        if core.limits.stands_in:
+            return
+    store_retained(core, route, m)
+
+
+def store_retained(core: Core, route: Route, m: Message) -> None:
     """Set the topic's retained message; an empty payload clears it [MQTT-3.3.1-6, -7]."""
     if m.payload and not admits_retained(core, route.name, m.size):
         core.ledger.drop(0, RETAINED_FULL, 1)

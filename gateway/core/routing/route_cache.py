@@ -13,6 +13,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Group, Route, Session, Target
 from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
 from gateway.core.model.uplink_peer import Remote
+from gateway.core.outbound.client_policy import withholds
 from gateway.core.routing.authorize import is_uplink_status
 from gateway.mqtt.decode import check_topic_name
 from gateway.mqtt.errors import PacketError
@@ -146,7 +147,8 @@ def parse_delayed(route: Route, limits: Limits) -> None:
             route.onward = onward
 
 
-def find_targets(core: Core, route: Route) -> None:
+def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
+    """Add the subscribers: the primary host, the ``others``, or both."""
     topic = route.topic
     name = route.name
     merged: dict[int, list[Subscription]] = {}
@@ -160,7 +162,7 @@ def find_targets(core: Core, route: Route) -> None:
     for sid, subs in merged.items():
         session = core.by_sid.get(sid)
         if session is not None:
-            if session.rights is not None and session.rights.withholds(name):
+            if withholds(core, session, name) or not (host if session.is_host else others):
                 continue
             if captured and session.external is not None:
                 continue  # it comes from the engine
@@ -173,7 +175,7 @@ def find_targets(core: Core, route: Route) -> None:
             route.no_local = route.no_local or t.no_local
         else:
             group = core.group_by_sid[sid]
-            if group.suspended():
+            if group.suspended() or not others:
                 continue
             t = target(None, group, subs)
             route.groups.append(t)
@@ -181,6 +183,11 @@ def find_targets(core: Core, route: Route) -> None:
         if t.kept:
             route.durable.append(t)
     intern_targets(core, route)
+
+
+def find_targets(core: Core, route: Route) -> None:
+    name = route.name
+    add_targets(core, route, True, not (core.limits.stands_in and name in core.limits.host_topics))
     route.closed = is_closed(core.limits, name)
     if core.limits.bridge:
         route.source = core.nodes.source_of(name)

@@ -21,7 +21,7 @@ from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
-from gateway.core.outbound.client_policy import is_internal, prepare_replay
+from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay
 from gateway.core.outbound.flush_policy import choose
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
@@ -211,6 +211,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
     other_user = s.user != (p.username or "") or s.proof != c.proof
     choose_path(core, c, s, p)
     store_will(core, s, p.will)
+    identify_host(core, s)
     if not present and s.external is None:
         prepare_replay(core, s)
     elif s.rights is not None and other_user:

@@ -21,8 +21,11 @@ from gateway.core.model.sparkplug_nodes import (
     GAP,
     LEFT,
     NBIRTH,
+    NCMD,
     NDEATH,
     OLD_BIRTH,
+    REQUEST_BYTES_MAX,
+    REQUESTS_MAX,
     STALE_DEATH,
     Event,
     Node,
@@ -235,6 +238,14 @@ def reset_duplicates(core: Core) -> None:
     """Reset duplicate detection after publishes were refused, so that their retransmissions are accepted."""
     for node in core.nodes.by_key.values():
         node.forget()
+
+
+def note_request(core: Core, source: Source, payload: bytes) -> None:
+    """Show the replay a node command of the primary host, which may be a rebirth request."""
+    requests = core.nodes.host_requests
+    if source.kind == NCMD and len(payload) <= REQUEST_BYTES_MAX and len(requests) < REQUESTS_MAX:
+        requests.append((source.topic, payload))
+        core.nodes.news = True
 
 
 def command_deadline(core: Core, route: Route, deadline: i64, now: i64) -> i64:

@@ -1,0 +1,84 @@
+"""The core's interface to the replay for a primary host that is connected to the gateway itself.
+
+The host is the client whose will is on its STATE topic. Routing withholds the nodes' messages from it, and the replay
+sends them through this port instead.
+"""
+
+from typing import final
+
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
+from gateway.core.model.session import Client, Delivery, Route, Target
+from gateway.core.outbound.send import write
+from gateway.core.routing import fanout
+from gateway.core.routing.route_cache import add_targets, target
+
+
+@final
+class HostPort:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self._targets: dict[str, Target | None] = {}  # the host's subscriptions, by topic
+        self._generation: int = -1
+
+    def client(self) -> Client | None:
+        """Return the host's connection."""
+        c = self._core.nodes.host
+        return c if c is not None and c.connected and not c.closing and c.session is not None else None
+
+    def states(self) -> list[tuple[str, bytes]]:
+        """Return the topic and payload of each STATE that was published since the host connected."""
+        return list(self._core.nodes.host_states.items())
+
+    def take_requests(self) -> list[tuple[str, bytes]]:
+        """Return the topic and payload of the host's node commands. They were also routed as usual."""
+        requests = self._core.nodes.host_requests
+        self._core.nodes.host_requests = []
+        return requests
+
+    def receives(self, topic: str) -> bool:
+        """Tell whether the host subscribes to a topic and may read it."""
+        c = self.client()
+        return c is not None and self._target(c, topic) is not None
+
+    def send(self, topic: str, payload: bytes, now: int) -> None:
+        """Send at QoS 0, if the host receives the topic. The caller must respect congestion and the packet size."""
+        c = self.client()
+        t = None if c is None else self._target(c, topic)
+        if c is None or t is None or c.session is None:
+            return
+        if write(
+            self._core,
+            c,
+            Delivery(Message(topic.encode(), payload, 0, False), 0, False, t.identifiers, None),
+            False,
+            now,
+        ):
+            c.session.matched += 1
+            c.session.settled += 1
+
+    def publish_state(self, topic: str, payload: bytes, now: int) -> None:
+        """Publish a host's STATE to everyone but the host itself."""
+        core = self._core
+        route = Route(topic.encode(), topic, core.trie.generation)
+        add_targets(core, route, False, True)
+        m = Message(route.topic, payload, 1, True)
+        fanout.store_retained(core, route, m)
+        fanout.deliver_own(core, route, m, None, now)
+        core.commit_lazily(now)
+
+    def retained(self, topic: str) -> bytes:
+        found = self._core.retained.get(topic)
+        return b"" if found is None else found.payload
+
+    def _target(self, c: Client, topic: str) -> Target | None:
+        core = self._core
+        s = c.session
+        if self._generation != core.trie.generation:
+            self._generation = core.trie.generation
+            self._targets = {}
+        if topic not in self._targets and s is not None:
+            subs = [sub for sub in core.trie.match(topic) if sub.sid == s.sid]
+            allowed = s.rights is None or not s.rights.withholds(topic)
+            self._targets[topic] = target(s, None, subs) if subs and allowed else None
+        return self._targets.get(topic)

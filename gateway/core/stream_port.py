@@ -1,0 +1,209 @@
+"""The core's interface to services that read the stored Sparkplug stream.
+
+A stream is an internal session that never connects. Its service reads from any offset without consuming anything,
+and releases messages separately. It can therefore keep several cursors, and rewind, with the backlog on disk.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import REFUSED
+from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.log.durable_queue import write_off
+from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment
+from gateway.core.model.broker_state import STREAM_READ, Core, Reading
+from gateway.core.model.message import Message, Segment
+from gateway.core.model.session import Backlog
+from gateway.core.outbound.client_policy import apply
+from gateway.core.session.internal import ensure_session, set_subscriptions
+from gateway.core.session.lifecycle import end_session
+from gateway.core.status import report
+from gateway.mqtt.packets import Filter
+
+NODE_TYPES: Final = ("NBIRTH", "NDATA", "NDEATH", "DBIRTH", "DDATA", "DDEATH")
+
+
+@final
+class Read:
+    """A read of the messages after offset ``after``, up to ``upto``.
+
+    ``row`` is the last stored row that it covers; it lets the next read start there.
+    """
+
+    def __init__(self, after: int, upto: int, row: int, reading: Reading) -> None:
+        self.after = after
+        self.upto = upto
+        self.row = row
+        self.reading = reading
+        self.messages: list[Message] = []
+        self.more: bool = False  # further messages were committed already
+        self.failed: bool = False  # repeat it, without a row
+
+    @property
+    def arrived(self) -> bool:
+        return self.reading.rows is not None
+
+
+@final
+class StreamPort:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+
+    def open(self, name: str, scopes: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
+        """Create or update a stream; return True if it is new. A scope is "GROUP/NODE", where either may be +."""
+        core = self._core
+        new = STREAM_PREFIX + name not in core.sessions
+        s = ensure_session(core, STREAM_PREFIX + name)
+        core.nodes.streams = True
+        filters: list[Filter] = []
+        for scope in scopes:
+            group, _, node = scope.partition("/")
+            for kind in NODE_TYPES:
+                device = "/+" if kind.startswith("D") else ""
+                filters.append(Filter(f"spBv1.0/{group}/{kind}/{node}{device}", 1, False, False, 2))
+        set_subscriptions(core, s, filters, now)
+        core.nodes.stream_limits[s.client_id] = (max_bytes, max_age_s)
+        apply(core, s)
+        return new
+
+    def names(self) -> list[str]:
+        """List the streams, including those that are no longer configured."""
+        return [name[len(STREAM_PREFIX) :] for name in self._core.sessions if name.startswith(STREAM_PREFIX)]
+
+    def identity(self, name: str) -> int:
+        """Return a number that changes when an operator removes the stream's session; 0 while there is none."""
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        return 0 if s is None else s.sid
+
+    def retire(self, name: str, now: int) -> bool:
+        """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
+        core = self._core
+        s = core.sessions.get(STREAM_PREFIX + name)
+        if s is None:
+            return True
+        if not s.owed():
+            end_session(core, s, now)
+            return True
+        set_subscriptions(core, s, [], now)
+        remove = f"forebay sessions remove '{s.client_id}'"
+        core.alarms.append(f"{s.client_id} is no longer configured: {s.owed()} messages remain queued ({remove})")
+        return False
+
+    def start(self, name: str) -> int:
+        """Return the offset up to which messages are released or dropped."""
+        b = self._backlog(name)
+        end: int = self._core.log.next_seq
+        return end - 1 if b is None else int(b.lowest(end)) - 1
+
+    def end(self) -> int:
+        """Return the last offset that was assigned in the log."""
+        return int(self._core.log.next_seq) - 1
+
+    def read(self, name: str, after: int, row: int, most_bytes: int) -> Read | None:
+        """Start reading the committed messages after an offset; None if there are none. ``row`` may be 0."""
+        core = self._core
+        b = self._backlog(name)
+        if b is None:
+            return None
+        segments: list[Segment] = []
+        size: i64 = 0
+        more = False
+        for segment in self._after(b, after):
+            if not segment.committed or size >= most_bytes:
+                more = segment.committed
+                break
+            segments.append(segment)
+            size += segment.bytes
+        if not segments or segments[-1].upto <= row:
+            return None
+        reading = Reading(b, segments, row + 1, STREAM_READ)
+        request(core, reading)
+        read = Read(after, max([segment.last for segment in segments]), segments[-1].upto, reading)
+        read.more = more
+        return read
+
+    def finish(self, read: Read, now: int) -> None:
+        """Decode a read that has arrived. Damaged messages are counted as lost."""
+        core = self._core
+        reading = read.reading
+        b = reading.backlog
+        rows = reading.rows
+        assert b is not None and rows is not None
+        for segment, parts in rows_by_segment(core, reading, rows, None):
+            for id, part in parts.items():
+                for e in entries_for(b, id, part):
+                    seq: int = e.message.seq
+                    if seq > read.after and seq > b.loaded and seq not in b.ahead:
+                        read.messages.append(e.message)
+            damaged = any(part.damaged for part in parts.values())
+            if has_unreadable(parts) or (damaged and (segment.id not in parts or segment.upto not in parts)):
+                read.failed = True
+                return
+            count_damage(core, b, segment, parts, now)
+
+    def release(self, name: str, offset: int, now: int) -> None:
+        """Acknowledge the messages up to an offset, in whole segments."""
+        core = self._core
+        b = self._backlog(name)
+        if b is None or b.session is None:
+            return
+        done: list[Segment] = []
+        for id in b.owed:
+            segment = core.log.segments.get(id)
+            if segment is None or not segment.committed or segment.last > offset:
+                break
+            done.append(segment)
+        for segment in done:
+            n = b.owed[segment.id]
+            b.loaded = max(b.loaded, segment.last)
+            b.read_to = max(b.read_to, segment.upto)
+            b.session.settled += n
+            write_off(core, b, segment, n, now)
+        if done and not b.count:
+            b.live = True
+
+    def refused(self, name: str) -> None:
+        """Count a message that the service could not forward. It is released with the others."""
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        if s is not None:
+            self._core.ledger.drop(s.sid, REFUSED, 1)
+            s.settled -= 1
+
+    def row(self, name: str, now: int) -> dict[str, object]:
+        """Return the stream's row of ``forebay sessions``."""
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        return {} if s is None else report.session_row(self._core, s, now)
+
+    def hurry(self) -> int:
+        """Request a commit at once, and return its number."""
+        self._core.commit.urgent = True
+        return self._core.commit.number
+
+    def committed(self) -> int:
+        """Return the number of the last commit on disk."""
+        return self._core.log.durable_commit
+
+    def take_news(self) -> bool:
+        """Tell whether a commit or a read has completed since the last call."""
+        nodes = self._core.nodes
+        news = nodes.news
+        nodes.news = False
+        return news
+
+    def _backlog(self, name: str) -> Backlog | None:
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        return None if s is None else s.backlog
+
+    def _after(self, b: Backlog, offset: int) -> list[Segment]:
+        """Return the queue's segments that end after an offset. It searches from the end, where a live cursor is."""
+        found: list[Segment] = []
+        for id in reversed(b.owed):
+            segment = self._core.log.segments.get(id)
+            if segment is None:
+                continue
+            if segment.committed and segment.last <= offset:
+                break
+            found.append(segment)
+        found.reverse()
+        return found

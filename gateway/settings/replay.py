@@ -1,0 +1,125 @@
+"""The settings of the Sparkplug replay: ``[uplink.sparkplug]`` and ``[primary_host]`` (docs/reference/sparkplug.md)."""
+
+import dataclasses
+import json
+from typing import Final, final
+
+from gateway.settings.bridge import BridgeSettings, TopicLevel
+from gateway.settings.entry import RowError, setting
+from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Kind, quoted
+from gateway.settings.uplink_kinds import checked
+from sparkplug.topic import check_id
+
+LIVE_FIRST: Final = "live_first"
+IN_ORDER: Final = "in_order"
+NODE_TOPICS: Final = "spBv1.0/+/+/+/#"  # messages of edge nodes and commands to them; not STATE
+
+_HISTORY: Final = Choice(LIVE_FIRST, IN_ORDER)
+_WINDOW: Final = Duration(0, 86400, ms=True)
+_HISTORY_HELP: Final = "After an outage: send live values at once and history beside them, or all history first."
+_WINDOW_HELP: Final = "Data sent this long before the loss of the host or the link is sent again."
+_STAND_IN_HELP: Final = "Tell local nodes that the host is online while the gateway can store their data."
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class SparkplugRow:
+    """The ``[uplink.sparkplug]`` table of an uplink."""
+
+    primary_host: str  # "" = send whenever the link is up
+    legacy_state: bool
+    history: str
+    replay_window_ms: int
+    commands: bool
+    stand_in: bool
+    nodes: tuple[str, ...]  # empty = all
+
+
+@final
+class NodeNames:
+    allowed = 'a list of groups or edge nodes, such as ["Plant", "Yard/crane"]'
+
+    def parse(self, value: object) -> tuple[str, ...]:
+        if not isinstance(value, list):
+            raise ValueError
+        for name in value:
+            if not isinstance(name, str) or not name.isprintable():
+                raise ValueError
+            for level in name.split("/", 1):
+                check_id("", level)
+        return tuple(value)
+
+    def from_text(self, text: str) -> object:
+        return text.split(",") if text else []
+
+    def show(self, value: object) -> str:
+        assert isinstance(value, tuple)
+        return "[" + ", ".join(quoted(name) for name in value) + "]"
+
+
+KEYS: Final[dict[str, tuple[str, Kind, object]]] = {  # attribute, kind and default
+    "primary_host": ("primary_host", TopicLevel(), ""),
+    "legacy_state": ("legacy_state", Boolean(), False),
+    "history": ("history", _HISTORY, LIVE_FIRST),
+    "replay_window": ("replay_window_ms", _WINDOW, "2m"),
+    "commands": ("commands", Boolean(), True),
+    "stand_in": ("stand_in", Boolean(), False),
+    "nodes": ("nodes", NodeNames(), []),
+}
+
+
+@final
+class SparkplugTable:
+    """A table, which may be empty; false = none."""
+
+    allowed = f"a table with the optional keys {', '.join(KEYS)}"
+
+    def parse(self, value: object) -> SparkplugRow | None:
+        if isinstance(value, bool):
+            return self.parse({}) if value else None
+        if not isinstance(value, dict):
+            raise ValueError
+        for key in value.keys() - KEYS.keys():
+            raise RowError(f".{key}", "***", f"one of the keys {', '.join(KEYS)}")
+        values = {
+            name: checked(f".{key}", kind, value.get(key, default)) for key, (name, kind, default) in KEYS.items()
+        }
+        row = SparkplugRow(**values)  # type: ignore[arg-type] # as the kinds make them
+        if (row.stand_in or row.legacy_state) and not row.primary_host:
+            raise RowError(".primary_host", "", "a host id, since stand_in or legacy_state is set")
+        return row
+
+    def from_text(self, text: str) -> object:
+        try:
+            return json.loads(text)
+        except (ValueError, RecursionError):
+            return text
+
+    def show(self, value: object) -> str:
+        if value is None:
+            return "false"
+        changed = [
+            f"{key} = {kind.show(getattr(value, name))}"
+            for key, (name, kind, default) in KEYS.items()
+            if getattr(value, name) != kind.parse(default)
+        ]
+        return "{ " + ", ".join(changed) + " }" if changed else "{}"
+
+
+@dataclasses.dataclass(kw_only=True, slots=True)
+class ReplaySettings(BridgeSettings):
+    primary_host_id: str = setting(
+        "primary_host.id",
+        TopicLevel(),
+        "",
+        "Id of a Sparkplug primary host that connects to this gateway and gets the data it missed; empty = none.",
+    )
+    primary_host_history: str = setting("primary_host.history", _HISTORY, LIVE_FIRST, _HISTORY_HELP)
+    primary_host_replay_window: int = setting("primary_host.replay_window", _WINDOW, "2m", _WINDOW_HELP)
+    primary_host_max_rate: int = setting(
+        "primary_host.max_rate",
+        Integer(0, 1_000_000, {"unlimited": 0}),
+        "unlimited",
+        "Maximum messages per second of history.",
+    )
+    primary_host_stand_in: bool = setting("primary_host.stand_in", Boolean(), False, _STAND_IN_HELP)

@@ -1,0 +1,204 @@
+"""The last-value cache of an edge node: its births, and the current value of every metric.
+
+Values are ordered by arrival, never by their timestamps, so a wrong device clock cannot freeze the cache. They are
+held encoded, and are merged into a birth only when one is needed.
+"""
+
+from base64 import b64decode, b64encode
+from typing import Any, Final, final
+
+from sparkplug.birth import Birth
+from sparkplug.merging import PbMetric, merged
+from sparkplug.reading import parse
+from sparkplug.source import BD_SEQ
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+
+EPOCHS_MAX: Final = 8
+"""Differently shaped births that are kept for each source."""
+
+
+@final
+class Values:
+    """The current values of one node or device."""
+
+    __slots__ = ("_plain", "_whole", "birth")
+
+    def __init__(self, birth: Birth) -> None:
+        self.birth = birth
+        self._whole: list[bytes] = []  # complete metrics; empty until an update has to be merged
+        self._plain: dict[int, bytes] = {}  # later updates that replace the value and nothing else
+
+    @property
+    def updated(self) -> bool:
+        """Whether any value has arrived since the birth."""
+        return bool(self._whole or self._plain)
+
+    def update(self, message: Pb, indexes: list[int]) -> None:
+        """Record the live values of a data message; ``indexes`` is the result of ``birth.resolve``."""
+        plain = self._plain
+        for metric, index in zip(message.metrics, indexes, strict=True):
+            if metric.is_historical:
+                continue
+            value = metric.WhichOneof("value")
+            if value == "template_value" or metric.HasField("properties") or not (value or metric.is_null):
+                self._merge(index, metric)
+            else:
+                plain[index] = metric.SerializeToString()
+
+    def message(self) -> Pb:
+        """Return the birth with the current values."""
+        message = self.birth.message()
+        for metric, whole in zip(message.metrics, self._whole, strict=False):
+            metric.ParseFromString(whole)
+        for index, data in self._plain.items():
+            metric = message.metrics[index]
+            metric.CopyFrom(merged(metric, PbMetric.FromString(data)))
+        return message
+
+    def _merge(self, index: int, metric: PbMetric) -> None:
+        if not self._whole:
+            self._whole = [born.SerializeToString() for born in self.birth.message().metrics]
+        whole = PbMetric.FromString(self._whole[index])
+        between = self._plain.pop(index, None)
+        if between is not None and index not in self.birth.templates:  # a null instance keeps its members
+            whole = merged(whole, PbMetric.FromString(between))
+        self._whole[index] = merged(whole, metric).SerializeToString()
+
+
+@final
+class SourceCache:
+    """A node or device. ``last``: the offset of its last values.
+
+    ``epochs`` lists the offsets at which its shape changed, each with the birth, or None if that had to be dropped.
+    """
+
+    __slots__ = ("alive", "epochs", "last", "missed", "values")
+
+    def __init__(self, birth: Birth) -> None:
+        self.values = Values(birth)
+        self.epochs: list[tuple[int, Birth | None]] = [(birth.offset, birth)]
+        self.alive = True
+        self.last = birth.offset
+        self.missed = 0  # NBIRTHs since its own last birth
+
+    @property
+    def defined(self) -> bool:
+        """Whether its last birth is known."""
+        return self.epochs[-1][1] is not None
+
+    @property
+    def epoch(self) -> Birth:
+        """The first birth of the current shape."""
+        return self.epochs[-1][1] or self.values.birth
+
+    def birth_at(self, offset: int) -> Birth | None:
+        """Return a birth of the shape that was in force at this offset, if it is known."""
+        for since, birth in reversed(self.epochs):
+            if since <= offset:
+                return birth
+        return None
+
+
+@final
+class NodeCache:
+    """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape."""
+
+    def __init__(self) -> None:
+        self.sources: dict[str | None, SourceCache] = {}
+        self.changed_at = 0
+        self.bd_seq: int | None = None  # of the source's own session
+
+    @property
+    def alive(self) -> bool:
+        node = self.sources.get(None)
+        return node is not None and node.alive
+
+    @property
+    def size(self) -> int:
+        """The encoded size of the births that are held, in bytes."""
+        return sum(len(birth.data) for source in self.sources.values() for _, birth in source.epochs if birth)
+
+    def born(self, device: str | None, birth: Birth) -> None:
+        """Apply a birth. After an NBIRTH, every device needs a new DBIRTH."""
+        if device is None:
+            self.bd_seq = bd_seq_in(birth.message())
+            for other in self.sources.values():
+                other.alive = False
+                other.missed += 1
+        source = self.sources.get(device)
+        if source is None:
+            source = self.sources[device] = SourceCache(birth)
+        elif source.epoch.shape != birth.shape or not source.defined:
+            birth.former = Birth(source.epoch.message(), source.epoch.offset, device is None)
+            source.epochs.append((birth.offset, birth))
+            self.changed_at = birth.offset
+            while len(source.epochs) > EPOCHS_MAX:
+                source.epochs[1:3] = [(source.epochs[1][0], None)]
+        source.values, source.last, source.missed = Values(birth), birth.offset, 0
+        source.alive = device is None or self.alive
+
+    def died(self, device: str | None) -> None:
+        """Apply a death. The births stay, because late data needs them."""
+        for name, source in self.sources.items():
+            if device in (None, name):
+                source.alive = False
+
+    def undefine(self, device: str | None, offset: int) -> None:
+        """Note that a source's birth at this offset is unknown. It counts as dead until its next one."""
+        self.died(device)
+        source = self.sources[device]
+        if source.defined:
+            source.epochs.append((offset, None))
+
+    def prune(self, offset: int) -> None:
+        """Forget what only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
+        for device, source in list(self.sources.items()):
+            while len(source.epochs) > 1 and source.epochs[1][0] <= offset:
+                del source.epochs[0]
+            if source.missed > 1 and source.last <= offset:
+                del self.sources[device]
+
+    def snapshot(self) -> dict[str, Any]:
+        """Return the cache as JSON values."""
+        sources = [
+            {
+                "device": device,
+                "alive": source.alive,
+                "last": source.last,
+                "values": b64encode(source.values.message().SerializeToString()).decode(),
+                "epochs": [[since, _pack(birth), _pack(birth and birth.former)] for since, birth in source.epochs],
+            }
+            for device, source in self.sources.items()
+        ]
+        return {"sources": sources, "changed_at": self.changed_at, "bd_seq": self.bd_seq}
+
+    @classmethod
+    def restore(cls, snapshot: dict[str, Any]) -> "NodeCache":
+        """Rebuild a cache. Raises ValueError, KeyError or TypeError for an invalid snapshot."""
+        cache = cls()
+        cache.changed_at, cache.bd_seq = int(snapshot["changed_at"]), snapshot["bd_seq"]
+        for row in snapshot["sources"]:
+            device = None if row["device"] is None else str(row["device"])
+            source = cache.sources[device] = SourceCache(_unpack(row["values"], 0, device))
+            source.alive, source.last = bool(row["alive"]), int(row["last"])
+            epochs: list[tuple[int, Birth | None]] = []
+            for since, data, former in row["epochs"]:
+                birth = None if data is None else _unpack(data, int(since), device)
+                if birth is not None and former is not None:
+                    birth.former = _unpack(former, 0, device)
+                epochs.append((int(since), birth))
+            source.epochs = epochs or source.epochs
+        return cache
+
+
+def bd_seq_in(message: Pb) -> int | None:
+    """Return the bdSeq of an NBIRTH or NDEATH."""
+    return next((metric.long_value or metric.int_value for metric in message.metrics if metric.name == BD_SEQ), None)
+
+
+def _pack(birth: Birth | None) -> str | None:
+    return None if birth is None else b64encode(birth.data).decode()
+
+
+def _unpack(text: str, offset: int, device: str | None) -> Birth:
+    return Birth(parse(b64decode(text, validate=True)), offset, device is None)

@@ -1,0 +1,108 @@
+"""Interpret a stored message against a node's cache: which birth names its metrics, and whether it is live."""
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from sparkplug import compression
+from sparkplug.birth import Birth, as_data
+from sparkplug.cache import NodeCache, bd_seq_in
+from sparkplug.model import PayloadError
+from sparkplug.record import Record
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import MessageType
+
+BIRTHS: Final = frozenset({MessageType.NBIRTH, MessageType.DBIRTH})
+DEATHS: Final = frozenset({MessageType.NDEATH, MessageType.DDEATH})
+
+
+class Kind(Enum):
+    NOTHING = auto()
+    BIRTH = auto()
+    LIVE = auto()  # data; single metrics may still be historical
+    HISTORY = auto()  # data that must not update a live value
+    DEATH = auto()
+
+
+class Taken(NamedTuple):
+    """``birth`` names the metrics of ``message``. ``fault`` says why all or part of the message had to be left out."""
+
+    kind: Kind
+    message: Pb | None = None
+    birth: Birth | None = None
+    fault: str = ""
+
+
+def take(cache: NodeCache, record: Record, type: MessageType, device: str | None) -> Taken:
+    """Apply the next message of a node to its cache. Bad input yields a ``fault``; nothing is raised."""
+    try:
+        message = compression.read(record.payload)
+    except PayloadError as error:
+        if type in DEATHS and not record.late:
+            cache.died(device)
+            return Taken(Kind.DEATH)
+        return Taken(Kind.NOTHING, fault=str(error))
+    late = is_late(record, message)
+    if type in DEATHS:
+        return _death(cache, device, message, late)
+    source = cache.sources.get(device)
+    if type in BIRTHS and not record.payload:
+        return Taken(Kind.NOTHING, fault="the birth is empty")
+    if type in BIRTHS and (device is None or None in cache.sources) and (not late or source is None):
+        birth = Birth(message, record.offset, device is None, record.received)
+        cache.born(device, birth)
+        if late:
+            cache.died(device)
+        return Taken(Kind.BIRTH, message, birth)
+    if source is None or not source.defined:
+        return Taken(Kind.NOTHING, fault="no known birth defines its metrics")
+    birth = source.values.birth
+    if type in BIRTHS:
+        _outdated_birth(source.epoch, message, record, device)
+    live = source.alive and not late
+    indexes, unknown = resolve(birth, source.epoch, message, record, not live)
+    fault = describe(unknown)
+    if not indexes and (unknown or not message.HasField("body")):
+        return Taken(Kind.NOTHING, fault=fault)
+    source.last = record.offset
+    if live:
+        source.values.update(message, indexes)
+    return Taken(Kind.LIVE if live else Kind.HISTORY, message, birth, fault)
+
+
+def is_late(record: Record, message: Pb) -> bool:
+    """The gateway also calls a message late whose first metric is historical; its metrics speak for themselves."""
+    return record.late and not (message.metrics and message.metrics[0].is_historical)
+
+
+def resolve(birth: Birth, epoch: Birth, message: Pb, record: Record, historical: bool) -> tuple[list[int], list[str]]:
+    """Call ``birth.resolve``. Late data from before ``epoch``, the first birth of this shape, is translated first."""
+    unknown = []
+    if epoch.former is not None and 0 < message.timestamp < epoch.at and is_late(record, message):
+        unknown = birth.adopt(message, epoch.former)
+    indexes, others = birth.resolve(message, message.timestamp or record.received, historical)
+    return indexes, unknown + others
+
+
+def describe(unknown: list[str]) -> str:
+    if not unknown:
+        return ""
+    more = f" and {len(unknown) - 1} more" if len(unknown) > 1 else ""
+    return f"the birth does not define {unknown[0]}{more}"
+
+
+def _outdated_birth(epoch: Birth, message: Pb, record: Record, device: str | None) -> None:
+    """Turn a late birth into data. If it has another shape, the late data that follows refers to it."""
+    birth = Birth(message, record.offset, device is None, record.received)
+    if birth.shape != epoch.shape:
+        epoch.former = birth
+        message.timestamp = min(birth.at, epoch.at - 1)
+    as_data(message)
+
+
+def _death(cache: NodeCache, device: str | None, message: Pb, late: bool) -> Taken:
+    source = cache.sources.get(device)
+    said = bd_seq_in(message) if device is None else None
+    if late or source is None or not source.alive or (None not in (said, cache.bd_seq) and said != cache.bd_seq):
+        return Taken(Kind.NOTHING)
+    cache.died(device)
+    return Taken(Kind.DEATH)

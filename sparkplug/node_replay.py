@@ -1,0 +1,397 @@
+"""The replay state machine of one edge node: it presents the node's stored messages as a conforming session.
+
+The owner feeds every stored message to ``take``, and feeds those of the backlog to ``recall`` again. Live values go
+out as they are; history is flagged ``is_historical`` and keeps its timestamps. Three offsets track the progress:
+
+    safe  <=  position  <=  last
+    the host has it;  it was sent;  the newest values
+
+``now`` is UTC in ms, and ``clock`` is monotonic time in ms.
+"""
+
+from typing import Final, final
+
+from sparkplug import compression, intake
+from sparkplug.announcer import Announcer, topic_of
+from sparkplug.birth import SESSION, Birth, as_data, keep_metrics
+from sparkplug.cache import NodeCache
+from sparkplug.intake import BIRTHS, DEATHS, Kind
+from sparkplug.model import PayloadError
+from sparkplug.presenter import Presenter
+from sparkplug.record import Record
+from sparkplug.source import REBIRTH
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import MessageType, NodeId
+from sparkplug.window import ReplayWindow
+
+LIVE_MS: Final = 5000  # a message that has waited longer in the gateway is history
+HOLD_MS: Final = 3000  # a new node's first messages wait this long for its session
+HOLD_BYTES: Final = 262_144
+REWINDS_MAX: Final = 3  # for rebirth requests, without progress in between
+_REFUSED_MAX: Final = 10_000  # offsets that are remembered, so that a rewind does not refuse them again
+TOO_LARGE: Final = "it or its birth exceeds the Maximum Packet Size of the receiver"
+
+Input = tuple[Record, MessageType, str | None]
+
+
+@final
+class NodeReplay:
+    """``live_first``: live values overtake the backlog, unless that needs other births.
+
+    The owner takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
+    """
+
+    def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
+        self.id = id
+        self.live_first = live_first
+        self.cache = cache or NodeCache()
+        self.window = ReplayWindow(window_ms)
+        self.safe = self.position = self.last = 0
+        self.seen = 0  # the last offset that the cache has taken
+        self.bd_seq = -1  # of the last session
+        self.refused: list[tuple[Record, str]] = []
+        self.needs_birth = False
+        self.sent_live = self.sent_history = 0
+        self._session: Presenter | None = None
+        self._dying = False  # the source died while live, which the host is told at once
+        self._end = 0  # of the backlog of a live session
+        self._in_order_until = 0
+        self._asked: int | None = None  # the position whose confirmation is awaited
+        self._confirmed = 0
+        self._rewinds = 0
+        self._held: list[Input] = []
+        self._held_bytes = 0
+        self._past: dict[str | None, Birth] = {}  # births that the history has passed and the cache has dropped
+        self._refused: set[int] = set()
+
+    @property
+    def connected(self) -> bool:
+        return self._session is not None
+
+    @property
+    def live(self) -> bool:
+        return self._session is not None and self._session.live
+
+    @property
+    def backlog_end(self) -> int:
+        """The backlog is the messages after ``position``, up to this offset."""
+        return max(self._end, self.position) if self.live else self.last
+
+    @property
+    def wanted(self) -> bool:
+        """Whether the node needs a session: it is alive, or has history to send."""
+        return bool(self._held) or self.cache.alive or (self.position < self.last and None in self.cache.sources)
+
+    @property
+    def needed_from(self) -> int | None:
+        """The offset after which its messages must stay stored; None if it needs none."""
+        if self.safe < self.last:
+            return self.safe
+        return self._held[0][0].offset - 1 if self._held else None
+
+    @property
+    def holding(self) -> bool:
+        return bool(self._held)
+
+    def drain(self) -> list[tuple[str, bytes]]:
+        """Return the topics and payloads to publish, at QoS 0."""
+        if self._session is None or not self._session.announcer.out:
+            return []
+        out, self._session.announcer.out = self._session.announcer.out, []
+        return out
+
+    # The stored stream
+
+    def take(self, record: Record, type: MessageType, device: str | None, now: int, expected: bool = False) -> None:
+        """Handle the node's next message. ``expected``: a session can start at once, so an NBIRTH may wait for it."""
+        if record.offset <= self.seen:
+            return
+        fresh = type is MessageType.NBIRTH and not record.late and self.position >= self.last
+        if self._held or (expected and fresh and (self._session is None or self._dying)):
+            self._held.append((record, type, device))
+            self._held_bytes += len(record.payload)
+            if self._held_bytes > HOLD_BYTES:
+                self.stop_holding(now)
+            return
+        self.seen = record.offset
+        if record.received and now - record.received > LIVE_MS:
+            self.suspend()
+        taken = intake.take(self.cache, record, type, device)
+        if taken.fault:
+            self._refuse(record, taken.fault)
+        if taken.kind in (Kind.NOTHING, Kind.HISTORY) and type not in DEATHS and not record.late:
+            self.needs_birth |= bool(taken.fault) or taken.kind is Kind.HISTORY
+        if taken.kind is Kind.DEATH:
+            self._on_death(device, now)
+        elif taken.message is not None and taken.birth is not None:
+            self._on_values(record, device, taken.kind, taken.message, taken.birth, now)
+
+    def recall(self, record: Record, type: MessageType, device: str | None, now: int) -> bool:
+        """Send a message of the backlog; return False if there was nothing to send."""
+        offset = record.offset
+        if self._session is None or self._dying or not self.position < offset <= self.backlog_end:
+            return False
+        self.position = offset
+        source = self.cache.sources.get(device)
+        if type in DEATHS or source is None or offset < source.epochs[0][0] or offset in self._session.told:
+            return False
+        try:
+            message = compression.read(record.payload)
+        except PayloadError:
+            return False  # refused by take()
+        birth = source.birth_at(offset)
+        if type in BIRTHS and record.payload:
+            own = Birth(message, offset, device is None, record.received)
+            if birth is None and not intake.is_late(record, message):
+                self._past[device] = own
+            elif birth is not None and own.shape != birth.shape:
+                message.timestamp = min(own.at, birth.at - 1)
+            as_data(message)
+        birth = birth or self._past.get(device)
+        if birth is None:
+            self._refuse(record, "its birth could not be kept")
+            return False
+        indexes, unknown = intake.resolve(birth, birth, message, record, True)
+        has_values = bool(indexes) or (not unknown and message.HasField("body"))
+        return self._send_history(record, device, birth, message if has_values else None, now)
+
+    def passed(self, offset: int) -> None:
+        """Note that ``recall`` has had the whole backlog up to an offset."""
+        if self._session is None or self._dying:
+            return
+        self.position = max(self.position, min(offset, self.backlog_end))
+        if self.live and self.position >= self._end:
+            self.position = self.last
+
+    def dropped(self, offset: int) -> None:
+        """Note that the store no longer has the messages up to an offset."""
+        offset = min(offset, self.last)
+        if offset > self.position:
+            self._past.clear()
+            self.passed(offset)
+            self.position = max(self.position, offset)
+        self.safe = max(self.safe, offset)
+
+    def birth_refused(self, device: str | None, offset: int, now: int) -> None:
+        """Refuse a source's data from here on, since the birth that names its metrics could not be taken."""
+        self.stop_holding(now)
+        if offset > self.seen and device in self.cache.sources:
+            self.seen = offset
+            self.cache.undefine(device, offset)
+            self._on_death(device, now)
+
+    def source_lost(self, now: int) -> None:
+        """Treat the node as dead, although no NDEATH has come."""
+        if self.cache.alive and not self._held:
+            self.cache.died(None)
+            self._on_death(None, now)
+
+    def stop_holding(self, now: int) -> None:
+        """Take the messages that waited for a session."""
+        held, self._held, self._held_bytes = self._held, [], 0
+        for record, type, device in held:
+            self.take(record, type, device, now)
+
+    def tick(self, now: int) -> None:
+        if self._held and now - self._held[0][0].received > HOLD_MS:
+            self.stop_holding(now)
+
+    # The session
+
+    def start(self, bd_seq: int, now: int, max_bytes: int = 0) -> None:
+        """Begin a session with an online host. ``bd_seq`` is that of its will."""
+        self.bd_seq = bd_seq
+        session = self._session = Presenter(self.cache, Announcer(self.id, bd_seq, max_bytes), self._birth_too_large)
+        if self._held and self.position >= self.last:
+            session.live, self._end = True, 0
+            self.stop_holding(now)
+        else:
+            self._session = None
+            self.stop_holding(now)
+            self._session = session
+        if not session.announcer.announced and None in self.cache.sources:
+            self._open(session, now)
+
+    def advance(self, now: int) -> None:
+        """Return to live values if the backlog allows it. Call only when the stream is read and the link is clear."""
+        session = self._session
+        if session is None or self._dying:
+            return
+        if not session.live and self._may_go_live():
+            self._go_live(session, now)
+        session.history_sent(self.position, now)
+
+    def suspend(self) -> None:
+        """Treat new messages as backlog until ``advance``, because they cannot be sent in time."""
+        if self._session is not None:
+            self._session.live = False
+
+    @property
+    def finished(self) -> bool:
+        """Whether the session should end with an NDEATH: the node has just died, or all its history was sent."""
+        return self._session is not None and (self._dying or (not self.cache.alive and self.position >= self.last))
+
+    def end(self) -> bool:
+        """End the session without a rewind; return whether the host has seen its birth."""
+        session, self._session, self._asked = self._session, None, None
+        self._dying = False
+        return session is not None and session.announcer.is_born
+
+    def rewind(self, host_lost: bool) -> None:
+        """End the session; the next one repeats what the host may have missed.
+
+        Earlier confirmations still count after a mere loss of the link, so that short sessions make progress.
+        """
+        self.end()
+        self.position = self._confirmed = self.safe
+        self._past.clear()
+        if host_lost:
+            self.window.clear()
+
+    def ask(self) -> bool:
+        """Note the position before the owner asks the broker for a confirmation; False if there is nothing new."""
+        self._asked = self.position if self.unconfirmed else None
+        return self._asked is not None
+
+    @property
+    def unconfirmed(self) -> bool:
+        return self.position > max(self._confirmed, self.safe)
+
+    def confirmed(self, clock: int) -> None:
+        """Note that the broker has read everything that was sent before ``ask``."""
+        if self._asked is not None:
+            self.window.confirmed(self._asked, clock)
+            self._confirmed, self._asked = self._asked, None
+
+    def host_seen(self, clock: int) -> None:
+        """Note that the host was online at this time."""
+        safe = min(self.window.host_seen(clock), self.position)
+        if safe > self.safe:
+            self.safe, self._rewinds = safe, 0
+            self.cache.prune(safe)
+            self._refused = {offset for offset in self._refused if offset > safe}
+            if self._session is not None:
+                self._session.told = {offset for offset in self._session.told if offset > safe}
+
+    def command(self, device: str | None, payload: bytes, now: int) -> bytes | None:
+        """Answer a rebirth request from the cache. Return the rest of the command, for the source, or None.
+
+        Raises PayloadError if it must not be delivered.
+        """
+        session = self._session
+        message = compression.read(payload)
+        if session is None or self._dying or None not in session.announcer.announced:
+            raise PayloadError("the node has not published a birth")
+        if device is None:
+            birth = session.announcer.announced[None]
+            own = [birth.index(metric) == SESSION for metric in message.metrics]
+            if any(metric.name == REBIRTH and metric.boolean_value for metric in message.metrics):
+                self._rebirth(session, now)
+            if any(own):
+                keep_metrics(message, [not one for one in own])
+                payload = message.SerializeToString()
+            if not message.metrics:
+                return None
+        if not session.is_current(device):
+            raise PayloadError("its target is offline, or has other metrics than the host knows")
+        return payload
+
+    # Inside
+
+    def _on_values(self, record: Record, device: str | None, kind: Kind, message: Pb, birth: Birth, now: int) -> None:
+        offset, session = record.offset, self._session
+        if self.safe >= self.last:
+            self.safe = offset - 1
+        drained = self.position >= self.last
+        self.last = offset
+        if session is not None and not session.announcer.announced and (kind is not Kind.BIRTH or device is not None):
+            session.live = False  # the NBIRTH that the session waited for was refused
+        if session is None or not session.live:
+            self.position = offset - 1 if drained else self.position
+            return
+        if drained:
+            self.position = offset
+        if kind is Kind.BIRTH and self.cache.sources[device].alive:
+            self._on_birth(session, record, device, message, birth, now)
+        elif kind is Kind.LIVE:
+            self._send(session, record, device, message, now)
+            self.sent_live += 1
+        else:
+            self._send_history(record, device, birth, None if kind is Kind.BIRTH else message, now)
+
+    def _on_birth(
+        self, session: Presenter, record: Record, device: str | None, message: Pb, birth: Birth, now: int
+    ) -> None:
+        if device is None:
+            session.add_current(None, now)
+        elif session.announcer.knows(device, birth) and not session.is_borrowed(device):
+            as_data(message)  # a repeated DBIRTH would need the births of the whole node
+            self._send(session, record, device, message, now)
+        else:
+            session.device_born(device, now)
+
+    def _on_death(self, device: str | None, now: int) -> None:
+        session = self._session
+        if session is None:
+            return
+        if device is None:
+            self._dying |= session.live
+            session.live = False
+        elif session.live:
+            session.announcer.death(device, now)
+
+    def _send_history(self, record: Record, device: str | None, birth: Birth, message: Pb | None, now: int) -> bool:
+        session = self._session
+        assert session is not None
+        sources, was_live = self.cache.sources, session.live
+        node = sources[None].birth_at(record.offset) or self._past.get(None) or sources[None].epoch
+        session.prepare(device, birth, node, record.offset, now)
+        if was_live and not session.live and not sources[device].alive:
+            self._in_order_until = max(self._in_order_until, sources[device].last)
+        if message is None or record.offset in session.told:
+            return False
+        self._send(session, record, device, message, now)
+        self.sent_history += 1
+        return True
+
+    def _send(self, session: Presenter, record: Record, device: str | None, message: Pb, now: int) -> None:
+        if not session.announcer.data(device, message, now):
+            self._refuse(record, TOO_LARGE)
+
+    def _open(self, session: Presenter, now: int) -> None:
+        """Send the first births of a session, or those that answer a rebirth request."""
+        session.told.clear()
+        if not self._may_go_live():
+            session.show_past(self.position + 1, now)
+            return
+        sources = self.cache.sources.values()
+        if any(source.epoch.offset > self.position and source.values.updated for source in sources):
+            session.show_past(self.position + 1, now)  # the values of these births are history too
+        self._go_live(session, now)
+
+    def _may_go_live(self) -> bool:
+        if not self.cache.alive:
+            return False
+        unchanged = self.position >= max(self.cache.changed_at, self._in_order_until)
+        return self.position >= self.last or (self.live_first and unchanged)
+
+    def _go_live(self, session: Presenter, now: int) -> None:
+        self._end = self.last
+        session.show_current(now)
+
+    def _rebirth(self, session: Presenter, now: int) -> None:
+        """A host asks because it has missed something. One that keeps asking gets only births."""
+        if self._rewinds < REWINDS_MAX:
+            self._rewinds += 1
+            self.rewind(True)
+            self._session = session
+        self._open(session, now)
+
+    def _birth_too_large(self, device: str | None, birth: Birth) -> None:
+        self._refuse(Record(birth.offset, topic_of(self.id, "BIRTH", device), birth.data), TOO_LARGE)
+
+    def _refuse(self, record: Record, why: str) -> None:
+        if record.offset not in self._refused:
+            if len(self._refused) < _REFUSED_MAX:
+                self._refused.add(record.offset)
+            self.refused.append((record, why))

@@ -1,0 +1,184 @@
+"""The replay of a stored Sparkplug stream for one host: all edge nodes, with a live and a history cursor.
+
+The owner reads the stream twice. It passes new messages to ``take``, and those after ``history_start()`` to
+``recall``. It gives each node that is ``wanted`` a session, and may delete the stream up to ``floor()``.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, final
+
+from sparkplug.birth import Birth
+from sparkplug.cache import NodeCache
+from sparkplug.compression import read
+from sparkplug.intake import BIRTHS
+from sparkplug.merging import mark_historical
+from sparkplug.model import PayloadError
+from sparkplug.node_replay import NodeReplay
+from sparkplug.record import Record
+from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, TopicError, parse
+
+NODES_MAX: Final = 2000
+SOURCES_MAX: Final = 20_000  # nodes and devices
+BIRTH_BYTES_MAX: Final = 16_777_216  # of all cached births; they take about ten times as much RAM
+_TOPICS_MAX: Final = 65_536
+_FULL: Final = "the replay has reached its limit of nodes, devices or birth data"
+
+
+@final
+class Replay:
+    """``head``: the live cursor. ``expecting``: a node can get a session at once.
+
+    ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it.
+    """
+
+    def __init__(self, live_first: bool, window_ms: int) -> None:
+        self.nodes: dict[NodeId, NodeReplay] = {}
+        self.head = 0
+        self.expecting = False
+        self.touched: set[NodeReplay] = set()
+        self.refused: list[tuple[Record, str]] = []  # of no node
+        self.forgotten: list[NodeId] = []
+        self._live_first = live_first
+        self._window_ms = window_ms
+        self._topics: dict[str, Topic | None] = {}
+        self._birth_bytes = 0  # an upper bound
+        self._sources = 0  # likewise
+
+    def configure(self, live_first: bool, window_ms: int) -> None:
+        self._live_first, self._window_ms = live_first, window_ms
+        for node in self.nodes.values():
+            node.live_first, node.window.length_ms = live_first, window_ms
+
+    def take(self, records: Iterable[Record], upto: int, now: int) -> None:
+        """Handle the new messages up to an offset."""
+        for record in records:
+            topic = self._topic(record.topic)
+            if topic is None:
+                self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
+                continue
+            node = self.nodes.get(topic.id)
+            if topic.type in BIRTHS and not self._has_room(node, topic.device, record):
+                self.refused.append((record, _FULL))
+                if node is not None:
+                    node.birth_refused(topic.device, record.offset, now)
+                    self.touched.add(node)
+                continue
+            if node is None and topic.type is not MessageType.NBIRTH:
+                if topic.type not in (MessageType.NDEATH, MessageType.DDEATH):
+                    self.refused.append((record, "no known birth defines its metrics"))
+                continue
+            node = node or self._add(topic.id)
+            node.take(record, topic.type, topic.device, now, self.expecting)
+            self.touched.add(node)
+        self.head = max(self.head, upto)
+
+    def history_start(self) -> int | None:
+        """Return the offset after which the history cursor has to read, or None if no session has a backlog."""
+        return min((node.position for node in self._behind()), default=None)
+
+    def recall(
+        self, records: Sequence[Record], after: int, upto: int, now: int, spend: Callable[[int], bool] = lambda _: True
+    ) -> int:
+        """Send the backlog within (``after``, ``upto``]; return how many records were used.
+
+        ``spend`` gets the size of each message that is sent, and returns False to stop.
+        """
+        takers = {node.id: node for node in self._behind() if after <= node.position < upto}
+        used = len(records)
+        for at, record in enumerate(records):
+            topic = self._topic(record.topic)
+            node = None if topic is None else takers.get(topic.id)
+            if topic is None or node is None or not node.recall(record, topic.type, topic.device, now):
+                continue
+            if not spend(len(record.payload)):
+                used, upto = at + 1, record.offset
+                break
+        for node in takers.values():
+            node.passed(upto)
+        self.touched.update(takers.values())
+        return used
+
+    def floor(self) -> int:
+        """Return the offset up to which no node needs the stream."""
+        needs = (node.needed_from for node in self.nodes.values())
+        return min([self.head, *(offset for offset in needs if offset is not None)])
+
+    def seed(self, topic: str, payload: bytes, received: int) -> None:
+        """Add a birth from before the stream's start, NBIRTH first. Its values may be old, so they are historical."""
+        found = self._topic(topic)
+        if found is None or found.type not in BIRTHS:
+            return
+        node = self.nodes.get(found.id)
+        try:
+            message = read(payload)
+        except PayloadError:
+            return
+        if (node is None and found.device is not None) or not self._has_room(
+            node, found.device, Record(0, topic, payload)
+        ):
+            return
+        mark_historical(metric for metric in message.metrics if not metric.template_value.is_definition)
+        node = node or self._add(found.id)
+        node.cache.born(found.device, Birth(message, 0, found.device is None, received))
+        node.needs_birth = True
+        self.touched.add(node)
+
+    def restore(self, id: NodeId, snapshot: dict[str, Any], end: int) -> NodeReplay:
+        """Add a node from ``snapshot_of``; ``end`` is the last offset. Raises ValueError, KeyError, TypeError."""
+        cache = NodeCache.restore(snapshot["cache"])
+        safe, last, seen = (min(int(snapshot[key]), end) for key in ("safe", "last", "seen"))
+        node = self._add(id, cache)
+        node.safe, node.position, node.last, node.seen = safe, safe, last, seen
+        self._birth_bytes += cache.size
+        self._sources += len(cache.sources)
+        return node
+
+    def _behind(self) -> list[NodeReplay]:
+        return [node for node in self.nodes.values() if node.connected and node.position < node.backlog_end]
+
+    def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
+        node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache)
+        return node
+
+    def _topic(self, name: str) -> Topic | None:
+        if name not in self._topics:
+            if len(self._topics) >= _TOPICS_MAX:
+                self._topics.clear()
+            try:
+                found = parse(name)
+            except TopicError:
+                found = None
+            self._topics[name] = found if isinstance(found, Topic) and found.type not in COMMANDS else None
+        return self._topics[name]
+
+    def _has_room(self, node: NodeReplay | None, device: str | None, birth: Record) -> bool:
+        """Account for a birth. At a limit, forget the dead nodes whose data was delivered, and count again."""
+        try:
+            size = read(birth.payload).ByteSize()
+        except PayloadError:
+            size = 0
+        if not self._within_limits(node, size, 1):
+            for other in list(self.nodes.values()):
+                if other is not node and not other.wanted and not other.connected and other.needed_from is None:
+                    del self.nodes[other.id]
+                    self.touched.discard(other)
+                    self.forgotten.append(other.id)
+            self._birth_bytes = sum(other.cache.size for other in self.nodes.values())
+            self._sources = sum(len(other.cache.sources) for other in self.nodes.values())
+            known = None if node is None else node.cache.sources.get(device)
+            replaced = 0 if known is None else len(known.epoch.data)
+            if not self._within_limits(node, size - replaced, known is None):
+                return False
+        self._birth_bytes += size
+        self._sources += 1
+        return True
+
+    def _within_limits(self, node: NodeReplay | None, size: int, sources: int) -> bool:
+        nodes = len(self.nodes) + (node is None)
+        fits = size <= 0 or self._birth_bytes + size <= BIRTH_BYTES_MAX
+        return nodes <= NODES_MAX and self._sources + sources <= SOURCES_MAX and fits
+
+
+def snapshot_of(node: NodeReplay) -> dict[str, Any]:
+    """Return what a node needs after a restart, as JSON values. Its bdSeq is stored separately."""
+    return {"safe": node.safe, "last": node.last, "seen": node.seen, "cache": node.cache.snapshot()}

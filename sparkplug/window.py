@@ -1,0 +1,49 @@
+"""The replay window: data that a broker has confirmed counts as delivered only once the host has outlived it.
+
+A host that is lost silently stays online until its keep alive expires, and receives nothing meanwhile.
+"""
+
+from collections import deque
+from typing import Final, final
+
+_STEP_MS: Final = 250  # confirmations this close together share an entry
+_ENTRIES_MAX: Final = 256
+
+
+@final
+class ReplayWindow:
+    """The send positions that were confirmed within the last ``length_ms``. Times are monotonic."""
+
+    __slots__ = ("_marks", "length_ms", "safe")
+
+    def __init__(self, length_ms: int) -> None:
+        self.length_ms = length_ms
+        self.safe = 0  # the highest position that has left the window
+        self._marks: deque[tuple[int, int]] = deque()  # when a position leaves the window
+
+    def __bool__(self) -> bool:
+        return bool(self._marks)
+
+    def confirmed(self, position: int, now: int) -> None:
+        """Note that the broker has read everything up to a position."""
+        step = max(min(_STEP_MS, self.length_ms), self.length_ms // _ENTRIES_MAX, 1)
+        due = -(-(now + self.length_ms) // step) * step
+        if self._marks and self._marks[-1][0] >= due:
+            due, before = self._marks.pop()
+            position = max(position, before)
+        self._marks.append((due, position))
+
+    def host_seen(self, now: int) -> int:
+        """Note that the host counted as online at this time, and return ``safe``."""
+        while self._marks and self._marks[0][0] <= now:
+            self.safe = max(self.safe, self._marks.popleft()[1])
+        return self.safe
+
+    def postpone(self, ms: int) -> None:
+        """Discount a period in which nothing was known about the host."""
+        self._marks = deque((due + ms, position) for due, position in self._marks)
+
+    def clear(self) -> None:
+        """Forget all confirmations, because the host may not have received that data."""
+        self._marks.clear()
+        self.safe = 0
