@@ -5,6 +5,7 @@ is used only if it was NTP-synchronised at both ends of a gap.
 """
 
 import ctypes
+import datetime
 import errno
 import os
 import time
@@ -39,6 +40,12 @@ class Reading:
         self.boottime_ms = boottime_ms
         self.wall_ms = wall_ms
         self.synced = synced
+
+
+def utc_now() -> str:
+    """Return the wall clock time as in 2026-01-31T12:00:00.000Z."""
+    now = datetime.datetime.fromtimestamp(time.time_ns() / 1e9, datetime.UTC)
+    return now.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def read_clocks() -> Reading:

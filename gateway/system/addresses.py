@@ -1,0 +1,66 @@
+"""List this machine's IP addresses and wired ports without netlink, which the broker's sandbox forbids."""
+
+import contextlib
+import fcntl
+import ipaddress
+import socket
+import struct
+from pathlib import Path
+from typing import Final, NamedTuple
+
+INTERFACES: Final = Path("/sys/class/net")
+_IPV6: Final = Path("/proc/self/net/if_inet6")
+_SIOCGIFADDR: Final = 0x8915
+_SIOCGIFFLAGS: Final = 0x8913
+_SIOCSIFFLAGS: Final = 0x8914
+_IFF_UP: Final = 1
+_GLOBAL_SCOPE: Final = 0
+_IFA_F_TEMPORARY: Final = 1
+
+
+class Address(NamedTuple):
+    ip: str
+    interface: str
+
+
+def addresses() -> list[Address]:
+    """Return each interface's IPv4 address, then the stable global IPv6 addresses."""
+    found = []
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        for name in _interfaces():
+            with contextlib.suppress(OSError):  # it has none
+                answer = fcntl.ioctl(sock, _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
+                found.append(Address(socket.inet_ntoa(answer[20:24]), name))
+    with contextlib.suppress(OSError):
+        for line in _IPV6.read_text().splitlines():
+            digits, _, _, scope, flags, name = line.split()
+            if int(scope, 16) == _GLOBAL_SCOPE and not int(flags, 16) & _IFA_F_TEMPORARY:
+                found.append(Address(str(ipaddress.IPv6Address(int(digits, 16))), name))
+    return found
+
+
+def wired_ports() -> list[str]:
+    """Return the Ethernet ports by name, those with a cable first."""
+    ports = [name for name in _interfaces() if name.startswith(("en", "eth"))]
+    return sorted(ports, key=lambda name: not has_cable(name))
+
+
+def has_cable(port: str) -> bool:
+    try:
+        return (INTERFACES / port / "carrier").read_text().strip() == "1"
+    except OSError:  # the port is down
+        return False
+
+
+def switch_on(port: str) -> None:
+    """Bring a port up, so that it can detect a cable. Needs root. Raises OSError."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        _, flags = struct.unpack("16sH22x", fcntl.ioctl(sock, _SIOCGIFFLAGS, struct.pack("16s24x", port.encode())))
+        fcntl.ioctl(sock, _SIOCSIFFLAGS, struct.pack("16sH22x", port.encode(), flags | _IFF_UP))
+
+
+def _interfaces() -> list[str]:
+    try:
+        return sorted(path.name for path in INTERFACES.iterdir() if path.name != "lo")
+    except OSError:
+        return []
