@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 DAYS: Final = 825  # default validity
 AUTHORITY_DAYS: Final = 7305
+RENEWALS_KEPT: Final = 50
 PUBLIC: Final = 0o644
 SECRET: Final = 0o600
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")  # used as file name and common name
@@ -95,6 +96,16 @@ class Authority:
                 raise CertificateError(f"{name}: was never issued a certificate")
             return self._issue(name, last[-1].server, last[-1].hosts, days)
 
+    def recertify(self, name: str, hosts: Sequence[str], days: int) -> None:
+        """Reissue a server certificate for its existing key. Only one file changes, so a power cut is harmless."""
+        x509, _ = _cryptography()
+        with self._changing():
+            try:
+                old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
+            except ValueError as error:
+                raise CertificateError(f"{name}: its certificate cannot be used: {error}") from None
+            self._issue(name, True, tuple(hosts), days, old.public_key())
+
     def revoke(self, name: str) -> int:
         """Revoke the name's valid certificates and return their number. Raises CertificateError if it has none."""
         with self._changing():
@@ -123,7 +134,9 @@ class Authority:
     def _is_valid(self, one: Issued) -> bool:
         return not one.revoked and one.expires > self._now.timestamp()
 
-    def _issue(self, name: str, server: bool, hosts: tuple[str, ...], days: int) -> tuple[Path, Path]:
+    def _issue(
+        self, name: str, server: bool, hosts: tuple[str, ...], days: int, public_key: Any = None
+    ) -> tuple[Path, Path]:
         if not _NAME.fullmatch(name):
             raise SubjectError(f"{name!r}: expected a name of 1 to 64 letters, digits and . _ @ -")
         x509, ec = _cryptography()
@@ -131,8 +144,9 @@ class Authority:
 
         own, certificate = self._load(x509)
         end = min(self._now + datetime.timedelta(days=days), certificate.not_valid_after_utc)
-        key = ec.generate_private_key(ec.SECP256R1())
-        made = self._builder(certificate.subject, _subject(name), own.public_key(), key.public_key(), end)
+        key = None if public_key else ec.generate_private_key(ec.SECP256R1())
+        public_key = public_key if key is None else key.public_key()
+        made = self._builder(certificate.subject, _subject(name), own.public_key(), public_key, end)
         made = made.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         made = made.add_extension(_usage(x509, digital_signature=True), critical=True)
         use = ExtendedKeyUsageOID.SERVER_AUTH if server else ExtendedKeyUsageOID.CLIENT_AUTH
@@ -146,9 +160,15 @@ class Authority:
         row = Issued(
             f"{signed.serial_number:x}", name, server, hosts, int(self._now.timestamp()), int(end.timestamp()), 0
         )
-        self._save([*self.issued(), row])
-        self._write(files[1], _private(key), SECRET)
-        self._write(files[0], _public(signed), PUBLIC)
+        rows = [*self.issued(), row]
+        if key is None:  # automatic renewals must not grow the index for ever
+            superseded = [one for one in rows if one.name == name and not one.revoked][:-RENEWALS_KEPT]
+            rows = [one for one in rows if one not in superseded]
+        self._save(rows)
+        if key is not None:
+            self._write(files[1], _private(key), SECRET)
+        # a server sends the CA too, so that a client can fetch it and compare its fingerprint
+        self._write(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
         return files
 
     def _load(self, x509: Any) -> "tuple[ec.EllipticCurvePrivateKey, x509.Certificate]":

@@ -1,0 +1,120 @@
+"""Keep the gateway's certificate valid, and its names current, if the gateway's own CA issued it.
+
+The broker checks ``is_due``, which is cheap, and runs ``python -m gateway.auth.renewal`` so that it never loads
+``cryptography`` itself. The listeners reload the changed file.
+"""
+
+import ipaddress
+import json
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.auth.ca import Authority, CertificateError, Issued
+from gateway.auth.certificates import read_chain
+from gateway.util.files import replace
+
+AUTOMATIC: Final = "automatic.json"  # the hosts that were added here, as opposed to those the owner asked for
+FORMER_ADDRESSES_MAX: Final = 8  # kept, because a port may be down or waiting for DHCP
+_DAY_S: Final = 86_400
+
+
+class _Renewal(NamedTuple):
+    name: str
+    hosts: tuple[str, ...]
+    automatic: tuple[str, ...]
+    days: int
+
+
+def machine_names(hostname: str, addresses: Sequence[str]) -> list[str]:
+    """Return everything that a client may use to reach a flashed gateway."""
+    names = [hostname, f"{hostname.partition('.')[0]}.local", "localhost", "127.0.0.1", "::1", *addresses]
+    return list(dict.fromkeys(names))
+
+
+def is_own(folder: Path, path: Path, now_ms: int) -> bool:
+    """Return whether the CA in ``folder`` issued this server certificate, so that it is renewed automatically."""
+    try:
+        return _entry(Authority(folder, now_ms), path) is not None
+    except CertificateError:
+        return False
+
+
+def is_due(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> bool:
+    return _plan(folder, path, names, now_ms) is not None
+
+
+def renew(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> bool:
+    """Reissue the certificate if it is due, and return whether it was. Raises CertificateError and OSError.
+
+    With ``names``, it covers them and the hosts that the owner asked for. Without, its hosts stay the same.
+    """
+    plan = _plan(folder, path, names, now_ms)
+    if plan is None:
+        return False
+    if names:
+        note_automatic(folder, [*_automatic(folder, ()), *plan.automatic])  # both, in case the next step fails
+    Authority(folder, now_ms).recertify(plan.name, plan.hosts, plan.days)
+    if names:
+        note_automatic(folder, plan.automatic)
+    return True
+
+
+def note_automatic(folder: Path, hosts: Sequence[str]) -> None:
+    replace(folder / AUTOMATIC, json.dumps(list(dict.fromkeys(hosts))).encode())
+
+
+def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> _Renewal | None:
+    try:
+        authority = Authority(folder, now_ms)
+        entry = _entry(authority, path)
+    except CertificateError:  # no CA, or the clock is not set
+        return None
+    chain, root = read_chain(path), read_chain(authority.certificate)
+    now = now_ms // 1000
+    if entry is None or not chain or not root or not root[0].not_before <= now < root[0].not_after:
+        return None
+    hosts = entry.hosts or (entry.name,)
+    automatic = _automatic(folder, hosts) if names else ()
+    lifetime = entry.expires - entry.issued
+    aging = entry.expires - now < lifetime / 3 and entry.expires < root[0].not_after
+    has_chain = chain[-1].der == root[0].der
+    if not aging and has_chain and chain[0].not_before <= now and set(names) <= set(hosts):
+        return None
+    owners = [host for host in hosts if host not in automatic]
+    former = [host for host in automatic if host not in names and _is_address(host)][:FORMER_ADDRESSES_MAX]
+    added = tuple(host for host in (*names, *former) if host not in owners)
+    return _Renewal(entry.name, (*added, *owners), added, max(1, round(lifetime / _DAY_S)))
+
+
+def _entry(authority: Authority, path: Path) -> Issued | None:
+    """Find the file's certificate in the index. The owner may have put another one in its place."""
+    chain = read_chain(path)
+    if not chain or path.resolve() != (authority.folder / "issued" / f"{path.stem}.crt").resolve():
+        return None
+    mine = (one for one in authority.issued() if one.serial == f"{chain[0].serial:x}" and one.name == path.stem)
+    return next((one for one in mine if one.server and not one.revoked), None)
+
+
+def _automatic(folder: Path, hosts: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        return tuple(map(str, json.loads((folder / AUTOMATIC).read_bytes())))
+    except (OSError, ValueError, TypeError):  # the first release issued NAME and NAME.local, and kept no record
+        return hosts if len(hosts) == 2 and hosts[1] == f"{hosts[0]}.local" else ()
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+if __name__ == "__main__":
+    try:
+        renew(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:], time.time_ns() // 1_000_000)
+    except (CertificateError, OSError) as failure:
+        sys.exit(str(failure))
