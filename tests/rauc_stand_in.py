@@ -27,7 +27,7 @@ def put_on_path(folder: Path, root: Path) -> str:
 
 
 def main(root: Path, arguments: list[str]) -> int:
-    real = next(path for path in os.environ["PATH"].split(":")[1:] if os.path.exists(f"{path}/rauc"))
+    real = [path for path in os.environ["PATH"].split(":") if os.path.exists(f"{path}/rauc")][1]
     if "install" not in arguments:
         return subprocess.run([f"{real}/rauc", *arguments], check=False).returncode
     conf = configparser.ConfigParser()

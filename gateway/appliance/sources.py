@@ -6,6 +6,8 @@ import http.client
 import json
 import os
 import re
+import select
+import stat
 import subprocess
 import tempfile
 import urllib.error
@@ -20,7 +22,10 @@ from gateway.appliance.disks import DiskError, ask_lsblk
 from gateway.util.units import size
 
 SUFFIX: Final = ".raucb"
+UPLOAD: Final = "the uploaded bundle"
+BUNDLE_BYTES_MAX: Final = 1 << 30
 _TIMEOUT_S: Final = 30.0
+_STALL_S: Final = 300.0
 _CHUNK_BYTES: Final = 1 << 20
 _INDEX_BYTES_MAX: Final = 65_536
 ROOM_BYTES: Final = 64 << 20  # of the data partition, that a download leaves to messages
@@ -73,22 +78,43 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
 
 
 def download(url: str, target: Path, progress: Progress) -> None:
-    """All of it, or nothing is left. Raises SourceError."""
+    """Fetch all of it, or leave nothing. Raises SourceError."""
+    with _open(url) as answer:
+        _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress)
+
+
+def receive(descriptor: int, target: Path, progress: Progress) -> None:
+    """Copy a whole regular file, or read a pipe or socket to its end. Raises SourceError and OSError."""
+    found = os.fstat(descriptor)
+    is_file = stat.S_ISREG(found.st_mode)
+    if is_file:
+        os.lseek(descriptor, 0, os.SEEK_SET)
+
+    def read() -> bytes:
+        if not select.select([descriptor], [], [], _STALL_S)[0]:
+            raise SourceError(f"{UPLOAD}: no data for {_STALL_S:.0f} s")
+        return os.read(descriptor, _CHUNK_BYTES)
+
+    _store(UPLOAD, read, found.st_size if is_file else 0, target, progress)
+
+
+def _store(name: str, read: Callable[[], bytes], total: int, target: Path, progress: Progress) -> None:
     part = target.with_name(target.name + ".part")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
-        with _open(url) as answer, part.open("wb") as out:
-            total = answer.length or 0
-            _require_room(url, target.parent, total)
+        with part.open("wb") as out:
+            _require_room(name, target.parent, total)
             done = 0
-            while chunk := _read(url, answer, _CHUNK_BYTES):
-                if not total:
-                    _require_room(url, target.parent, len(chunk))
-                out.write(chunk)
+            while chunk := read():
                 done += len(chunk)
+                if max(done, total) > BUNDLE_BYTES_MAX:
+                    raise SourceError(f"{name}: larger than {size(BUNDLE_BYTES_MAX)}, so it is not a bundle")
+                if done > total:
+                    _require_room(name, target.parent, len(chunk))
+                out.write(chunk)
                 progress(done, total)
             if total and done != total:
-                raise SourceError(f"{url}: ended after {done} of {total} bytes")
+                raise SourceError(f"{name}: ended after {done} of {total} bytes")
         os.replace(part, target)
     except OSError as error:
         raise SourceError(f"{target.parent}: {error.strerror or error}") from None

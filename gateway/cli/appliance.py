@@ -8,21 +8,26 @@ import time
 import typer
 
 from gateway import __version__
+from gateway.appliance import usb
 from gateway.appliance.facts import Facts, about, read
-from gateway.auth.passwords import Passwords
-from gateway.auth.policy import Access, AccessError
+from gateway.appliance.systemd import reboot
+from gateway.auth.passwords import AuthError
+from gateway.auth.policy import AccessError
 from gateway.cli.common.control import RefusedError
 from gateway.cli.common.notify import tell_broker
 from gateway.cli.common.terminal import confirm
 from gateway.cli.config.edit import stamp
 from gateway.provisioning import emergency as emergencies
-from gateway.provisioning import setup_code
+from gateway.provisioning import ssh
 from gateway.provisioning.applying import ERRORS
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
-from gateway.provisioning.effects import add_user, hostname
-from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, give_all, reboot, start
+from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
+from gateway.provisioning.identity import served_authority
+from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.clock import read_clocks
+from gateway.system.impersonate import as_owner_of
+from gateway.util.fingerprint import fingerprint
 
 app = typer.Typer(
     help="Manage the appliance: provisioning, console and factory reset.",
@@ -67,7 +72,7 @@ def console() -> None:
             continue
         try:
             typer.echo(answer(line, _ask, actions))
-        except (OSError, EOFError, AccessError, RefusedError, SettingsError) as error:
+        except (OSError, EOFError, AuthError, AccessError, RefusedError, SettingsError) as error:
             typer.echo(f"forebay: {error}")
 
 
@@ -112,11 +117,12 @@ def _line(prompt: str) -> str:
     return line.rstrip("\r\n")
 
 
-def _add_user(name: str, password: str) -> None:
-    add_user(PLACES, name, password, setup_code.ROLE)
-    setup_code.withdraw(PLACES.code, Passwords(PLACES.users), Access(PLACES.access))
-    give_all()
-    tell_broker(load(Sources(PLACES.settings)))
+def _add_user(name: str, password: str, role: str) -> None:
+    with as_owner_of(PLACES.data):
+        add_user(PLACES, name, password, role)
+    offer_setup_code(PLACES)
+    with as_owner_of(PLACES.data):
+        tell_broker(load(Sources(PLACES.settings)))
 
 
 def _shown() -> str:
@@ -125,9 +131,20 @@ def _shown() -> str:
         notes.append(f"data partition {facts.data_state}: {facts.data_reason}")
     if (FAT / ERRORS).exists():
         notes.append(f"forebay.toml has errors: see {ERRORS} next to it on the card")
-    code = setup_code.read(PLACES.code)
-    board = str(about().get("board", ""))
-    return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes))
+    if ssh.ACTIVE_KEYS.exists():
+        notes.append("SSH is on for root, with the public keys on the card")
+    if result := usb.last_result():
+        notes.append(f"USB update: {result}")
+    code, port = "", None
+    try:
+        code = valid_setup_code(PLACES)
+        with as_owner_of(PLACES.data):
+            port = next((port for _, port in load(Sources(PLACES.settings)).http_listen_tls), None)
+    except (AuthError, AccessError, SettingsError) as error:
+        notes.append(str(error))
+    authority, board = served_authority(PLACES), str(about().get("board", ""))
+    shown = fingerprint(authority) if authority else ""
+    return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes, shown, port))
 
 
 if __name__ == "__main__":  # without the other commands it starts faster

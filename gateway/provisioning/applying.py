@@ -1,198 +1,216 @@
-"""The first start, and each one after somebody has changed ``forebay.toml`` on the card: what it wants is put in force.
+"""Provision the gateway at each boot, and apply ``forebay.toml`` on the card if it or a file that it names changed.
 
-Nothing here stops the gateway: what cannot be done is a line of ``forebay-errors.txt`` beside the file.
+Nothing here stops the gateway: each failure is a line of ``forebay-errors.txt`` beside the file.
 """
 
 import contextlib
 import hashlib
-import os
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+import json
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.auth.passwords import Passwords
-from gateway.auth.policy import Access
 from gateway.provisioning import card as cards
-from gateway.provisioning import setup_code
-from gateway.provisioning.card import Card
-from gateway.provisioning.effects import (
-    SHARED,
-    Places,
-    add_collector,
-    add_uplink,
-    add_user,
-    apply_network,
-    first_settings,
-    make_certificate,
-    name_machine,
-    set_key,
-)
-from gateway.util.files import replace
+from gateway.provisioning import fat, identity, network_trial, ssh
+from gateway.provisioning.card import BYTES_MAX, Card
+from gateway.provisioning.card_files import CardFile, read_files
+from gateway.provisioning.changes import Changes, Record, label, record_of
+from gateway.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
+from gateway.provisioning.network import CardError
+from gateway.util.files import replace_durably
+from gateway.util.text import TextError, decode
 
 ERRORS: Final = "forebay-errors.txt"
-ODD: Final = ("forebay.toml.txt", "forebay.txt")  # how the file is called where Windows hides endings
-BYTES_MAX: Final = 262_144  # a Raspberry Pi reads for minutes what is far longer
+_RECORD: Final = "card.json"
+_MISNAMED: Final = {  # editors add an extension, and file managers hide it
+    "forebay.toml.txt": "",
+    "forebay.txt": "",
+    "forebay.toml.toml": "",
+    "forebay.toml.rtf": ", saved as plain text and not as Rich Text (RTF)",
+    "forebay.rtf": ", saved as plain text and not as Rich Text (RTF)",
+}
+
+Writable = Callable[[], AbstractContextManager[None]]
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """``errors``: lines for the person; ``applied``: whether the card had something new; ``code``: to set up with."""
+    """``applied``: whether the card had changed; ``code``: the setup code, if there is no admin."""
 
     errors: list[str]
     applied: bool
     code: str
+    ssh_keys: tuple[str, ...] = ()
 
 
-def apply(
-    places: Places,
-    writable_fat: Callable[[], AbstractContextManager[None]],
-    now_ms: int,
-    stamp: str,
-    lasts: bool = True,
-) -> Outcome:
-    """Put in force what the card says, once for each version of its file. ``now_ms``: UTC; ``stamp`` names the time.
+def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts: bool = True) -> Outcome:
+    """Provision for one boot. ``now_ms`` is UTC, and ``stamp`` names the time in file names.
 
-    Unless what is written ``lasts``, passwords stay on the card: the next start needs them again.
+    Unless what is written ``lasts``, passwords stay on the card, because the next boot needs them again.
     """
-    errors: list[str] = []
-    _step(errors, "hostname", lambda: name_machine(places))
-    _step(errors, "settings", lambda: first_settings(places, stamp))
-    unread: list[str] = []
-    data = _read_card(places.fat, unread)
-    errors += unread
-    is_new = data is not None and _digest(data) != _noted(places)
-    if data is not None and is_new:
-        _apply_card(places, data, writable_fat, stamp, errors, lasts)
-    elif unread:
-        _step(errors, "the card", lambda: _tell_in(places.fat, writable_fat, unread))
-    _step(errors, "certificate", lambda: make_certificate(places, now_ms, stamp))
+    errors = [
+        f"{n}: expected the name {cards.FILE}{hint}" for n, hint in _MISNAMED.items() if (places.fat / n).exists()
+    ]
+    step = partial(_step, errors)
+    data = _read(places.fat, cards.FILE, errors)
+    card = Card(is_toml=False) if data is None else cards.parse(data)
+    ssh_keys = (*card.ssh_keys, *_ssh_keys(places.fat, errors))
+    unread = list(errors)
+    files = read_files(places.fat, card)
+    record, is_new = _last_applied(places, data, card, files)
+    changes = Changes(places, card, files, record, step, stamp)
+
+    step("network", lambda: network_trial.revert(places.own))
+    step("hostname", lambda: name_machine(places))
+    step("settings", lambda: first_settings(places, stamp))
+    if is_new:
+        errors += card.errors
+        changes.apply_host()
+    step("certificate", lambda: identity.make_certificate(places, now_ms, stamp))
+    if is_new and card.is_toml:
+        changes.apply_gateway()
     code: list[str] = []
-    offer = partial(setup_code.offer, places.code)
-    _step(errors, "setup code", lambda: code.append(offer(Passwords(places.users), Access(places.access))))
-    return Outcome([_line(error) for error in errors], is_new, "".join(code))
+    step("setup code", lambda: code.append(offer_setup_code(places)))
+
+    secrets = _wiped(data, changes, errors) if data is not None and is_new and card.is_toml and lasts else {}
+    notices: dict[str, bytes | None] = {}
+    step("ca.crt", lambda: notices.update(identity.card_files(places, files)))
+    if is_new or (unread and (data is None or not (places.fat / ERRORS).exists())):
+        notices[ERRORS] = _report(errors) if errors else None
+    elif not errors and not card.errors and record_of(card).items() <= record.items():
+        notices[ERRORS] = None
+    try:
+        write_card(places.fat, writable_fat, notices, secrets)
+    except OSError as error:
+        errors.append(
+            f"the card cannot be written ({error.strerror or error}){': passwords stay on it' if secrets else ''}"
+        )
+    if is_new:
+        step(str(places.applied), lambda: _note_applied(places, record))
+    return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys)
 
 
-def _step(errors: list[str], what: str, do: Callable[[], None]) -> bool:
-    """Whether it was done. Nothing that goes wrong in one may cost another, or the start."""
+def ensure_access(places: Places, writable_fat: Writable, now_ms: int, stamp: str) -> list[str]:
+    """After a restore, update the certificate, the setup code and the card's copy of the CA. Returns any errors."""
+    errors: list[str] = []
+    _step(errors, "certificate", lambda: identity.make_certificate(places, now_ms, stamp))
+    _step(errors, "setup code", lambda: offer_setup_code(places))
+    files = read_files(places.fat, cards.parse(_read(places.fat, cards.FILE, errors) or b""))
+    _step(errors, "ca.crt", lambda: write_card(places.fat, writable_fat, identity.card_files(places, files), {}))
+    return errors
+
+
+def write_card(
+    folder: Path, writable: Writable, notices: Mapping[str, bytes | None], secrets: Mapping[str, bytes | None]
+) -> None:
+    """Write these files, deleting those that are None. To spare the card, nothing is written if nothing differs."""
+    notices = {name: data for name, data in notices.items() if data != _read(folder, name, [])}
+    if not notices and not secrets:
+        return
+    with writable():
+        fat.remove_filler(folder)
+        for name, data in secrets.items():
+            fat.overwrite(folder / name, data)
+        for name, data in notices.items():
+            if data is None:
+                (folder / name).unlink()
+            else:
+                replace_durably(folder / name, data, SHARED)
+        if secrets:
+            fat.overwrite_free_space(folder)
+
+
+def _step(errors: list[str], what: str, do: Callable[[], object]) -> bool:
+    """Return whether it succeeded. No failure may prevent another step, or the boot."""
     try:
         do()
     except Exception as error:
-        errors.append(f"{what}: {error}")
+        errors.append(str(error) if str(error).startswith(f"{what}.") else f"{what}: {error}")
         return False
     return True
 
 
 def _line(text: str) -> str:
-    """One line, whatever was quoted from the card."""
     return "".join(char if char.isprintable() else " " for char in text)[:1000]
 
 
-def _read_card(fat: Path, errors: list[str]) -> bytes | None:
-    errors += [f"{name}: expected the name {cards.FILE}" for name in ODD if (fat / name).exists()]
+def _report(errors: list[str]) -> bytes:
+    head = f"These parts of {cards.FILE} could not be applied. Correct them and restart the gateway.\r\n\r\n"
+    return (head + "".join(f"{_line(line)}\r\n" for line in errors)).encode()
+
+
+def _read(folder: Path, name: str, errors: list[str]) -> bytes | None:
     try:
-        with (fat / cards.FILE).open("rb") as file:
+        with (folder / name).open("rb") as file:
             data = file.read(BYTES_MAX + 1)
     except FileNotFoundError:
         return None
     except OSError as error:
-        errors.append(f"{cards.FILE}: cannot be read: {error.strerror}")
+        errors.append(f"{name}: cannot be read: {error.strerror}")
         return None
     if len(data) > BYTES_MAX:
-        errors.append(f"{cards.FILE}: nothing was applied: expected {BYTES_MAX} bytes at most")
+        errors.append(f"{name}: nothing was applied: expected {BYTES_MAX} bytes at most")
         return None
     return data
+
+
+def _ssh_keys(folder: Path, errors: list[str]) -> tuple[str, ...]:
+    keys: tuple[str, ...] = ()
+    for name in (ssh.KEYS_FILE, f"{ssh.KEYS_FILE}.txt"):
+        try:
+            keys += ssh.parse_keys(decode(_read(folder, name, errors) or b"").content)
+        except (CardError, TextError) as error:
+            errors.append(f"{name}: {str(error).removeprefix('ssh_keys: ')}")
+    return keys
+
+
+def _wiped(data: bytes, changes: Changes, errors: list[str]) -> dict[str, bytes | None]:
+    """Return the card's files without the secrets that were applied; None deletes a file."""
+
+    def keep(section: str, table: Mapping[str, Any]) -> bool:
+        return label(section, table.get("name", "") if section != "wifi" else "") not in changes.applied
+
+    files: dict[str, bytes | None] = dict.fromkeys(changes.secret_files)
+    try:
+        if (left := cards.wiped(data, keep)) != data:
+            files[cards.FILE] = left
+    except ValueError as error:
+        errors.append(f"{cards.FILE}: {error}: passwords stay on the card")
+    return files
 
 
 def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
-def _noted(places: Places) -> str:
+def _files_digest(files: Mapping[str, CardFile]) -> str:
+    return _digest(repr(sorted(files.items())).encode())
+
+
+def _last_applied(places: Places, data: bytes | None, card: Card, files: Mapping[str, CardFile]) -> tuple[Record, bool]:
+    """Return the record of applied items, and whether the card has changed since."""
+    applied, saved = "", {}
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        applied = places.applied.read_text().strip()
+        saved = dict(json.loads((places.own / _RECORD).read_bytes()))
+    if data is None:
+        return saved.get("items", {}), False
+    if applied != _digest(data):
+        return saved.get("items", {}), True
+    if saved.get("card") == applied:
+        return saved.get("items", {}), saved.get("files") != _files_digest(files)
+    # The first release applied this very file, and kept only its digest.
     with contextlib.suppress(OSError):
-        return places.applied.read_text().strip()
-    return ""
+        _note_applied(places, record_of(card))
+    return record_of(card), False
 
 
-def _apply_card(
-    places: Places,
-    data: bytes,
-    writable_fat: Callable[[], AbstractContextManager[None]],
-    stamp: str,
-    errors: list[str],
-    lasts: bool,
-) -> None:
-    card = cards.parse(data)
-    errors += card.errors
-    failed = set(card.failed)  # tables whose password is still wanted
-    for table, name, do in _steps(places, card, stamp):
-        if not _step(errors, f"{table}{f' {name}' if name else ''}", do):
-            failed.add((table, name))
-
-    def keep(key: str, table: Mapping[str, Any]) -> bool:
-        return (key, str(table.get("name", "")) if key in cards.LISTS else "") in failed
-
-    left = data
-    if card.is_toml and lasts:
-        with contextlib.suppress(ValueError):
-            left = cards.wiped(data, keep)
-    try:
-        with writable_fat():
-            _tell(places.fat, errors)
-            if left != data:
-                replace(places.fat / cards.FILE, left, SHARED)
-    except OSError as error:
-        errors.append(f"the card cannot be written ({error.strerror}): passwords stay on it")
-        left = data
-    _step(errors, str(places.applied), lambda: replace(places.applied, _digest(left).encode()))
-
-
-def _steps(places: Places, card: Card, stamp: str) -> Iterator[tuple[str, str, Callable[[], None]]]:
-    """(table, name, what is done for it), in an order in which the later ones may need the earlier."""
-    if card.hostname:
-        yield "hostname", "", partial(name_machine, places, card.hostname)
-    yield "network", "", partial(apply_network, places, card.network, card.wifi)
-    for key, value in card.settings.items():
-        yield "settings", key, partial(set_key, places, key, value, stamp)
-    for row in card.uplinks:
-        yield "uplink", row["name"], partial(add_uplink, places, row, stamp)
-    for preset in card.collectors:
-        yield "collector", preset.name, partial(add_collector, places, preset, stamp)
-    if card.user is not None and card.user.password:
-        yield "user", "", partial(add_user, places, card.user.name, card.user.password, setup_code.ROLE)
-
-
-def _tell(folder: Path, errors: list[str]) -> None:
-    """The errors beside the file, or none there."""
-    path = folder / ERRORS
-    if errors:
-        replace(path, _told(errors), SHARED)
-    else:
-        path.unlink(missing_ok=True)
-
-
-def _tell_in(folder: Path, writable_fat: Callable[[], AbstractContextManager[None]], errors: list[str]) -> None:
-    """Unless they stand there: a card wears out, and this may be so at each start."""
-    path = folder / ERRORS
-    if not path.exists() or path.read_bytes() != _told(errors):
-        with writable_fat():
-            replace(path, _told(errors), SHARED)
-
-
-def _told(errors: list[str]) -> bytes:
-    head = f"These parts of {cards.FILE} could not be applied. Correct them and restart the gateway.\r\n\r\n"
-    return (head + "".join(f"{_line(line)}\r\n" for line in errors)).encode()
-
-
-@contextmanager
-def remounted(mount: Path, remount: Callable[[Path, bool], None]) -> Iterator[None]:
-    """The FAT can be written meanwhile, and is read-only before and after: then no power cut can harm it."""
-    remount(mount, True)
-    try:
-        yield
-    finally:
-        os.sync()
-        remount(mount, False)
+def _note_applied(places: Places, record: Record) -> None:
+    data = _read(places.fat, cards.FILE, []) or b""
+    saved = {"card": _digest(data), "files": _files_digest(read_files(places.fat, cards.parse(data))), "items": record}
+    replace_durably(places.own / _RECORD, json.dumps(saved).encode(), 0o600)
+    replace_durably(places.applied, _digest(data).encode(), 0o600)

@@ -1,11 +1,9 @@
-"""``forebay.toml`` on the FAT partition: what a person wants of the gateway, written after flashing.
-
-What is wrong costs only its own part: each part that cannot be used is one error, and the others count.
-"""
+"""Parse ``forebay.toml`` on the FAT partition. An invalid section is one error, and the other sections still apply."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, TypeGuard, TypeVar, final
 
 import tomlkit
@@ -13,35 +11,39 @@ import tomlkit.exceptions
 
 from gateway.auth.passwords import is_name
 from gateway.provisioning import setup_code
-from gateway.provisioning.network import CardError, Network, Wifi, is_host, parse_network, parse_wifi
-from gateway.settings import sources
+from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_network, parse_wifi, table_of
+from gateway.provisioning.ssh import parse_keys
 from gateway.settings.collector import PRODUCTS
+from gateway.util import typed_toml
+from gateway.util.text import TextError
 
 FILE: Final = "forebay.toml"
+BYTES_MAX: Final = 262_144  # a Raspberry Pi would parse a much longer file for minutes
 SECRET: Final = "password"
 PASSWORD_CHARS_MIN: Final = 8
-LISTS: Final = ("uplink", "collector")  # [[tables]], told apart by name
-_PARTS: Final = ("hostname", "network", "wifi", "user", "uplink", "collector", "settings")
+PLACEHOLDERS: Final = ("at least 8 characters", "remote password")  # in the shipped file
+_SECTIONS: Final = ("hostname", "ssh_keys", "network", "wifi", "user", "uplink", "collector", "settings")
 T = TypeVar("T")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class User:
-    """Who operates the gateway; without a password the user stays as it is."""
+    """An empty password or role leaves that of an existing user unchanged."""
 
     name: str
     password: str = field(repr=False)
+    role: str = ""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Preset:
-    """A collector: its user with a password, and the rows that its kind of program needs."""
+    """A collector. Its password is None if it has none, and "" if it was wiped."""
 
     product: str
     name: str
-    password: str = field(repr=False)
+    password: str | None = field(repr=False)
     topics: tuple[str, ...]
     client_id: str
 
@@ -49,121 +51,149 @@ class Preset:
 @final
 @dataclass(slots=True)
 class Card:
-    """What of the file can be used; ``errors``: a line for each part that cannot."""
+    """The valid sections, and one line in ``errors`` for each of the others."""
 
     hostname: str = ""
+    ssh_keys: tuple[str, ...] = ()
     network: Network | None = None
     wifi: Wifi | None = None
-    user: User | None = None
+    users: list[User] = field(default_factory=list)
     uplinks: list[dict[str, Any]] = field(default_factory=list)
     collectors: list[Preset] = field(default_factory=list)
     settings: dict[str, object] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
-    failed: set[tuple[str, str]] = field(default_factory=set)  # (table, name of its row) of what is wrong
     is_toml: bool = True
+    may_omit: set[str] = field(default_factory=set)  # sections that are certainly absent, rather than misspelled
+
+    @property
+    def user(self) -> User | None:
+        return self.users[0] if self.users else None
 
 
 def parse(data: bytes) -> Card:
-    """The content of the file, however it was written."""
-    card = Card()
+    """Never raises."""
     try:
-        table = sources.parse(data, FILE)
-    except sources.SettingsError as error:
-        card.errors.append(f"nothing was applied: {error}")
-        card.is_toml = False
-        return card
-    for key in table:
-        if key not in _PARTS:
-            card.errors.append(f"{key}: unknown key; expected {', '.join(_PARTS)}")
-    card.hostname = _part(card, table, "hostname", _hostname) or ""
-    card.network = _part(card, table, "network", lambda value: parse_network(_table("network", value)))
-    card.wifi = _part(card, table, "wifi", lambda value: parse_wifi(_table("wifi", value)))
-    card.user = _part(card, table, "user", _user)
-    card.settings = _part(card, table, "settings", lambda value: flat(_table("settings", value))) or {}
-    for key, read in (("uplink", _uplink), ("collector", _collector)):
-        rows = table.get(key, [])
-        if not isinstance(rows, list):
-            card.errors.append(f"{key}: expected [[{key}]], in double brackets")
-            continue
-        for number, row in enumerate(rows, 1):
-            try:
-                found = read(f"{key} {number}", row)
-            except CardError as error:
-                card.errors.append(str(error))
-                card.failed.add((key, str(row.get("name", "")) if isinstance(row, dict) else ""))
-                continue
-            if isinstance(found, Preset):
-                card.collectors.append(found)
-            else:
-                card.uplinks.append(found)
+        if len(data) > BYTES_MAX:
+            raise TextError(f"expected {BYTES_MAX} bytes at most")
+        document = typed_toml.parse(data)
+    except TextError as error:
+        return Card(errors=[f"nothing was applied: {FILE}: {error}"], is_toml=False)
+    card, table = Card(), document.table
+
+    def read(where: str, value: object, reader: Callable[[Any], T]) -> T | None:
+        try:
+            if value is not None:
+                _require_plain(where, value, document.doubts)
+                return reader(value)
+        except CardError as error:
+            card.errors.append(str(error))
+        except RecursionError:
+            card.errors.append(f"{where}: nested too deeply")
+        return None
+
+    def rows(key: str, reader: Callable[[str, Any], T]) -> list[T]:
+        found: list[T] = []
+        names: list[object] = []
+        for where, row in _rows(key, table.get(key, []), card.errors):
+            name = row.get("name") if isinstance(row, dict) else None
+            if name is not None and name in names:
+                card.errors.append(f"{where}.name: {name!r} appears twice")
+            elif (parsed := read(where, row, partial(reader, where))) is not None:
+                found.append(parsed)
+            names.append(name)
+        return found
+
+    unknown = [key for key in table if key not in _SECTIONS]
+    card.errors += [_unknown(key) for key in unknown]
+    card.may_omit = set() if unknown else set(_SECTIONS) - table.keys()
+    card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
+    card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
+    card.network = read("network", table.get("network"), lambda value: parse_network(table_of("network", value)))
+    card.wifi = read("wifi", table.get("wifi"), lambda value: parse_wifi(table_of("wifi", value)))
+    card.users = rows("user", _user)
+    card.uplinks = rows("uplink", _uplink)
+    card.collectors = rows("collector", _collector)
+    card.settings = read("settings", table.get("settings"), lambda value: flat(table_of("settings", value))) or {}
     return card
 
 
-def _part(card: Card, table: Mapping[str, Any], key: str, read: Callable[[object], T]) -> T | None:
-    if key not in table:
-        return None
-    try:
-        return read(table[key])
-    except (CardError, RecursionError) as error:
-        card.errors.append(f"{error}" if isinstance(error, CardError) else f"{key}: nested too deeply")
-        card.failed.add((key, ""))
-        return None
+def _unknown(key: str) -> str:
+    if key.lower() in _SECTIONS:
+        return f"{key}: unknown key; expected {key.lower()}, in lower case"
+    return f"{key}: unknown key; expected {', '.join(_SECTIONS)}"
 
 
-def _table(name: str, value: object) -> Mapping[str, Any]:
-    if not isinstance(value, dict):
-        raise CardError(f"{name}: expected a table, [{name}]")
-    return value
+def _rows(key: str, value: object, errors: list[str]) -> Iterator[tuple[str, object]]:
+    if isinstance(value, list):
+        yield from ((f"{key} {number}", row) for number, row in enumerate(value, 1))
+    elif key == "user":  # a single [user] is valid too
+        yield key, value
+    else:
+        errors.append(f"{key}: expected [[{key}]], in double brackets")
 
 
-def _hostname(value: object) -> str:
-    if not isinstance(value, str) or not is_host(value) or len(value) > 63:
-        raise CardError(f"hostname = {value!r}: expected letters, digits and hyphens, 63 at most")
-    return value
+def _require_plain(where: str, value: object, doubts: Mapping[str, str]) -> None:
+    """Refuse text that the editor may have changed, and the shipped file's example passwords."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            _require_plain(f"{where}.{key}", inner, doubts)
+    elif isinstance(value, list):
+        for inner in value:
+            _require_plain(where, inner, doubts)
+    elif isinstance(value, str) and value in doubts:
+        raise CardError(f"{where}: {doubts[value]}")
+    elif value in PLACEHOLDERS and where.endswith(SECRET):
+        raise CardError(f"{where}: this is the example text: replace it with a password of your own")
 
 
-def _user(value: object) -> User:
-    table = _table("user", value)
-    _known("user", table, ("name", SECRET))
-    name, password = table.get("name", ""), table.get(SECRET, "")
+def _user(where: str, row: object) -> User:
+    table = table_of(where, row)
+    _known(where, table, ("name", SECRET, "role"))
+    name, role = table.get("name", ""), table.get("role", "")
     if not _is_user(name):
-        raise CardError(f"user.name = {name!r}: expected printable characters without a colon, not {setup_code.USER}")
-    if not isinstance(password, str) or 0 < len(password) < PASSWORD_CHARS_MIN:
-        raise CardError(f"user.password: expected at least {PASSWORD_CHARS_MIN} characters in quotes")
-    return User(name, password)
+        raise CardError(
+            f"{where}.name = {name!r}: expected printable characters without a colon, not {setup_code.USER}"
+        )
+    if not isinstance(role, str):
+        raise CardError(f'{where}.role = {role!r}: expected a role in quotes, such as "device"')
+    return User(name, _password(where, table) or "", role)
+
+
+def _password(where: str, table: Mapping[str, Any]) -> str | None:
+    password = table.get(SECRET)
+    if password is not None and (not isinstance(password, str) or 0 < len(password) < PASSWORD_CHARS_MIN):
+        raise CardError(f"{where}.password: expected at least {PASSWORD_CHARS_MIN} characters in quotes")
+    return password
 
 
 def _is_user(name: object) -> TypeGuard[str]:
-    """Whether somebody can be called so; the one of the setup code comes and goes with that."""
     return isinstance(name, str) and is_name(name) and name != setup_code.USER
 
 
 def _uplink(where: str, row: object) -> dict[str, Any]:
-    table = _table(where, row)
+    table = table_of(where, row)
     if not isinstance(table.get("name"), str) or not table["name"]:
         raise CardError(f"{where}.name: expected a name in quotes")
     return dict(table)
 
 
 def _collector(where: str, row: object) -> Preset:
-    table = _table(where, row)
+    table = table_of(where, row)
     _known(where, table, ("product", "name", SECRET, "topics", "client_id"))
     product, name = table.get("product", "other"), table.get("name", "")
-    if product not in PRODUCTS:
+    if not isinstance(product, str) or product.lower() not in PRODUCTS:
         raise CardError(f"{where}.product = {product!r}: expected one of {', '.join(PRODUCTS)}")
     if not _is_user(name):
         raise CardError(f"{where}.name = {name!r}: expected a name in quotes, not {setup_code.USER}")
-    password, topics = table.get(SECRET, ""), table.get("topics", [])
-    if not isinstance(password, str) or 0 < len(password) < PASSWORD_CHARS_MIN:
-        raise CardError(f"{where}.password: expected at least {PASSWORD_CHARS_MIN} characters in quotes")
+    password, topics = _password(where, table), table.get("topics", [])
     if not isinstance(topics, list) or not topics or not all(isinstance(topic, str) and topic for topic in topics):
         raise CardError(f'{where}.topics = {topics!r}: expected topic filters such as ["line/#"]')
     client_id = table.get("client_id", name)
     if not isinstance(client_id, str) or not client_id:
         raise CardError(f"{where}.client_id = {client_id!r}: expected a client id in quotes")
-    if product == "factry" and "client_id" not in table:
+    if product.lower() == "factry" and "client_id" not in table:
         raise CardError(f'{where}.client_id: a Factry collector derives it from its UUID: expected "*UUID*"')
-    return Preset(product, name, password, tuple(topics), client_id)
+    return Preset(product.lower(), name, password, tuple(topics), client_id)
 
 
 def _known(where: str, table: Mapping[str, Any], keys: tuple[str, ...]) -> None:
@@ -173,7 +203,7 @@ def _known(where: str, table: Mapping[str, Any], keys: tuple[str, ...]) -> None:
 
 
 def flat(table: Mapping[str, Any], above: str = "") -> dict[str, object]:
-    """Dotted names of nested tables."""
+    """Flatten nested tables to dotted names."""
     found: dict[str, object] = {}
     for key, value in table.items():
         if isinstance(value, dict):
@@ -183,26 +213,34 @@ def flat(table: Mapping[str, Any], above: str = "") -> dict[str, object]:
     return found
 
 
-def wiped(data: bytes, keep: Callable[[str, Mapping[str, Any]], bool]) -> bytes:
-    """The file without its passwords; the rest, with comments, stays. ``keep`` picks tables whose password stays.
+def is_secret(key: str) -> bool:
+    return re.search(SECRET, key, re.IGNORECASE) is not None and not key.endswith("_file")
 
-    Raises ValueError for what is no TOML.
+
+def wiped(data: bytes, keep: Callable[[str, Mapping[str, Any]], bool]) -> bytes:
+    """Blank the passwords, except in the tables that ``keep`` selects. Raises ValueError if the file is not TOML.
+
+    Comments, encoding and line ends are preserved.
     """
-    text = data.decode("utf-8-sig")
+    parsed = typed_toml.parse(data)
     try:
-        document = tomlkit.parse(text)
-    except (tomlkit.exceptions.TOMLKitError, RecursionError) as error:
-        raise ValueError(str(error)) from None
+        document = tomlkit.parse(parsed.toml)
+    except (tomlkit.exceptions.TOMLKitError, RecursionError):
+        raise ValueError("the file cannot be edited") from None
+    count = 0
     for key, value in document.items():
         for table in value if isinstance(value, list) else [value]:
             if isinstance(table, dict) and not keep(key, table):
-                _wipe(table)
-    return document.as_string().encode()
+                count += _wipe(table)
+    return parsed.source.encode(document.as_string()) if count else data
 
 
-def _wipe(table: Any) -> None:
+def _wipe(table: Any) -> int:
+    count = 0
     for key, value in list(table.items()):
         if isinstance(value, dict):
-            _wipe(value)
-        elif isinstance(value, str) and value and re.search(SECRET, key, re.IGNORECASE) and not key.endswith("_file"):
+            count += _wipe(value)
+        elif isinstance(value, str) and value and is_secret(key):
             table[key] = ""
+            count += 1
+    return count

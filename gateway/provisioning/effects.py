@@ -1,30 +1,36 @@
-"""What the settings of the card do, one by one: each is put in force, or raises what the person is to be told."""
+"""The changes that a card can make. Each one takes effect, or raises an error for the user."""
 
 import contextlib
+import dataclasses
 import hashlib
 import os
+import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.appliance.service_install import listening
-from gateway.auth.ca import Authority
 from gateway.auth.passwords import Passwords, check_user
-from gateway.auth.policy import Access
-from gateway.core.base.acl import READ, Rule
+from gateway.auth.policy import ADMIN, Access
+from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
 from gateway.core.base.topics import split_share
 from gateway.doctor.presets import Wanted, is_ours, limits, rows
+from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset
-from gateway.provisioning.network import Network, Wifi, network_file, wifi_file
+from gateway.provisioning.host import Ports, read_host, write_host
+from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.settings.file import check, edited, read, write
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import SettingsError, Sources, load
+from gateway.system.addresses import wired_ports
+from gateway.system.impersonate import as_owner_of
 from gateway.util.files import replace
 
 PORT: Final = 1883
 OUTAGE_S: Final = 8 * 3600  # that a collector of the card is to outlast at least
 SHARED: Final = 0o644
+DEFAULT_ROLE: Final = OPERATOR
 
 
 @final
@@ -36,6 +42,7 @@ class Places:
     own: Path
     settings: Path
     data: Path
+    ports: Ports = wired_ports
 
     @property
     def applied(self) -> Path:
@@ -74,14 +81,14 @@ def hostname(places: Places) -> str:
 
 
 def apply_network(places: Places, network: Network | None, wifi: Wifi | None) -> None:
-    """Files that systemd-networkd and wpa_supplicant read when they start."""
-    folder = places.own / "network"
-    folder.mkdir(exist_ok=True)
-    if network is not None:
-        replace(folder / "10-forebay.network", network_file(network).encode(), SHARED)
-    if wifi is not None and (wifi.password or not (places.own / "wifi").exists()):
-        (places.own / "wifi").mkdir(exist_ok=True)
-        replace(places.own / "wifi" / "wpa_supplicant-wlan0.conf", wifi_file(wifi).encode())
+    """Store the parts that are given, for systemd-networkd and wpa_supplicant to read when they start."""
+    host = read_host(places.own)
+    wifi = host.wifi if wifi is None else with_stored_password(wifi, host.wifi)
+    write_host(places.own, dataclasses.replace(host, network=network or host.network, wifi=wifi), places.ports)
+
+
+def use_dhcp(places: Places) -> None:
+    write_host(places.own, dataclasses.replace(read_host(places.own), network=None), places.ports)
 
 
 def first_settings(places: Places, stamp: str) -> None:
@@ -93,28 +100,19 @@ def first_settings(places: Places, stamp: str) -> None:
         f'# Settings of this gateway; forebay config show lists all settings.\nlisten = ["0.0.0.0:{PORT}"]\ndata_dir '
         f'= "{places.data}"\n'
     )
-    write(places.settings, text, stamp)
+    with as_owner_of(places.data):
+        write(places.settings, text, stamp)
 
 
-def make_certificate(places: Places, now_ms: int, stamp: str) -> None:
-    """Keys of its own: an authority, and a certificate for the name of this machine; then TLS is on."""
-    folder = places.data / "ca"
-    if (folder / "ca.key").exists():
-        return
-    name = hostname(places)
-    authority = Authority(folder, now_ms)
-    authority.create(f"Forebay {name}")
-    certificate, key = authority.issue("gateway", server=True, hosts=(name, f"{name}.local"))
-    changes: dict[str, object] = {"tls.cert": str(certificate), "tls.key": str(key)}
-    changes |= {"listeners.tls": ["0.0.0.0:8883"], "http.listen_tls": ["0.0.0.0:8443"]}
-    _write(places, edited(read(places.settings), changes), stamp)
-
-
-def hold_listeners(places: Places, part: Path) -> None:
-    """The part of the socket unit that says which listeners systemd holds. Raises SettingsError and OSError."""
-    text = listening(load(Sources(places.settings), {}))
+def hold_listeners(places: Places, part: Path) -> bool:
+    """Write the socket unit's drop-in, and return whether it changed. Raises SettingsError and OSError."""
+    with as_owner_of(places.data):
+        text = listening(load(Sources(places.settings), {}))
+    if part.exists() and part.read_text() == text:
+        return False
     part.parent.mkdir(parents=True, exist_ok=True)
     replace(part, text.encode(), SHARED)
+    return True
 
 
 def _write(places: Places, text: str, stamp: str) -> None:
@@ -122,12 +120,17 @@ def _write(places: Places, text: str, stamp: str) -> None:
         write(places.settings, text, stamp)
 
 
-def set_key(places: Places, key: str, value: object, stamp: str) -> None:
+def set_keys(places: Places, values: Mapping[str, object], stamp: str) -> None:
     try:
-        text = edited(read(places.settings), {key: value})
+        text = edited(read(places.settings), values)
     except ValueError as error:
-        raise SettingsError(f"{key}: {error}") from None
+        raise SettingsError(f"{', '.join(values)}: {error}") from None
     _write(places, text, stamp)
+
+
+def uplink_row(places: Places, name: str) -> dict[str, Any] | None:
+    rows = tomllib.loads(read(places.settings)).get("uplink", [])
+    return next((row for row in rows if row.get("name") == name), None)
 
 
 def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
@@ -152,17 +155,47 @@ def add_collector(places: Places, preset: Preset, stamp: str) -> None:
         Passwords(places.users).add(preset.name, preset.password.encode())
 
 
+def offer_setup_code(places: Places) -> str:
+    """Return the setup code, creating it if there is no admin; "" if there is one."""
+    kept = setup_code.read(places.code)
+    with as_owner_of(places.data):
+        code = setup_code.offer(kept, Passwords(places.users), Access(places.access))
+    if code and code != kept:
+        replace(places.code, code.encode())
+    elif not code and places.code.exists():
+        places.code.unlink()
+    return code
+
+
+def valid_setup_code(places: Places) -> str:
+    """Return the setup code, or "" once a login or a new admin has used it up."""
+    with as_owner_of(places.data):
+        valid = setup_code.is_offered(Passwords(places.users), Access(places.access))
+    return setup_code.read(places.code) if valid else ""
+
+
 def add_user(places: Places, name: str, password: str, role: str) -> None:
-    check_user(name, password.encode())
-    access = Access(places.access)
-    with access.change():  # first: a user without a role could do more
-        access.roles[name] = role
-    Passwords(places.users).add(name, password.encode())
+    """Add or change a user. An empty password or role is left as it is."""
+    check_user(name, password.encode() or b"unchanged")
+    if role:  # first: a user without a role could do more
+        access = Access(places.access)
+        rules = [*load(Sources(places.settings), {}).acl, *access.rules] if role not in (ADMIN, *ROLES) else []
+        known = [ADMIN, *ROLES, *sorted({rule.role for rule in rules if rule.role} - {ADMIN, *ROLES})]
+        if role not in known and role.lower() not in known:
+            raise CardError(f'role = "{role}": expected one of {", ".join(known)}')
+        with access.change():
+            access.set_role(name, role if role in known else role.lower())
+    if password:
+        Passwords(places.users).add(name, password.encode())
 
 
-def give(folder: Path, uid: int, gid: int) -> None:
-    """The folder, or file, and all in it belongs to the gateway's user, who is to read and change it."""
-    for path in [folder, *folder.rglob("*")]:
-        stat = path.lstat()
-        if (stat.st_uid, stat.st_gid) != (uid, gid):
-            os.chown(path, uid, gid, follow_symlinks=False)
+def give(top: Path, uid: int, gid: int) -> None:
+    """Make a file or folder tree the gateway user's, without following links. Only for use during boot."""
+    os.chown(top, uid, gid, follow_symlinks=False)
+    if top.is_symlink() or not top.is_dir():
+        return
+    for _, folders, files, descriptor in os.fwalk(top):
+        for name in (*folders, *files):
+            found = os.stat(name, dir_fd=descriptor, follow_symlinks=False)
+            if (found.st_uid, found.st_gid) != (uid, gid):
+                os.chown(name, uid, gid, dir_fd=descriptor, follow_symlinks=False)

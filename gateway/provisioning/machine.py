@@ -1,21 +1,26 @@
 """The steps of a start that touch the machine: the disk grows, the card is read, the console tells."""
 
+import dataclasses
 import os
 import pwd
 import socket
-import subprocess
+import time
 import uuid
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 
+from gateway.appliance import systemd
 from gateway.appliance.facts import Facts, about
 from gateway.appliance.service_install import SOCKET
-from gateway.provisioning.applying import Outcome, apply, remounted
+from gateway.provisioning import ssh
+from gateway.provisioning.applying import Outcome, apply
 from gateway.provisioning.effects import Places, give, hold_listeners, hostname
+from gateway.provisioning.fat import remounted
 from gateway.provisioning.growth import GrowthError, grow
 from gateway.settings.table import SettingsError
+from gateway.system.addresses import has_cable, switch_on, wired_ports
 
 DATA: Final = Path("/data")
 FAT: Final = Path("/settings")
@@ -23,6 +28,7 @@ PLACES: Final = Places(FAT, DATA / "appliance", Path("/etc/forebay/forebay.toml"
 HELD: Final = Path("/run/systemd/system") / f"{SOCKET}.d" / "listen.conf"
 USER: Final = "forebay"
 RESET_FLAG: Final = "factory-reset"
+_CABLE_S: Final = 5  # for Ethernet auto-negotiation
 
 
 def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> Outcome:
@@ -37,10 +43,15 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
         say(f"data partition: {facts.data_state}: {facts.data_reason}")
     with _told(say):
         PLACES.data.mkdir(mode=0o700, parents=True, exist_ok=True)
-    outcome = apply(PLACES, lambda: writable(FAT), now_ms, stamp, facts.is_writable)
     with _told(say):
         if not give_all():
             say(f"there is no user {USER}")
+    places = dataclasses.replace(PLACES, ports=_ports_at_boot)
+    outcome = apply(places, lambda: writable(FAT), now_ms, stamp, facts.is_writable)
+    with _told(say):
+        ssh.enable(outcome.ssh_keys)
+    with _told(say):
+        (PLACES.own / "network").mkdir(exist_ok=True)  # /etc/systemd/network links to it
     with _told(say):
         name = hostname(PLACES)
         socket.sethostname(name)
@@ -51,11 +62,25 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
     return outcome
 
 
+def _ports_at_boot() -> list[str]:
+    """Wait until udev has named the wired ports and they have detected their cables."""
+    with suppress(OSError):
+        systemd.run("udevadm", "settle", "--timeout=60")
+        ports = wired_ports()
+        if len(ports) > 1:
+            for port in ports:
+                switch_on(port)
+            end = time.monotonic() + _CABLE_S
+            while not has_cable(min(ports)) and time.monotonic() < end:
+                time.sleep(0.2)
+    return wired_ports()
+
+
 def _hold(say: Callable[[str], None]) -> None:
     """Listeners that are open before the broker is, and while it starts again; without that it opens them itself."""
     try:
         hold_listeners(PLACES, HELD)
-        _run(["systemctl", "daemon-reload"])
+        systemd.run("systemctl", "daemon-reload")
     except (SettingsError, OSError) as error:
         say(f"{SOCKET}: {error}")
 
@@ -97,21 +122,10 @@ def mount_of(folder: Path) -> Path | None:
 
 def remount(mount: Path, for_writing: bool) -> None:
     """Raises OSError."""
-    _run(["mount", "-o", f"remount,{'rw' if for_writing else 'ro'}", str(mount)])
+    systemd.run("mount", "-o", f"remount,{'rw' if for_writing else 'ro'}", str(mount))
 
 
 def ask_for_reset(folder: Path = FAT, writable: Callable[[Path], AbstractContextManager[None]] = writable) -> None:
     """The next start deletes all data. Raises OSError."""
     with writable(folder):
         (folder / RESET_FLAG).write_bytes(b"")
-
-
-def reboot() -> None:
-    """Raises OSError."""
-    _run(["systemctl", "reboot"])
-
-
-def _run(command: Sequence[str]) -> None:
-    done = subprocess.run(command, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise OSError(done.returncode, f"{' '.join(command)}: {done.stderr.strip()}")

@@ -1,8 +1,9 @@
-"""``[network]`` and ``[wifi]`` of the settings that a person writes on the card, as files of systemd-networkd."""
+"""Convert ``[network]`` and ``[wifi]`` to and from the files of systemd-networkd and wpa_supplicant."""
 
+import dataclasses
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
@@ -11,6 +12,8 @@ _HOST: Final = re.compile(
     r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*"
 )
 _INTERFACE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+_AUTOMATIC: Final = "# the port was chosen automatically"
+_SINGLE_PORT: Final = "eth0 end0 enx*"  # boards whose only port may appear after provisioning
 
 
 class CardError(ValueError):
@@ -20,7 +23,7 @@ class CardError(ValueError):
 @final
 @dataclass(frozen=True, slots=True)
 class Network:
-    """``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for all that have a cable."""
+    """``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for the default."""
 
     address: str = DHCP
     interface: str = ""
@@ -32,11 +35,12 @@ class Network:
 @final
 @dataclass(frozen=True, slots=True)
 class Wifi:
-    """``country``: two letters; without it a radio may use few channels."""
+    """``country``: two letters; without it a radio may use few channels. ``open``: the network has no password."""
 
     ssid: str
-    password: str
+    password: str = dataclasses.field(repr=False)
     country: str = ""
+    open: bool = False
 
 
 def is_host(name: str) -> bool:
@@ -44,18 +48,24 @@ def is_host(name: str) -> bool:
     return len(name) <= 253 and _HOST.fullmatch(name) is not None
 
 
+def table_of(name: str, value: object) -> Mapping[str, Any]:
+    """Raises CardError."""
+    if not isinstance(value, dict):
+        raise CardError(f"{name}: expected a table, [{name}]")
+    return value
+
+
+def parse_hostname(value: object) -> str:
+    """Raises CardError."""
+    if not isinstance(value, str) or not is_host(value) or len(value) > 63:
+        raise CardError(f"hostname = {value!r}: expected letters, digits and hyphens, 63 at most")
+    return value
+
+
 def parse_network(table: Mapping[str, Any]) -> Network:
     """Raises CardError."""
     _known("network", table, ("address", "interface", "gateway", "dns", "ntp"))
-    address = _text("network", table, "address", DHCP)
-    if address != DHCP:
-        try:
-            ipaddress.ip_interface(address)
-            good = "/" in address
-        except ValueError:
-            good = False
-        if not good:
-            raise CardError(f'network.address = "{address}": expected "dhcp" or an address such as "192.168.1.5/24"')
+    address = _address(_text("network", table, "address", DHCP))
     interface = _text("network", table, "interface", "")
     if interface and not _INTERFACE.fullmatch(interface):
         raise CardError(f'network.interface = "{interface}": expected a name such as "eth0"')
@@ -74,9 +84,21 @@ def parse_network(table: Mapping[str, Any]) -> Network:
     return Network(address, interface, gateway, dns, ntp)
 
 
+def _address(text: str) -> str:
+    """Normalize a dotted netmask to the prefix length that systemd-networkd needs."""
+    if text.strip().lower() == DHCP:
+        return DHCP
+    try:
+        if "/" in text and "%" not in text:
+            return ipaddress.ip_interface(text.replace(" ", "")).with_prefixlen
+    except ValueError:
+        pass
+    raise CardError(f'network.address = "{text}": expected "dhcp" or an address such as "192.168.1.5/24"')
+
+
 def parse_wifi(table: Mapping[str, Any]) -> Wifi:
     """Raises CardError, which never shows the password."""
-    _known("wifi", table, ("ssid", "password", "country"))
+    _known("wifi", table, ("ssid", "password", "country", "open"))
     ssid, password = _text("wifi", table, "ssid", ""), _text("wifi", table, "password", "")
     country = _text("wifi", table, "country", "").upper()
     if not 1 <= len(ssid.encode()) <= 32 or not ssid.isprintable():
@@ -85,13 +107,33 @@ def parse_wifi(table: Mapping[str, Any]) -> Wifi:
         raise CardError("wifi.password: expected 8 to 63 printable ASCII characters")
     if country and not re.fullmatch("[A-Z]{2}", country):
         raise CardError(f'wifi.country = "{country}": expected two letters such as "DE"')
-    return Wifi(ssid, password, country)
+    is_open = table.get("open", False)
+    if not isinstance(is_open, bool) or (is_open and password):
+        raise CardError("wifi.open: expected true or false, and true only without a password")
+    return Wifi(ssid, password, country, is_open)
 
 
-def network_file(network: Network) -> str:
-    """A .network file of systemd-networkd."""
-    match = f"Name={network.interface}" if network.interface else "Name=en* eth* end*"
-    lines = ["[Match]", match, "", "[Network]"]
+def with_stored_password(wifi: Wifi, stored: Wifi | None) -> Wifi:
+    """Fill in a wiped or omitted password. Raises CardError rather than fall back to an open network."""
+    if wifi.password or wifi.open:
+        return wifi
+    if stored is not None and (stored.password or stored.ssid == wifi.ssid):
+        return dataclasses.replace(wifi, password=stored.password, open=stored.open)
+    raise CardError(
+        "wifi.password: it is empty and this gateway has none stored: type the password again, or set open = true "
+        "for a network without one"
+    )
+
+
+def network_file(network: Network, ports: Callable[[], list[str]] = list) -> str:
+    """Return a .network file. A static address without an interface goes to the first of ``ports`` only."""
+    if network.interface:
+        match = [f"Name={network.interface}"]
+    elif network.address == DHCP:
+        match = ["Name=en* eth* end*"]
+    else:
+        match = [_AUTOMATIC, f"Name={next(iter(ports()), _SINGLE_PORT)}"]
+    lines = ["[Match]", *match, "", "[Network]"]
     if network.address == DHCP:
         lines.append("DHCP=yes")
     else:
@@ -102,6 +144,28 @@ def network_file(network: Network) -> str:
     lines += [f"NTP={name}" for name in network.ntp]
     lines += ["MulticastDNS=yes", "", "[Link]", "RequiredForOnline=no"]
     return "".join(line + "\n" for line in lines)
+
+
+def network_from_file(text: str) -> Network:
+    """Invert ``network_file``."""
+
+    def values(key: str) -> tuple[str, ...]:
+        return tuple(re.findall(f"^{key}=(.*)$", text, re.MULTILINE))
+
+    names = "".join(values("Name"))
+    interface = "" if _AUTOMATIC in text or "*" in names else names
+    address = "".join(values("Address")) or DHCP
+    return Network(address, interface, "".join(values("Gateway")), values("DNS"), values("NTP"))
+
+
+def wifi_from_file(text: str) -> Wifi:
+    """Invert ``wifi_file``."""
+
+    def value(pattern: str) -> str:
+        return "".join(re.findall(f"^ *{pattern}$", text, re.MULTILINE))
+
+    ssid = bytes.fromhex(value("ssid=((?:[0-9a-f]{2})*)")).decode(errors="replace")
+    return Wifi(ssid, value('psk="(.*)"'), value("country=(.*)"), "key_mgmt=NONE\n" in text)
 
 
 def wifi_file(wifi: Wifi) -> str:
@@ -135,10 +199,10 @@ def _text(where: str, table: Mapping[str, Any], key: str, default: str) -> str:
 def _texts(table: Mapping[str, Any], key: str) -> tuple[str, ...]:
     value = table.get(key, [])
     if isinstance(value, str):
-        value = [value]
-    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+        value = re.split(" *, *", value)
+    if not isinstance(value, list | tuple) or not all(isinstance(item, str) for item in value):
         raise CardError(f"network.{key} = {value}: expected a list of strings in quotes")
-    return tuple(value)
+    return tuple(item for item in value if item)
 
 
 def _is_address(text: str) -> bool:
@@ -146,4 +210,4 @@ def _is_address(text: str) -> bool:
         ipaddress.ip_address(text)
     except ValueError:
         return False
-    return True
+    return "%" not in text  # a zone ID may contain any character

@@ -1,4 +1,4 @@
-"""The one-time setup code: the password of the user ``setup``, shown on the console until somebody has a user.
+"""The one-time setup code: the password of the user ``setup``, shown on the console until there is an admin.
 
 There is no password that all gateways share, and none that outlives its purpose.
 """
@@ -9,11 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.auth.passwords import Passwords
-from gateway.auth.policy import Access
-from gateway.util.files import replace
+from gateway.auth.policy import ADMIN, Access
 
 USER: Final = "setup"
-ROLE: Final = "operator"
 _LETTERS: Final = "ABCDEFGHJKMNPQRSTUVWXYZ23456789"  # none that look alike
 _GROUPS: Final = 3
 _GROUP_CHARS: Final = 4
@@ -26,39 +24,40 @@ def make_code() -> str:
 
 
 def is_needed(passwords: Passwords, access: Access) -> bool:
-    """Whether nobody but ``setup`` could operate the gateway."""
-    return not any(access.roles.get(name) == ROLE for name in passwords.names() if name != USER)
+    """Return whether there is no admin other than ``setup``."""
+    return not any(name in access.admins for name in passwords.names() if name != USER)
 
 
-def offer(kept: Path, passwords: Passwords, access: Access) -> str:
-    """The code, made when there is none yet; "" when it is not needed, and then it is no longer valid.
+def is_offered(passwords: Passwords, access: Access) -> bool:
+    return USER in passwords.names() and USER in access.admins and is_needed(passwords, access)
 
-    Raises OSError, AuthError and AccessError.
+
+def offer(kept: str, passwords: Passwords, access: Access) -> str:
+    """Return the code: ``kept`` if it is still valid, else a new one, or "" if none is needed.
+
+    Raises AuthError and AccessError.
     """
-    code = read(kept)
+    valid = bool(kept) and USER in passwords.names() and passwords.verify(USER, kept.encode())
     if not is_needed(passwords, access):
-        withdraw(kept, passwords, access)
+        if valid or USER in access.admins:  # otherwise it is a user that the owner made
+            finish(passwords, access)
         return ""
-    if code and USER in passwords.names():
-        return code
-    code = make_code()
-    with access.change():
-        access.roles[USER] = ROLE
-    passwords.add(USER, code.encode())
-    replace(kept, code.encode())
+    code = kept if valid else make_code()
+    if not valid:
+        passwords.add(USER, code.encode())  # first: an earlier password must not become an admin's
+    if USER not in access.admins:
+        with access.change():
+            access.set_role(USER, ADMIN)
     return code
 
 
-def withdraw(kept: Path, passwords: Passwords, access: Access) -> bool:
-    """Nobody comes in by it any more; whether there was one."""
-    found = USER in passwords.names() and kept.exists()
-    if found:
+def finish(passwords: Passwords, access: Access) -> None:
+    """Make the code invalid. Raises AuthError and AccessError."""
+    passwords.reload()
+    if USER in passwords.names():
         passwords.remove(USER)
-        with access.change():
-            access.roles.pop(USER, None)
-    if kept.exists():  # a read-only partition refuses even what is not there
-        kept.unlink(missing_ok=True)
-    return found
+    with access.change():
+        access.set_role(USER, "")
 
 
 def read(kept: Path) -> str:

@@ -1,6 +1,7 @@
 """Create and verify online backups.
 
 A backup is a plain tar: ``manifest.json`` with each member's size and SHA-256, then the database and related files.
+The manifest's optional ``machine`` holds the host name and network of a flashed gateway; older versions ignore it.
 """
 
 import hashlib
@@ -12,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from io import BufferedReader, BytesIO
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, final
+from typing import IO, Any, Final, Literal, NamedTuple, final
 
 from gateway.store.admin.online_copy import Progress, copy_database
 from gateway.store.db.connection import DATABASE, connect_read_only, one_line
@@ -36,6 +37,24 @@ class VersionError(BackupError):
     """Made by another version, and this one cannot read it."""
 
 
+@final
+class Upload:
+    """A backup that is known only as an open regular file."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+
+    def __str__(self) -> str:
+        return "the uploaded backup"
+
+    def open(self, mode: Literal["rb"]) -> BufferedReader:
+        os.lseek(self._descriptor, 0, os.SEEK_SET)
+        return open(self._descriptor, mode, closefd=False)
+
+
+Archive = Path | Upload
+
+
 class Member(NamedTuple):
     """One file of a backup; ``path`` is where it belongs."""
 
@@ -50,10 +69,17 @@ class Manifest(NamedTuple):
     schema: int
     min_reader: int  # the oldest schema whose program can read the database
     members: dict[str, Member]
+    machine: dict[str, Any] | None = None
 
 
 def take(
-    data_dir: Path, files: Mapping[Path, Path], target: Path, version: str, taken: str, progress: Progress
+    data_dir: Path,
+    files: Mapping[Path, Path],
+    target: Path,
+    version: str,
+    taken: str,
+    progress: Progress,
+    machine: dict[str, Any] | None = None,
 ) -> Manifest:
     """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
@@ -75,7 +101,7 @@ def take(
                     f"files/{n}-{place.name}": _read(files[place], place) for n, place in enumerate(sorted(files))
                 }
                 members = {name: _member(one) for name, one in sources.items()}
-                manifest = Manifest(version, taken, schema, min_reader, members)
+                manifest = Manifest(version, taken, schema, min_reader, members, machine)
                 _write(part, manifest, sources)
             check(part)
             os.replace(part, target)
@@ -85,13 +111,20 @@ def take(
     return manifest
 
 
-def check(file: Path) -> Manifest:
+def check(file: Archive) -> Manifest:
     """Read all of a backup and compare it with its manifest. Raises BackupError."""
     with opened(file) as (tar, manifest):
-        for name, member in manifest.members.items():
-            for _ in chunks(file, tar, name, member):
-                pass
+        check_members(file, tar, manifest)
     return manifest
+
+
+def check_members(file: Archive, tar: tarfile.TarFile, manifest: Manifest) -> None:
+    for name, member in manifest.members.items():
+        for _ in chunks(file, tar, name, member):
+            pass
+    for name in tar.getnames():
+        if name != _MANIFEST and name not in manifest.members:
+            raise BackupError(f"{file}: damaged: {name!r} is not in the manifest")
 
 
 def _is_backup(file: Path) -> bool:
@@ -118,7 +151,7 @@ def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
     return schema, min_reader
 
 
-def _check_version(file: Path, schema: int, min_reader: int) -> None:
+def _check_version(file: Archive, schema: int, min_reader: int) -> None:
     if min_reader > SCHEMA:
         raise VersionError(
             f"{file}: written by a newer version (schema {schema}, readable from schema {min_reader} on;"
@@ -126,7 +159,7 @@ def _check_version(file: Path, schema: int, min_reader: int) -> None:
         )
 
 
-def verify(file: Path, database: Path) -> None:
+def verify(file: Archive, database: Path) -> None:
     """Check the database's integrity."""
 
     def quick_check() -> None:
@@ -180,7 +213,7 @@ def _entry(name: str, size: int, mode: int = 0o600) -> tarfile.TarInfo:
 
 
 @contextmanager
-def opened(file: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
+def opened(file: Archive) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
     """Open a backup and read its manifest. Raises BackupError."""
     try:
         source = file.open("rb")
@@ -193,7 +226,7 @@ def opened(file: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
         raise BackupError(f"{file}: not a backup, or truncated: {one_line(error)}") from error
 
 
-def _manifest(file: Path, tar: tarfile.TarFile) -> Manifest:
+def _manifest(file: Archive, tar: tarfile.TarFile) -> Manifest:
     first = tar.next()
     if first is None or first.name != _MANIFEST or not first.isreg() or not 0 < first.size <= _MANIFEST_BYTES_MAX:
         raise BackupError(f"{file}: not a backup: it does not begin with a manifest")
@@ -208,12 +241,17 @@ def _manifest(file: Path, tar: tarfile.TarFile) -> Manifest:
             str(name): Member(int(m["bytes"]), str(m["sha256"]), _path(m["path"]))
             for name, m in found["members"].items()
         }
-        schema, min_reader = int(found["schema"]), int(found["min_reader"])
-        manifest = Manifest(forebay, str(found["taken"]), schema, min_reader, members)
+        schema, min_reader, machine = int(found["schema"]), int(found["min_reader"]), found.get("machine")
+        manifest = Manifest(
+            forebay, str(found["taken"]), schema, min_reader, members, None if machine is None else dict(machine)
+        )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         raise BackupError(f"{file}: not a backup: its manifest cannot be read") from error
     if DATABASE not in members:
         raise BackupError(f"{file}: not a backup: it has no database")
+    for name in members:
+        if name.startswith("/") or ".." in name.split("/"):
+            raise BackupError(f"{file}: not a backup: {name!r} names a path outside the archive")
     _check_version(file, schema, min_reader)
     return manifest
 
@@ -225,7 +263,7 @@ def _path(text: str) -> str:
     return text
 
 
-def chunks(file: Path, tar: tarfile.TarFile, name: str, member: Member) -> Iterator[bytes]:
+def chunks(file: Archive, tar: tarfile.TarFile, name: str, member: Member) -> Iterator[bytes]:
     """Yield a member's content. Raises BackupError at the end if it does not match the manifest."""
     try:
         content = tar.extractfile(name)
@@ -234,7 +272,7 @@ def chunks(file: Path, tar: tarfile.TarFile, name: str, member: Member) -> Itera
     if content is None:
         raise BackupError(f"{file}: truncated: {name} is missing")
     total, hashed = 0, hashlib.sha256()
-    while chunk := content.read(_CHUNK_BYTES):
+    while total <= member.bytes and (chunk := content.read(_CHUNK_BYTES)):
         total += len(chunk)
         hashed.update(chunk)
         yield chunk

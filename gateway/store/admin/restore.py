@@ -6,19 +6,57 @@ Each file is staged next to its target and renamed over it, so a kill leaves eit
 import os
 import sqlite3
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import Final, NamedTuple
 
-from gateway.store.admin.backup import BackupError, Manifest, chunks, opened, private, removed, verify
+from gateway.store.admin.backup import (
+    Archive,
+    BackupError,
+    Manifest,
+    check_members,
+    chunks,
+    opened,
+    private,
+    removed,
+    verify,
+)
 from gateway.store.db.connection import DATABASE, is_damage
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import READ_CODES, ReadError
 from gateway.store.salvage.rebuild import beside, set_aside_unreadable_log
 from gateway.util.files import copy_owner, sync_folder
+from gateway.util.units import size
+
+_ROOM_BYTES: Final = 16 << 20  # left free for the gateway
 
 
-def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files: bool = True) -> list[str]:
+class Confinement(NamedTuple):
+    """The only places that an uploaded backup may write to: below ``folders``, or one of ``files``.
+
+    Those of the ``state`` files that the backup lacks are set aside, so that no user or token outlives the restore.
+    """
+
+    data_dir: Path
+    folders: Sequence[Path]
+    files: Sequence[Path]
+    state: Sequence[Path]
+
+    def allows(self, place: Path) -> bool:
+        real = Path(os.path.realpath(place))
+        below = any(Path(os.path.realpath(folder)) in real.parents for folder in self.folders)
+        return below or any(str(real) == os.path.realpath(file) for file in (*self.files, *self.state))
+
+
+def restore(
+    file: Archive,
+    data_dir: Path | None,
+    stamp: str,
+    replace: bool,
+    files: bool = True,
+    within: Confinement | None = None,
+) -> list[str]:
     """Restore a backup, and return one line per action.
 
     The database goes to ``data_dir`` or to its original path. Existing files need ``replace``, and are kept with the
@@ -26,25 +64,40 @@ def restore(file: Path, data_dir: Path | None, stamp: str, replace: bool, files:
     """
     try:
         with opened(file) as (tar, manifest), ExitStack() as locks:
-            places = _places(file, manifest, data_dir, files)
+            places = targets(file, manifest, data_dir, files, within)
+            check_members(file, tar, manifest)  # before any folder is created
             folder = data_dir or Path(manifest.members[DATABASE].path).parent
             folder.mkdir(parents=True, exist_ok=True)
             # the other files return to their original paths, wherever the database goes
             origin = Path(manifest.members[DATABASE].path).parent if files else folder
             for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
                 locks.callback(DirectoryLock(served / "forebay.lock").release)
-            return _restore(file, tar, manifest, places, stamp, replace)
+            restored = {os.path.realpath(place) for place in places.values()}
+            state = within.state if within is not None and files else ()
+            stale = [path for path in state if path.exists() and os.path.realpath(path) not in restored]
+            return _restore(file, tar, manifest, places, stale, stamp, replace)
     except ReadError as error:
         raise BackupError(f"the write-ahead log of the old database: {error}") from error
     except OSError as error:
         raise BackupError(f"{error.filename or file}: cannot be written: {error.strerror or error}") from error
 
 
-def _places(file: Path, manifest: Manifest, data_dir: Path | None, files: bool) -> dict[str, Path]:
+def require_room(file: Archive, manifest: Manifest, data_dir: Path) -> None:
+    """Raise BackupError unless the backup fits beside the files that it replaces."""
+    needed, disk = sum(member.bytes for member in manifest.members.values()), os.statvfs(data_dir)
+    if needed + _ROOM_BYTES > (free := disk.f_bavail * disk.f_frsize):
+        raise BackupError(f"{file}: needs {size(needed + _ROOM_BYTES)}, but {data_dir} has {size(free)} left")
+
+
+def targets(
+    file: Archive, manifest: Manifest, data_dir: Path | None, files: bool, within: Confinement | None
+) -> dict[str, Path]:
     """Map members to target paths, merging those that symlinked directories make identical."""
     places = {name: Path(member.path) for name, member in manifest.members.items() if files or name == DATABASE}
     if data_dir is not None:
         places[DATABASE] = data_dir / DATABASE
+    if within is not None:
+        _confine(file, places, within)
     # preserve symlinks: other programs replace their targets
     places = {name: Path(os.path.realpath(place)) if place.exists() else place for name, place in places.items()}
     names: dict[Path, str] = {}
@@ -57,8 +110,27 @@ def _places(file: Path, manifest: Manifest, data_dir: Path | None, files: bool) 
     return {name: places[name] for name in names.values()}
 
 
+def _confine(file: Archive, places: Mapping[str, Path], within: Confinement) -> None:
+    if os.path.realpath(places[DATABASE]) != os.path.realpath(within.data_dir / DATABASE):
+        raise BackupError(
+            f"{file}: its database belongs at {places[DATABASE]}, outside this gateway's data folder "
+            f"{within.data_dir}; --data-only restores only the database"
+        )
+    for name, place in places.items():
+        if name != DATABASE and not within.allows(place):
+            raise BackupError(f"{file}: {str(place)!r} is outside this gateway's folders; nothing was restored")
+        if place.exists() and not place.is_file():
+            raise BackupError(f"{file}: {str(place)!r} is not a regular file here; nothing was restored")
+
+
 def _restore(
-    file: Path, tar: tarfile.TarFile, manifest: Manifest, places: Mapping[str, Path], stamp: str, replace: bool
+    file: Archive,
+    tar: tarfile.TarFile,
+    manifest: Manifest,
+    places: Mapping[str, Path],
+    stale: Sequence[Path],
+    stamp: str,
+    replace: bool,
 ) -> list[str]:
     data_dir = places[DATABASE].parent
     for place in () if replace else places.values():
@@ -74,12 +146,18 @@ def _restore(
                     out.write(chunk)
                 out.flush()
                 os.fsync(out.fileno())
-            parts[name].chmod(tar.getmember(name).mode)  # some, such as CA bundles, must stay readable
+            parts[name].chmod(tar.getmember(name).mode & 0o777)  # some, such as CA bundles, must stay readable
             copy_owner(parts[name], place if place.exists() else data_dir)
         verify(file, parts[DATABASE])
         done = _settle(places[DATABASE], asides[DATABASE], undo)
         for name, place in places.items():
             done += _swap(parts[name], place, asides[name], undo)
+        for path in stale:
+            aside = beside(path, f".{stamp}")
+            os.replace(path, aside)
+            undo.callback(os.replace, aside, path)
+            sync_folder(path.parent)
+            done.append(f"{path}: not in the backup; renamed to {aside.name}")
         undo.pop_all()
     return done
 

@@ -73,7 +73,7 @@ def test_a_bare_root_gets_units_user_and_folders(station: Station) -> None:
     keys = station.machine.at("etc/forebay/credentials").stat()
     assert (keys.st_uid, keys.st_mode & 0o777) == (0, 0o700)
     wanted = {path.name for path in station.machine.at(OWN).glob("*.wants/*")}
-    assert wanted == {SERVICE, "forebay.socket", "forebay-trim.timer", "forebay-smart.timer"}
+    assert wanted == {SERVICE, "forebay.socket", "forebay-root.socket", "forebay-trim.timer", "forebay-smart.timer"}
 
 
 def test_what_stands_is_left_alone(station: Station) -> None:
@@ -199,6 +199,7 @@ def test_systemd_finds_nothing_wrong_with_the_units(tmp_path: Path) -> None:
         (tmp_path / name).write_text(unit(name, tmp_path, Path("/usr"), Path(CONFIG), Path("/var/lib/forebay")))
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "forebay").touch(0o755)
+    (tmp_path / "bin" / "python3").touch(0o755)
     line = ["systemd-analyze", "verify", *(str(tmp_path / name) for name in UNITS)]
     ran = subprocess.run(line, capture_output=True, text=True, check=False)
     told = [text for text in ran.stderr.splitlines() if "forebay" in text]

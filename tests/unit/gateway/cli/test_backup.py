@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.auth.tokens import Tokens
+from gateway.auth.tokens import Holder, Tokens
 from gateway.settings import kinds
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
@@ -240,5 +240,5 @@ def test_settings_and_users_come_along(forebay: Forebay, tmp_path: Path) -> None
     assert f"{config}: restored" in result.out
     assert forebay("user", "list", "-c", str(config)).out == "someone (device)\n"
     assert (tmp_path / "data" / "ca" / "ca.key").read_bytes() == key
-    assert Tokens(tmp_path / "data" / "tokens").holder(token) == ("someone", "read-only")
+    assert Tokens(tmp_path / "data" / "tokens").holder(token) == Holder("someone", "read-only")
     assert (tmp_path / "data" / "uplinks.json").read_text() == own, "brokers know this gateway by its id"

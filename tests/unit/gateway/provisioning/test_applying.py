@@ -5,8 +5,9 @@ import pytest
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
-from gateway.provisioning.applying import ERRORS, Outcome, apply, remounted
+from gateway.provisioning.applying import ERRORS, Outcome, apply
 from gateway.provisioning.effects import Places, hostname
+from gateway.provisioning.fat import remounted
 from gateway.settings.table import Sources, load
 
 NOW_MS = 1_796_000_000_000
@@ -32,18 +33,18 @@ def card(places: Places) -> str:
 
 
 def test_a_card_is_applied_once_and_its_password_wiped(places: Places) -> None:
-    found = start(places, 'hostname = "line-4"\n[user]\nname = "admin" # me\npassword = "12345678"\n')
+    found = start(places, 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin" # me\npassword = "12345678"\n')
     assert found == Outcome([], True, "")
     assert hostname(places) == "line-4"
     assert Passwords(places.users).verify("admin", b"12345678")
-    assert card(places) == 'hostname = "line-4"\n[user]\nname = "admin" # me\npassword = ""\n'
+    assert card(places) == 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin" # me\npassword = ""\n'
     Passwords(places.users).add("admin", b"changed since")
     assert start(places) == Outcome([], False, "")
     assert Passwords(places.users).verify("admin", b"changed since")
 
 
 def test_a_changed_card_is_applied_again_and_an_empty_password_changes_none(places: Places) -> None:
-    start(places, 'hostname = "line-4"\n[user]\nname = "admin"\npassword = "12345678"\n')
+    start(places, 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
     found = start(places, card(places).replace("line-4", "line-5"))
     assert found == Outcome([], True, "")
     assert hostname(places) == "line-5"
@@ -51,7 +52,7 @@ def test_a_changed_card_is_applied_again_and_an_empty_password_changes_none(plac
 
 
 def test_a_password_stays_on_the_card_when_nothing_else_lasts(places: Places) -> None:
-    text = '[user]\nname = "admin"\npassword = "12345678"\n'
+    text = '[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n'
     (places.fat / "forebay.toml").write_text(text)
     assert apply(places, contextlib.nullcontext, NOW_MS, STAMP, lasts=False) == Outcome([], True, "")
     assert Passwords(places.users).verify("admin", b"12345678")
@@ -64,15 +65,14 @@ def test_without_a_card_or_a_user_there_is_a_setup_code(places: Places) -> None:
     assert not found.applied
     assert Passwords(places.users).verify("setup", found.code.encode())
     assert start(places).code == found.code
-    assert start(places, '[user]\nname = "admin"\npassword = "12345678"\n').code == ""
+    assert start(places, '[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n').code == ""
     assert Passwords(places.users).names() == ["admin"]
 
 
 def test_errors_stand_beside_the_card_and_the_rest_is_in_force(places: Places) -> None:
     uplink = '[[uplink]]\nname = "cloud"\naddresses = ["nonsense"]\nuser = "u"\npassword = "of-the-cloud"\n'
-    text = (
-        f'hostname = "line 4"\n[user]\nname = "admin"\npassword = "12345678"\n{uplink}[settings]\nlog.level = "loud"\n'
-    )
+    user = '[user]\nname = "admin"\npassword = "12345678"\n'
+    text = f'hostname = "line 4"\n{user}{uplink}[settings]\nlog.level = "loud"\n'
     found = start(places, text)
     said = (places.fat / ERRORS).read_text()
     assert len(found.errors) == 3
@@ -111,11 +111,13 @@ def test_a_card_that_is_no_toml_is_told_and_left(places: Places) -> None:
 def test_whatever_is_wrong_is_one_line_and_the_rest_is_in_force(places: Places, text: str) -> None:
     rest = '[[collector]]\nname = "tele"\npassword = "12345678"\ntopics = ["a/#"]\n'
     found = start(places, text + rest)
-    assert len(found.errors) == 1 and found.errors[0].isprintable()
+    assert found.errors[0].isprintable()
+    unwiped = ["forebay.toml: the file cannot be edited: passwords stay on the card"]
+    assert found.errors[1:] == (unwiped if card(places).endswith(rest) else [])
     assert Passwords(places.users).verify("tele", b"12345678")
     load(Sources(places.settings), {})
     said = (places.fat / ERRORS).read_bytes().decode()
-    assert said.endswith(f"\r\n\r\n{found.errors[0]}\r\n")
+    assert f"\r\n\r\n{found.errors[0]}\r\n" in said
 
 
 def test_a_file_too_long_or_with_another_name_is_told_once(places: Places) -> None:
@@ -147,8 +149,8 @@ def test_where_nothing_can_be_kept_all_is_told_and_nothing_raised(places: Places
         path.write_text("no folder")
     places.data.rmdir()
     places.data.write_text("no folder")
-    found = start(places, 'hostname = "line-4"\n[user]\nname = "admin"\npassword = "12345678"\n')
-    assert {line.partition(":")[0] for line in found.errors} >= {"hostname", "settings", "user", "setup code"}
+    found = start(places, 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
+    assert {line.partition(":")[0] for line in found.errors} >= {"hostname", "settings", "user admin", "setup code"}
     assert "12345678" in card(places)
 
 
@@ -156,7 +158,7 @@ def test_a_card_that_cannot_be_written_is_applied_once_and_told(places: Places) 
     def refused() -> contextlib.AbstractContextManager[None]:
         raise OSError(30, "Read-only file system")
 
-    (places.fat / "forebay.toml").write_text('[user]\nname = "admin"\npassword = "12345678"\n')
+    (places.fat / "forebay.toml").write_text('[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
     found = apply(places, refused, NOW_MS, STAMP)
     assert found.errors == ["the card cannot be written (Read-only file system): passwords stay on it"]
     assert Passwords(places.users).verify("admin", b"12345678")
@@ -173,8 +175,8 @@ def test_a_clock_that_was_never_set_makes_no_certificate_and_stops_nothing(place
 
 def test_damaged_files_of_the_gateway_are_told(places: Places) -> None:
     places.access.write_text("no toml [")
-    found = start(places, '[user]\nname = "admin"\npassword = "12345678"\n')
-    assert any(line.startswith("user:") for line in found.errors)
+    found = start(places, '[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
+    assert any(line.startswith("user admin:") for line in found.errors)
     assert any(line.startswith("setup code:") for line in found.errors)
     assert "12345678" in card(places)
 

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.provisioning.card import parse, wiped
+from gateway.provisioning.card import PLACEHOLDERS, parse, wiped
 
 FULL = b"""# of line 4
 hostname = "line-4"
@@ -59,6 +59,9 @@ def test_the_file_as_shipped_wants_nothing_and_its_examples_are_right() -> None:
     assert card.errors == []
     assert (card.hostname, card.network, card.user, card.uplinks, card.settings) == ("", None, None, [], {})
     examples = b"\n".join(line.removeprefix(b"# ") for line in text.splitlines() if not line.startswith(b"##"))
+    assert len([line for line in parse(examples).errors if "this is the example text" in line]) == 5
+    for placeholder in PLACEHOLDERS:
+        examples = examples.replace(placeholder.encode(), b"my own secret")
     card = parse(examples)
     assert card.errors == []
     assert card.hostname
@@ -77,10 +80,9 @@ def test_what_notepad_writes_is_read() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (b"hostname = line-4", "nothing was applied: forebay.toml: line 1: hostname = line-4: not valid TOML"),
-        (b"password = 12-4", "nothing was applied: forebay.toml: line 1: password ***: not valid TOML"),
-        ("hostname = 'Stra\u00dfe'".encode("latin-1"), "nothing was applied: forebay.toml: not UTF-8 at byte 16"),
-        ("hostname = 'a'".encode("utf-16"), "nothing was applied: forebay.toml: not UTF-8 at byte 0"),
+        (b"hostname = line-4", "nothing was applied: forebay.toml: line 1: hostname: not valid TOML"),
+        (b"password = 12-4", "nothing was applied: forebay.toml: line 1: password: not valid TOML"),
+        (b"{\\rtf1\\ansi hostname", "nothing was applied: forebay.toml: the file is Rich Text (RTF)"),
         (b"a = " + b"[" * 2000, "nothing was applied: forebay.toml: not valid TOML: nested too deeply"),
         (b"a = " + b"9" * 5000, "nothing was applied: forebay.toml: not valid TOML: a number with"),
     ],
@@ -106,7 +108,7 @@ def test_no_toml_is_one_error(text: bytes, said: str) -> None:
         ('[[collector]]\nname = "x"\ntopics = ["#"]\nproduct = "y"', "collector 1.product = 'y': expected one of"),
         ('[[collector]]\nname = "x"', "collector 1.topics = []: expected topic filters"),
         ('[[collector]]\nname = "x"\ntopics = ["#"]\nproduct = "factry"', "collector 1.client_id: a Factry collector"),
-        ("netwrok = {}", "netwrok: unknown key; expected hostname, network"),
+        ("netwrok = {}", "netwrok: unknown key; expected hostname, ssh_keys"),
     ],
 )
 def test_a_wrong_part_is_named_and_costs_only_itself(text: str, said: str) -> None:

@@ -11,10 +11,10 @@ class Done:
         self.users: list[tuple[str, str]] = []
         self.steps: list[str] = []
 
-    def add_user(self, name: str, password: str) -> None:
+    def add_user(self, name: str, password: str, role: str) -> None:
         if ":" in name:
             raise AuthError("expected a user name")
-        self.users.append((name, password))
+        self.users.append((f"{name}/{role}", password))
 
     def actions(self) -> Actions:
         return Actions(
@@ -23,8 +23,16 @@ class Done:
 
 
 def test_the_screen_says_how_to_reach_it() -> None:
-    text = screen(View("line-4", "1.0.0", "rpi", ["192.168.1.5 (eth0)"], "ABCD-EFGH-JKMN", ["a note"]))
-    for word in ("line-4", "1.0.0", "192.168.1.5 (eth0)", "https://192.168.1.5:8443", "ABCD-EFGH-JKMN", "a note"):
+    text = screen(View("line-4", "1.0.0", "rpi", ["192.168.1.5 (eth0)"], "ABCD-EFGH-JKMN", ["a note"], "AB:CD", 9443))
+    for word in (
+        "line-4",
+        "1.0.0",
+        "192.168.1.5 (eth0)",
+        "https://192.168.1.5:9443",
+        "ABCD-EFGH-JKMN",
+        "a note",
+        "AB:CD",
+    ):
         assert word in text
 
 
@@ -39,7 +47,8 @@ def test_without_code_or_address() -> None:
     [
         ("", [], "shown", [], []),
         ("x", [], "shown", [], []),
-        ("u", ["admin", "12345678"], "admin: added", [], [("admin", "12345678")]),
+        ("u", ["admin", "12345678"], "admin: added", [], [("admin/operator", "12345678")]),
+        ("a", ["boss", "12345678"], "boss: added as admin", [], [("boss/admin", "12345678")]),
         ("U ", ["admin", "1234567"], "expected at least 8", [], []),
         ("u", ["a:b", "12345678"], "expected a user name", [], []),
         ("u", ["setup", "12345678"], "setup: reserved for the setup code", [], []),

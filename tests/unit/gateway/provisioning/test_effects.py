@@ -17,10 +17,10 @@ from gateway.provisioning.effects import (
     give,
     hold_listeners,
     hostname,
-    make_certificate,
     name_machine,
-    set_key,
+    set_keys,
 )
+from gateway.provisioning.identity import make_certificate
 from gateway.provisioning.network import Network, Wifi
 from gateway.settings.table import Settings, SettingsError, Sources, load
 
@@ -63,7 +63,7 @@ def test_systemd_holds_the_listeners_that_the_settings_name(places: Places, tmp_
 
 
 def test_the_first_settings_are_written_once(places: Places) -> None:
-    set_key(places, "log.level", "debug", STAMP)
+    set_keys(places, {"log.level": "debug"}, STAMP)
     first_settings(places, STAMP)
     assert settings(places).log_level == "debug"
 
@@ -110,7 +110,7 @@ def test_a_setting_that_is_none_leaves_the_file(places: Places) -> None:
     before = places.settings.read_text()
     for key, value in (("log.level", "loud"), ("log.levle", "debug"), ("log.level.x", 1)):
         with pytest.raises(SettingsError, match=r"log\."):
-            set_key(places, key, value, STAMP)
+            set_keys(places, {key: value}, STAMP)
     assert places.settings.read_text() == before
 
 
@@ -148,3 +148,8 @@ def test_all_in_a_folder_is_given_to_the_gateway(places: Places) -> None:
     (places.data / "ca/key").touch()
     give(places.data, 5883, 5883)
     assert (places.data / "ca/key").stat().st_uid == 5883
+    outside, link = places.own / "machine-id", places.data / "history"
+    link.symlink_to(places.own)
+    give(link, 5883, 5883)
+    give(places.data, 5883, 5883)
+    assert (outside.stat().st_uid, places.own.stat().st_uid) == (0, 0), "links are not followed"

@@ -1,10 +1,9 @@
 import re
-import stat
 from pathlib import Path
 
 from gateway.auth.passwords import Passwords
-from gateway.auth.policy import Access
-from gateway.provisioning.setup_code import USER, make_code, offer, read, withdraw
+from gateway.auth.policy import ADMIN, Access
+from gateway.provisioning.setup_code import USER, finish, is_offered, make_code, offer
 
 
 def test_codes_differ_and_can_be_read_off_a_screen() -> None:
@@ -13,26 +12,38 @@ def test_codes_differ_and_can_be_read_off_a_screen() -> None:
     assert all(re.fullmatch("([A-HJKMNP-Z2-9]{4}-){2}[A-HJKMNP-Z2-9]{4}", code) for code in codes)
 
 
-def test_it_is_the_password_of_setup_until_somebody_has_a_user(tmp_path: Path) -> None:
-    passwords, access, kept = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml"), tmp_path / "code"
-    code = offer(kept, passwords, access)
-    assert passwords.verify(USER, code.encode())
-    assert access.roles == {USER: "operator"}
-    assert stat.S_IMODE(kept.stat().st_mode) == 0o600
-    assert offer(kept, passwords, access) == code  # the next start shows the same
-    passwords.add("plc", b"12345678")  # one that operates nothing
-    assert offer(kept, passwords, access) == code
+def add(passwords: Passwords, access: Access, name: str, role: str) -> None:
+    passwords.add(name, b"12345678")
     with access.change():
-        access.roles["admin"] = "operator"
-    passwords.add("admin", b"12345678")
-    assert offer(kept, passwords, access) == ""
-    assert passwords.names() == ["plc", "admin"]
-    assert access.roles == {"admin": "operator"}
-    assert read(kept) == ""
+        access.set_role(name, role)
 
 
-def test_a_user_named_setup_that_a_person_made_stays(tmp_path: Path) -> None:
+def test_it_is_an_admins_password_until_there_is_another_admin(tmp_path: Path) -> None:
     passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
-    passwords.add(USER, b"12345678")
-    assert not withdraw(tmp_path / "code", passwords, access)
+    code = offer("", passwords, access)
+    assert passwords.verify(USER, code.encode()) and access.admins == {USER}
+    assert offer(code, passwords, access) == code
+    add(passwords, access, "plc", "operator")
+    assert offer(code, passwords, access) == code and access.admins == {USER}, "an operator is no admin"
+    add(passwords, access, "boss", ADMIN)
+    assert not is_offered(passwords, access)
+    assert offer(code, passwords, access) == ""
+    assert passwords.names() == ["plc", "boss"] and access.admins == {"boss"} and USER not in access.roles
+
+
+def test_a_used_code_or_one_of_another_gateway_is_replaced(tmp_path: Path) -> None:
+    passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
+    used = offer("", passwords, access)
+    finish(passwords, access)
+    assert not is_offered(passwords, access) and not passwords.verify(USER, used.encode())
+    second = offer(used, passwords, access)
+    third = offer("AAAA-AAAA-AAAA", passwords, access)
+    assert len({used, second, third, "AAAA-AAAA-AAAA"}) == 4 and passwords.verify(USER, third.encode())
+
+
+def test_a_user_named_setup_that_the_owner_made_stays(tmp_path: Path) -> None:
+    passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
+    add(passwords, access, USER, "device")
+    add(passwords, access, "boss", ADMIN)
+    assert offer("", passwords, access) == ""
     assert passwords.verify(USER, b"12345678")

@@ -1,0 +1,102 @@
+"""Back up a whole gateway, and restore a backup that somebody uploaded."""
+
+import dataclasses
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from gateway import __version__
+from gateway.appliance import facts, privileged
+from gateway.appliance.service_install import CONFIG
+from gateway.auth.tokens import FILE as TOKENS
+from gateway.settings.kinds import lasting
+from gateway.settings.table import Settings
+from gateway.store.admin.backup import Archive, BackupError, Manifest, Upload, check, take
+from gateway.store.admin.online_copy import Progress
+from gateway.store.admin.restore import Confinement, require_room, restore, targets
+from gateway.system.clock import utc_now
+from gateway.uplink.remembered import FILE as UPLINKS
+
+FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
+REPLACED: Final = "before-restore"  # a fixed suffix, so that repeated restores cannot fill the disk
+
+
+def create(settings: Settings, target: Path, progress: Progress, warn: Callable[[str], None]) -> Manifest:
+    """Write a backup, with the host name and network of a flashed gateway. Raises BackupError and OSError."""
+    try:
+        machine = privileged.machine_backup() if facts.PATH.exists() else None
+    except privileged.PrivilegedError as error:
+        raise BackupError(f"the host name and network cannot be read: {error}") from None
+    return take(settings.data_dir, _files(settings, warn), target, __version__, utc_now(), progress, machine)
+
+
+def verify_upload(file: Path | int, settings: Settings, data_only: bool = False) -> Manifest:
+    """Check that a backup is complete, fits on the disk and names only this gateway's files. Raises BackupError."""
+    archive = _archive(file)
+    manifest = check(archive)
+    targets(archive, manifest, settings.data_dir if data_only else None, not data_only, _confinement(settings))
+    require_room(archive, manifest, settings.data_dir)
+    return manifest
+
+
+def restore_upload(file: Path | int, settings: Settings, data_only: bool = False) -> list[str]:
+    """Replace the stopped gateway's files, and return one line per action. Raises BackupError and StoreError."""
+    folder = settings.data_dir if data_only else None
+    return restore(_archive(file), folder, REPLACED, True, not data_only, _confinement(settings))
+
+
+def _archive(file: Path | int) -> Archive:
+    return Upload(file) if isinstance(file, int) else file
+
+
+def _confinement(settings: Settings) -> Confinement:
+    folders = [settings.data_dir]
+    if settings.sources.config == Path(CONFIG):  # any other settings file may share its folder with unrelated files
+        folders.append(Path(CONFIG).parent)
+    return Confinement(settings.data_dir, folders, _named_files(settings), _state_files(settings))
+
+
+def _named_files(settings: Settings) -> list[Path]:
+    skipped = (settings.data_dir, settings.listeners_unix)
+    return list(dict.fromkeys(path for path in _named(settings) if path not in skipped))
+
+
+def _state_files(settings: Settings) -> list[Path]:
+    from gateway.engine.making import IDENTITY  # imported late: most gateways have no engine
+
+    names = (TOKENS, UPLINKS, IDENTITY)
+    return [settings.passwords, settings.access_file, *(settings.data_dir / name for name in names)]
+
+
+def _files(settings: Settings, warn: Callable[[str], None]) -> dict[Path, Path]:
+    """Map the restore path of each non-database file to its source, and warn about missing files."""
+    named = _named_files(settings)
+    for path in named:
+        if not path.is_file():
+            seen_from = "" if path.is_absolute() else f" relative to {Path.cwd()}"
+            warn(f"{path}: skipped: the settings name it, but there is no such file{seen_from}")
+    paths = [*named, *_state_files(settings)]
+    paths += [path for name in FOLDERS for path in _below(settings.data_dir / name) if path.suffix != f".{REPLACED}"]
+    return {lasting(path.absolute()): path for path in paths if path.is_file()}
+
+
+def _below(folder: Path) -> Iterator[Path]:
+    """Yield all files below a folder, if it exists. Unlike rglob, raise OSError for an unreadable folder."""
+    for path in folder.iterdir() if os.path.lexists(folder) else ():
+        if path.is_dir() and not path.is_symlink():
+            yield from _below(path)
+        else:
+            yield path
+
+
+def _named(value: object) -> Iterator[Path]:
+    """Yield every path in the settings, including nested rows and the settings file itself."""
+    if isinstance(value, Path):
+        yield value
+    elif dataclasses.is_dataclass(value):
+        for field in dataclasses.fields(value):
+            yield from _named(getattr(value, field.name))
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from _named(item)

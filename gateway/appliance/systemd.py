@@ -1,0 +1,16 @@
+"""Run systemctl and other system tools."""
+
+import subprocess
+
+
+def run(*command: str) -> str:
+    """Return the command's output. Raises OSError with its error output."""
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    if done.returncode:
+        raise OSError(f"{' '.join(command)}: {' '.join(done.stderr.split()) or f'exit status {done.returncode}'}")
+    return done.stdout
+
+
+def reboot() -> None:
+    """Raises OSError."""
+    run("systemctl", "reboot")

@@ -1,0 +1,59 @@
+"""Check a card file on any machine, by provisioning a temporary gateway from it."""
+
+import contextlib
+import shutil
+import tempfile
+from pathlib import Path
+
+from gateway.provisioning import card as cards
+from gateway.provisioning.applying import apply
+from gateway.provisioning.card_files import is_name, read_files
+from gateway.provisioning.effects import Places
+from gateway.settings.table import TABLE
+from gateway.system.clock import read_clocks
+from gateway.util import typed_toml
+from gateway.util.text import TextError
+
+_CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "user", "settings"} - {key.partition(".")[0] for key in TABLE}
+
+
+def is_card(path: Path) -> bool:
+    """Return whether the file has keys that only a card can have, as opposed to a settings file."""
+    try:
+        table = typed_toml.parse(read_card(path)).table
+    except (OSError, TextError):
+        return False
+    collectors = table.get("collector")
+    with_password = isinstance(collectors, list) and any(isinstance(c, dict) and cards.SECRET in c for c in collectors)
+    return with_password or any(key.lower() in _CARD_ONLY for key in table)
+
+
+def read_card(path: Path) -> bytes:
+    """Raises OSError."""
+    with path.open("rb") as file:
+        return file.read(cards.BYTES_MAX + 1)
+
+
+def companions(path: Path) -> list[str]:
+    """Return the names of the files beside the card file that it refers to. Raises OSError."""
+    files = read_files(path.parent, cards.parse(read_card(path)))
+    return [name for name in files if is_name(name) and (path.parent / name).is_file()]
+
+
+def problems(path: Path) -> list[str]:
+    """Return what a freshly flashed gateway would write to forebay-errors.txt. Raises OSError."""
+    with tempfile.TemporaryDirectory(prefix="forebay-card-") as name:
+        top = Path(name)
+        places = Places(top / "card", top / "own", top / "etc" / cards.FILE, top / "data")
+        for folder in (places.fat, places.own, places.data):
+            folder.mkdir()
+        (places.own / "machine-id").write_text("0" * 32)
+        (places.fat / cards.FILE).write_bytes(read_card(path))
+        for companion in companions(path):
+            (places.fat / companion).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path.parent / companion, places.fat / companion)
+        # A real certificate needs an optional package, but TLS listeners are valid only if the settings name one.
+        places.settings.parent.mkdir()
+        places.settings.write_text(f'data_dir = "{places.data}"\n\n[tls]\ncert = "own.crt"\nkey = "own.key"\n')
+        errors = apply(places, contextlib.nullcontext, read_clocks().wall_ms, "check", lasts=False).errors
+    return [line.replace(f"{places.settings}: ", "") for line in errors]

@@ -1,0 +1,126 @@
+"""Certificates, keys and other files that the card names. They are copied, since the broker cannot read the card."""
+
+import ssl
+import tempfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path, PurePosixPath
+from typing import Any, Final, NamedTuple
+
+from gateway.net.tls import TlsError, client_context
+from gateway.provisioning.card import BYTES_MAX, SECRET, Card
+from gateway.provisioning.network import CardError
+from gateway.settings.kinds import FilePath
+from gateway.settings.table import TABLE
+from gateway.settings.uplink import FIELDS
+from gateway.util.files import locked, replace
+from gateway.util.text import TextError, decode
+
+FOLDER: Final = "certs"  # in the data folder
+_MOUNTS: Final = ("/settings/", "/boot/")
+_NOT_INPUTS: Final = ("data_dir", "listeners.unix")
+_FILE_KEYS: Final = {
+    *(name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath) and name not in _NOT_INPUTS),
+    *(name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)),
+}
+_DER_START: Final = b"\x30\x82"
+
+
+class CardFile(NamedTuple):
+    """``data`` is None if the file is not on the card; ``fault`` is set if it is there but unusable."""
+
+    name: str
+    data: bytes | None
+    fault: str = ""
+
+    def is_secret(self, key: str) -> bool:
+        return self.data is not None and (b"PRIVATE KEY" in self.data or SECRET in key or "credentials" in key)
+
+    def stored(self, data_dir: Path) -> Path:
+        return data_dir / FOLDER / f"card-{self.name.replace('/', '-')}"
+
+
+def named_in(values: Mapping[str, Any]) -> dict[str, str]:
+    """Map each key that names a file on the card to that name. Other absolute paths are the gateway's own."""
+    found = {}
+    for key, value in values.items():
+        if key in _FILE_KEYS and isinstance(value, str) and value:
+            name = next((value.removeprefix(mount) for mount in _MOUNTS if value.startswith(mount)), value)
+            if not name.startswith("/"):
+                found[key] = name.replace("\\", "/").removeprefix("./")
+    return found
+
+
+def read_files(folder: Path, card: Card) -> dict[str, CardFile]:
+    """Read every file that the card names, by name."""
+    return {name: _read(folder, name) for name in sorted(set(_names(card)))}
+
+
+def _names(card: Card) -> Iterator[str]:
+    for values in (card.settings, *card.uplinks):
+        yield from named_in(values).values()
+
+
+def is_name(name: str) -> bool:
+    """Return whether a relative path stays on the card."""
+    return ".." not in PurePosixPath(name).parts and ":" not in name and name.isprintable() and name[:1] != "/"
+
+
+def _read(folder: Path, name: str) -> CardFile:
+    if not is_name(name):
+        return CardFile(name, None, "expected the name of a file beside forebay.toml")
+    try:
+        with (folder / name).open("rb") as file:
+            data = file.read(BYTES_MAX + 1)
+    except FileNotFoundError:
+        return CardFile(name, None)
+    except OSError as error:
+        return CardFile(name, None, f"cannot be read: {error.strerror}")
+    if len(data) > BYTES_MAX:
+        return CardFile(name, None, f"expected {BYTES_MAX} bytes at most")
+    if data.startswith(_DER_START):
+        return CardFile(name, ssl.DER_cert_to_PEM_cert(data).encode())
+    try:
+        text = decode(data)
+    except TextError as error:
+        return CardFile(name, None, str(error))
+    return CardFile(name, data if text.is_guessed else text.content.encode())
+
+
+def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Path) -> dict[str, Any]:
+    """Validate and copy the files that ``values`` name, and return the values with the copies' paths.
+
+    A file that is no longer on the card keeps its earlier copy. Raises CardError and OSError.
+    """
+    paths, contents = {}, {}
+    for key, name in named_in(values).items():
+        file = files[name]
+        if file.fault:
+            raise CardError(f"{key}: {name}: {file.fault}")
+        path = file.stored(data_dir)
+        if file.data is None and not path.is_file():
+            path = data_dir / name  # the broker's working directory
+            if not path.is_file():
+                raise CardError(f"{key}: {name}: there is no such file on the card")
+        paths[key], contents[key] = path, path.read_bytes() if file.data is None else file.data
+    _check_tls(contents)
+    for key, path in paths.items():
+        if not path.is_file() or path.read_bytes() != contents[key]:
+            with locked(path):
+                replace(path, contents[key])
+    return {**values, **{key: str(path) for key, path in paths.items()}}
+
+
+def _check_tls(contents: Mapping[str, bytes]) -> None:
+    """Load CAs, and certificates with their keys, so that a wrong file never replaces a working one."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        for key, data in contents.items():
+            (folder / key).write_bytes(data)
+        try:
+            for key in contents:
+                if key.endswith("ca"):
+                    client_context(folder / key, None, None)
+                elif key.endswith("cert") and (partner := key.removesuffix("cert") + "key") in contents:
+                    client_context(folder / key, folder / key, folder / partner)
+        except TlsError as error:
+            raise CardError(f"{str(error).replace(f'{name}/', '')}; expected PEM files") from None

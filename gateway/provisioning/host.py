@@ -1,0 +1,108 @@
+"""The host name, wired network and Wi-Fi of a flashed gateway.
+
+The files that systemd-networkd and wpa_supplicant read are the only record. Changes from the card, the API and a backup
+are all validated here and written anew, so that none of them can pass raw configuration to a root process.
+"""
+
+import dataclasses
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final, final
+
+from gateway.provisioning.network import (
+    CardError,
+    Network,
+    Wifi,
+    network_file,
+    network_from_file,
+    parse_hostname,
+    parse_network,
+    parse_wifi,
+    table_of,
+    wifi_file,
+    wifi_from_file,
+    with_stored_password,
+)
+from gateway.util.files import replace_durably, sync_folder
+
+HOSTNAME: Final = "hostname"
+NETWORK: Final = "network/10-forebay.network"
+WIFI: Final = "wifi/wpa_supplicant-wlan0.conf"
+MODES: Final = {HOSTNAME: 0o644, NETWORK: 0o644, WIFI: 0o600}
+
+Ports = Callable[[], list[str]]
+"""Returns the wired ports, best first."""
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True)
+class Host:
+    """Without ``network``, all ports use DHCP."""
+
+    hostname: str
+    network: Network | None = None
+    wifi: Wifi | None = None
+
+    def as_tables(self, secrets: bool) -> dict[str, Any]:
+        """Return the form that ``changed`` accepts."""
+        network = None if self.network is None else dataclasses.asdict(self.network)
+        wifi = None if self.wifi is None else dataclasses.asdict(self.wifi)
+        if wifi is not None and not secrets:
+            del wifi["password"]
+        return {"hostname": self.hostname, "network": network, "wifi": wifi}
+
+    def changed(self, changes: Mapping[str, Any]) -> "Host":
+        """Replace the given parts; None removes a table. Raises CardError."""
+        host = self
+        for key, value in changes.items():
+            if key == "hostname":
+                host = dataclasses.replace(host, hostname=parse_hostname(value))
+            elif key == "network":
+                host = dataclasses.replace(host, network=None if value is None else parse_network(table_of(key, value)))
+            elif key == "wifi":
+                wifi = None if value is None else with_stored_password(parse_wifi(table_of(key, value)), self.wifi)
+                host = dataclasses.replace(host, wifi=wifi)
+            else:
+                raise CardError(f"{key}: unknown key; expected hostname, network, wifi")
+        return host
+
+
+def read_host(folder: Path) -> Host:
+    """Raises OSError."""
+    files = read_files(folder)
+    name, network, wifi = files[HOSTNAME], files[NETWORK], files[WIFI]
+    return Host(
+        (name or "forebay").strip(),
+        None if network is None else network_from_file(network),
+        None if wifi is None else wifi_from_file(wifi),
+    )
+
+
+def write_host(folder: Path, host: Host, ports: Ports) -> None:
+    """Write the parts that differ from the stored ones. Raises OSError."""
+    stored = read_host(folder)
+    files: dict[str, str | None] = {}
+    if host.hostname != stored.hostname:
+        files[HOSTNAME] = f"{host.hostname}\n"
+    if host.network != stored.network:
+        files[NETWORK] = None if host.network is None else network_file(host.network, ports)
+    if host.wifi != stored.wifi:
+        files[WIFI] = None if host.wifi is None else wifi_file(host.wifi)
+    write_files(folder, files)
+
+
+def read_files(folder: Path) -> dict[str, str | None]:
+    """Return the text of each file, or None if it does not exist."""
+    return {name: (folder / name).read_text() if (folder / name).exists() else None for name in MODES}
+
+
+def write_files(folder: Path, files: Mapping[str, str | None]) -> None:
+    for name, text in files.items():
+        path = folder / name
+        path.parent.mkdir(exist_ok=True)
+        if text is None:
+            path.unlink(missing_ok=True)
+            sync_folder(path.parent)
+        else:
+            replace_durably(path, text.encode(), MODES[name])
+    sync_folder(folder)

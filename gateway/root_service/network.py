@@ -1,0 +1,75 @@
+"""Read and change the host name, wired network and Wi-Fi of a flashed gateway."""
+
+import sys
+import time
+from functools import partial
+from typing import Any
+
+from gateway.appliance import systemd
+from gateway.provisioning import network_trial
+from gateway.provisioning.host import Host, read_host
+from gateway.root_service.call import Call, System
+from gateway.system.addresses import addresses, wired_ports
+
+
+def backup(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    return read_host(call.system.own).as_tables(secrets=True)
+
+
+def get(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    return {
+        **read_host(call.system.own).as_tables(secrets=False),
+        "addresses": [address._asdict() for address in addresses()],
+        "trial": network_trial.pending(call.system.own),
+    }
+
+
+def change(call: Call) -> dict[str, Any]:
+    system = call.system
+    system.require_appliance()
+    seconds = call.number("revert_after_s", 1, 3600)
+    before = read_host(system.own)
+    trial = network_trial.begin(system.own, before.changed(call.value("changes", dict)), wired_ports, seconds)
+    call.afterwards = partial(_watch, system, before, trial)
+    return {"id": trial, "revert_after_s": seconds}
+
+
+def confirm(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    network_trial.confirm(call.system.own, call.value("trial", str))
+    return {}
+
+
+def revert(system: System, trial: str = "") -> None:
+    """Go back to the previous settings if the trial is still open."""
+    if network_trial.pending(system.own) is None:
+        return
+    before = read_host(system.own)
+    if network_trial.revert(system.own, trial):
+        print("the network change was not confirmed in time and is reverted", file=sys.stderr)
+        activate(system, before)
+
+
+def activate(system: System, before: Host) -> None:
+    """Make the running system follow the stored settings."""
+    host = read_host(system.own)
+    if host.hostname != before.hostname:
+        (system.root / "etc/hostname").write_text(f"{host.hostname}\n")
+        (system.root / "proc/sys/kernel/hostname").write_text(host.hostname)
+    if host.wifi != before.wifi and (system.root / "sys/class/net/wlan0").exists():
+        systemd.run("systemctl", "--no-block", "restart", "wpa_supplicant@wlan0.service")
+    if host.network != before.network:
+        systemd.run("networkctl", "reload")
+
+
+def _watch(system: System, before: Host, trial: str) -> None:
+    try:
+        activate(system, before)
+        time.sleep(system.grace_s)  # networkd reconfigures the ports after it has answered
+        network_trial.mark_in_effect(system.own)
+        while (state := network_trial.pending(system.own)) and state["id"] == trial and state["revert_in_s"]:
+            time.sleep(min(1.0, state["revert_in_s"]))
+    finally:
+        revert(system, trial)

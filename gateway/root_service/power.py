@@ -1,0 +1,62 @@
+"""Reboot, restart the gateway service, and set the clock."""
+
+import contextlib
+import fcntl
+import os
+import struct
+import time
+from functools import partial
+from typing import Any, Final
+
+from gateway.appliance import systemd
+from gateway.appliance.privileged import PrivilegedError
+from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.provisioning.effects import hold_listeners
+from gateway.provisioning.machine import HELD
+from gateway.root_service.call import Call, System
+from gateway.settings.table import SettingsError
+
+_EARLIEST_MS: Final = 1_767_225_600_000  # 2026
+_LATEST_MS: Final = 4_102_444_800_000  # 2100
+_RTC_SET_TIME: Final = 0x4024700A
+_SAVED_CLOCK: Final = "var/lib/systemd/timesync/clock"  # at boot, timesyncd advances the clock to its mtime
+
+
+def reboot(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    call.afterwards = systemd.reboot
+    return {}
+
+
+def restart(call: Call) -> dict[str, Any]:
+    call.afterwards = partial(restart_gateway, call.system)
+    return {}
+
+
+def restart_gateway(system: System) -> None:
+    """Restart the service. On a flashed gateway, systemd also takes over changed listeners."""
+    held = system.root / HELD.relative_to("/")
+    try:
+        with contextlib.suppress(SettingsError):  # the broker reports them
+            if system.is_appliance and hold_listeners(system.places, held):
+                systemd.run("systemctl", "stop", SERVICE, SOCKET)
+                systemd.run("systemctl", "daemon-reload")
+    finally:
+        systemd.run("systemctl", "restart", SERVICE)
+
+
+def set_time(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    try:
+        seconds = call.number("time_ms", _EARLIEST_MS, _LATEST_MS) / 1000
+    except PrivilegedError:
+        raise PrivilegedError("expected a time between the years 2026 and 2100") from None
+    time.clock_settime(time.CLOCK_REALTIME, seconds)
+    with contextlib.suppress(OSError):
+        os.utime(call.system.root / _SAVED_CLOCK, follow_symlinks=False)
+    with contextlib.suppress(OSError), (call.system.root / "dev/rtc0").open("rb") as rtc:  # many boards have none
+        now = time.gmtime()
+        fields = (now.tm_sec, now.tm_min, now.tm_hour, now.tm_mday, now.tm_mon - 1, now.tm_year - 1900, 0, 0, 0)
+        fcntl.ioctl(rtc, _RTC_SET_TIME, struct.pack("9i", *fields))
+    os.sync()
+    return {}

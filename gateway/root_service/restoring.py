@@ -1,0 +1,120 @@
+"""Restore an uploaded backup. The caller is stopped with the gateway, so the result is kept in a file.
+
+The archive is read and its files are written as the gateway's user. Root only applies the validated host settings.
+"""
+
+import fcntl
+import json
+import os
+import secrets
+import stat
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, Final
+
+from gateway.appliance import backups, systemd
+from gateway.appliance.privileged import PrivilegedError
+from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.provisioning import network_trial
+from gateway.provisioning.applying import ensure_access
+from gateway.provisioning.host import Host, read_host, write_host
+from gateway.provisioning.machine import writable
+from gateway.provisioning.network import CardError
+from gateway.root_service import network
+from gateway.root_service.call import Call, System
+from gateway.root_service.power import restart_gateway
+from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.system.addresses import wired_ports
+from gateway.system.clock import read_clocks, utc_now
+from gateway.system.impersonate import as_owner_of
+from gateway.util.files import replace_durably
+
+_RESULT: Final = "restore.json"
+_LOCK: Final = "restore.lock"
+
+
+def restore(call: Call) -> dict[str, Any]:
+    system, descriptor, data_only = call.system, call.descriptor, call.value("data_only", bool)
+    if descriptor is None or not stat.S_ISREG(os.fstat(descriptor).st_mode):
+        raise PrivilegedError("expected the backup as an open regular file")
+    if not call.resources.enter_context(_lock(system)):
+        raise PrivilegedError("another restore is running")
+    if network_trial.pending(system.own) is not None:
+        raise PrivilegedError("a network change is not confirmed yet: confirm it, or wait until it is reverted")
+    with as_owner_of(system.data_dir):
+        settings = _settings(system)
+        machine = backups.verify_upload(descriptor, settings, data_only).machine
+    host = None
+    if machine is not None and system.is_appliance and not data_only:
+        try:
+            host = read_host(system.own).changed(machine)
+        except CardError as error:
+            raise PrivilegedError(f"the backup's host settings are invalid: {error}") from None
+    job = secrets.token_hex(8)
+    call.afterwards = partial(_run, system, job, descriptor, settings, data_only, host)
+    return _record(system, job, "running")
+
+
+def status(call: Call) -> dict[str, Any]:
+    with _lock(call.system, fcntl.LOCK_SH) as idle:
+        try:
+            found = dict(json.loads((call.system.state_dir / _RESULT).read_bytes()))
+        except FileNotFoundError:
+            return {"id": "", "state": "none", "at": "", "error": "", "actions": []}
+    if idle and found["state"] == "running":
+        found |= {"state": "failed", "error": "the restore was interrupted and may be incomplete: repeat it"}
+    return found
+
+
+def _settings(system: System) -> Settings:
+    try:
+        return load(Sources(system.config), {})
+    except SettingsError:  # a restore must be able to replace a broken settings file
+        return Settings(sources=Sources(system.config), data_dir=system.data_dir)
+
+
+def _run(system: System, job: str, descriptor: int, settings: Settings, data_only: bool, host: Host | None) -> None:
+    actions: list[str] = []
+    stamp = utc_now().replace(":", "").replace("-", "")
+    try:
+        # the socket too, or the next client would start the service again
+        systemd.run("systemctl", "stop", SOCKET, SERVICE)
+        with as_owner_of(system.data_dir):
+            actions += backups.restore_upload(descriptor, settings, data_only)
+        if host is not None:
+            before = read_host(system.own)
+            write_host(system.own, host, wired_ports)
+            network.activate(system, before)
+            actions.append("host name, network and Wi-Fi: restored")
+        if system.is_appliance and not data_only:
+            actions += ensure_access(system.places, partial(writable, system.places.fat), read_clocks().wall_ms, stamp)
+    except Exception as error:
+        print(f"restore failed: {error}", file=sys.stderr)
+        _record(system, job, "failed", str(error), actions)
+    else:
+        print("restore done", file=sys.stderr)
+        _record(system, job, "done", "", actions)
+    finally:
+        restart_gateway(system)
+
+
+def _record(system: System, job: str, state: str, error: str = "", actions: list[str] | None = None) -> dict[str, Any]:
+    result = {"id": job, "state": state, "at": utc_now(), "error": error, "actions": actions or []}
+    replace_durably(system.state_dir / _RESULT, json.dumps(result).encode(), 0o600)
+    return result
+
+
+@contextmanager
+def _lock(system: System, mode: int = fcntl.LOCK_EX) -> Iterator[bool]:
+    """Yield whether the lock was free."""
+    system.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with (system.state_dir / _LOCK).open("a") as file:
+        try:
+            fcntl.flock(file, mode | fcntl.LOCK_NB)
+        except BlockingIOError:
+            free = False
+        else:
+            free = True
+        yield free

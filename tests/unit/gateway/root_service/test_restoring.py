@@ -1,0 +1,148 @@
+"""A backup turns a fresh unit into the old one; a bad one changes nothing."""
+
+import contextlib
+import io
+import json
+import os
+import shutil
+import tarfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.appliance import backups, facts, privileged
+from gateway.appliance.privileged import PrivilegedError
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.provisioning.applying import apply
+from gateway.provisioning.effects import give, valid_setup_code
+from gateway.provisioning.host import read_host
+from gateway.root_service.call import System
+from gateway.settings.table import Sources, load
+from gateway.store.db.migrations import create
+from gateway.system.clock import read_clocks
+from tests.root_service import commands, system_in, wait_for
+
+OLD_CARD = """hostname = "old-unit"
+[network]
+address = "192.0.2.5/24"
+[wifi]
+ssid = "plant"
+password = "radio-secret"
+[[user]]
+name = "boss"
+role = "admin"
+password = "boss-secret"
+"""
+
+
+def boot(system: System, card: str) -> None:
+    (system.places.fat / "forebay.toml").write_text(card)
+    assert apply(system.places, contextlib.nullcontext, read_clocks().wall_ms, "boot").errors == []
+
+
+def files(system: System) -> dict[Path, bytes]:
+    folders = (system.data_dir, system.own, system.config.parent)
+    return {path: path.read_bytes() for folder in folders for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def backup(service: System, top: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Back up an old unit, then replace it with a fresh one that has a token."""
+    monkeypatch.setattr(facts, "PATH", service.root / "run/forebay-boot.env")
+    boot(service, OLD_CARD)
+    create(service.data_dir / "forebay.db")
+    (top / "old-ca.crt").write_bytes((service.places.fat / "ca.crt").read_bytes())
+    backups.create(load(Sources(service.config), {}), top / "backup", lambda done, total: None, pytest.fail)
+    for folder in (service.data_dir, service.own, service.config.parent, service.places.fat):
+        shutil.rmtree(folder)
+    boot(system_in(service.root), "")
+    (service.data_dir / "tokens").write_text("of the fresh unit")
+    return top / "backup"
+
+
+def restored(file: Path) -> dict[str, Any]:
+    with file.open("rb") as source:
+        job = privileged.restore(source.fileno())["id"]
+    wait_for(lambda: privileged.restore_status()["state"] != "running")
+    assert privileged.restore_status()["id"] == job
+    return privileged.restore_status()
+
+
+def rewritten(file: Path, change: Callable[[dict[str, Any]], object]) -> Path:
+    target = file.with_name("changed")
+    with tarfile.open(file) as old, tarfile.open(target, "w") as new:
+        for entry in old:
+            data = old.extractfile(entry).read()  # type: ignore[union-attr]
+            if entry.name == "manifest.json":
+                change(manifest := json.loads(data))
+                data = json.dumps(manifest).encode()
+            entry.size = len(data)
+            new.addfile(entry, io.BytesIO(data))
+    return target
+
+
+def test_a_fresh_unit_becomes_the_old_one(service: System, backup: Path, top: Path) -> None:
+    assert privileged.restore_status()["state"] == "none"
+    assert restored(backup)["state"] == "done"
+    wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
+    assert commands(service)[:2] == ["systemctl stop forebay.socket forebay.service", "networkctl reload"]
+    assert not (service.data_dir / "tokens").exists()
+    for _ in range(2):  # now, and after the next boot with the fresh unit's card
+        host = read_host(service.own)
+        assert host.network is not None and host.wifi is not None
+        assert (host.hostname, host.network.address, host.wifi.password) == ("old-unit", "192.0.2.5/24", "radio-secret")
+        assert Passwords(service.places.users).names() == ["boss"] and Access(service.places.access).admins == {"boss"}
+        assert (service.places.fat / "ca.crt").read_bytes() == (top / "old-ca.crt").read_bytes()
+        assert valid_setup_code(service.places) == ""
+        boot(service, "")
+
+
+def test_a_backup_without_host_settings_leaves_them(service: System, backup: Path) -> None:
+    before = read_host(service.own)
+    for _ in range(3):
+        assert restored(rewritten(backup, lambda manifest: manifest.pop("machine")))["state"] == "done"
+        wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
+    assert read_host(service.own) == before
+    assert len(list(service.data_dir.glob("forebay.db*"))) == 2, "only the last replaced database is kept"
+
+
+def test_bad_archives_are_refused_before_the_gateway_stops(service: System, backup: Path, top: Path) -> None:
+    (service.data_dir / "link").symlink_to(top)
+    before = files(service)
+
+    def refused(file: Path, error: str) -> None:
+        with file.open("rb") as source, pytest.raises(PrivilegedError, match=error):
+            privileged.restore(source.fileno())
+
+    def moved(name: str, path: Path) -> Path:
+        return rewritten(backup, lambda m: next(v for k, v in m["members"].items() if name in k).update(path=str(path)))
+
+    for path in (top / "planted", service.data_dir / "../planted", service.data_dir / "link/planted"):
+        refused(moved("passwd", path), "outside this gateway's folders")
+    refused(moved("forebay.db", top / "forebay.db"), "outside this gateway's data folder")
+    refused(rewritten(backup, lambda m: m["members"].update({"../x": m["members"]["forebay.db"]})), "outside the")
+    refused(rewritten(backup, lambda m: m["machine"].update(hostname="a b")), "host settings are invalid")
+    for size in (0, 700, backup.stat().st_size // 2):
+        (top / "short").write_bytes(backup.read_bytes()[:size])
+        refused(top / "short", "truncated|not a backup")
+    assert files(service) == before and commands(service) == [] and not list(top.rglob("planted"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as other users")
+def test_root_does_not_write_through_the_gateway_users_settings(service: System, backup: Path, top: Path) -> None:
+    protected = top / "roots-file"
+    protected.write_text("unchanged")
+    service.config.write_text(f'password_file = "{protected}"\n{service.config.read_text()}')
+    give(service.data_dir, 5883, 5883)
+    give(service.config.parent, 5883, 5883)
+    before = files(service)
+    archive = rewritten(
+        backup, lambda m: next(v for k, v in m["members"].items() if "passwd" in k).update(path=str(protected))
+    )
+    result = restored(archive)
+    assert result["state"] == "failed" and "Permission denied" in result["error"]
+    wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
+    assert protected.read_text() == "unchanged" and before.items() <= files(service).items()
