@@ -9,12 +9,14 @@ from rich.table import Table
 
 from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
+from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import stdout
 from gateway.cli.status import JsonOption, say, size
-from gateway.settings.board import defaults_of, found
-from gateway.settings.table import TABLE, Settings
+from gateway.manage.operations import machine
+from gateway.settings.board import defaults_of
+from gateway.settings.table import Settings
 from gateway.system.boards import CLASSES, NONE, Board, board, names
-from gateway.system.disk_info import disk_of, model
+from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import SMART_DISKS, ask_smart
 
 _RTC = {
@@ -46,13 +48,14 @@ def board_command(
         rows = [{"name": one, "title": board(one).title} for one in names()]
         typer.echo(json.dumps(rows, indent=2) if as_json else "\n".join(f"{r['name']:16} {r['title']}" for r in rows))
         return
-    settings = settings_from(config, data_dir, sets=sets)
     if name and name not in names():
         raise UsageError(f"board {name}: expected one of {', '.join(names())}")
     if smart:
-        _ask_smart(settings, as_json)
+        if is_remote():
+            raise UsageError("--smart only works locally; forebay status shows the wear that the gateway reads daily")
+        _ask_smart(settings_from(config, data_dir, sets=sets), as_json)
         return
-    told = _other(name) if name else _here(settings)
+    told = _other(name) if name else gateway_at(config, data_dir, sets).call(machine.board)
     if as_json:
         typer.echo(json.dumps(told, indent=2))
         return
@@ -75,27 +78,6 @@ def _ask_smart(settings: Settings, as_json: bool) -> None:
         raise RefusedError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
     told = "wear level not reported" if used < 0 else f"{used} % of rated endurance used"
     say(as_json, f"{disk.name}: {told}", disk=disk.name, used_percent=None if used < 0 else used)
-
-
-def _here(settings: Settings) -> dict[str, Any]:
-    """Describe the active and the detected board, and each default with its effective value."""
-    disk = disk_of(settings.data_dir)
-    seen = found(settings.data_dir)
-    profile = None if settings.on_board == NONE else board(settings.on_board)
-    defaults = {}
-    for _, key, value in defaults_of(settings.on_board):
-        entry = TABLE[key]
-        in_force = getattr(settings, entry.field)
-        counts = in_force == entry.kind.parse(value)
-        defaults[key] = {"default": value, "in_force": value if counts else json.loads(entry.kind.show(in_force))}
-    return {
-        "board": settings.on_board,
-        "found": seen,
-        "model": model(),
-        "disk": None if disk is None else {"name": disk.name, "storage": disk.storage() or None},
-        "settings": defaults,
-        "profile": None if profile is None else dataclasses.asdict(profile),
-    }
 
 
 def _other(name: str) -> dict[str, Any]:

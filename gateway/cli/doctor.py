@@ -6,10 +6,11 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.remote import broker_at
+from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.status import JsonOption, span
 from gateway.doctor.snapshot import Ask
+from gateway.manage.operations import broker
 from gateway.settings.kinds import Duration
 
 CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
@@ -52,7 +53,7 @@ def doctor(
         unacked_s=seconds_of("--unacked", unacked),
         keep_alive_s=seconds_of("--keep-alive", keep_alive),
     )
-    report = report_of(broker_at(config, data_dir).ask({"cmd": "doctor"}), wanted)
+    report = report_of(gateway_at(config, data_dir).call(broker.facts), wanted)
     if as_json:
         typer.echo(json_text(report, indent=2))
     else:

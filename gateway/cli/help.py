@@ -4,6 +4,7 @@ from typing import Final
 
 GROUPS: Final = {
     "Run and configure": ("run", "config", "service", "web"),
+    "Remote gateways": ("login", "logout", "gateways"),
     "Monitor and troubleshoot": ("status", "doctor", "sessions", "queue", "safe-mode"),
     "Publish and subscribe": ("pub", "sub", "collect", "consume"),
     "Connect other systems": ("collector", "uplink", "sparkplug", "profile"),
@@ -13,6 +14,7 @@ GROUPS: Final = {
 }
 EXAMPLES: Final = {
     "run": "-c forebay.toml --listen 0.0.0.0:1883",
+    "login": "line-4.local --setup-code ABCD-EFGH-JKMN",
     "config set": "store.max_bytes=4GiB -c forebay.toml",
     "status": "--watch 2",
     "doctor": "--outage 3d",
@@ -26,7 +28,7 @@ EXAMPLES: Final = {
     "uplink add": "cloud mqtts://broker.example --out 'line/#' -c forebay.toml",
     "sparkplug simulate": "--nodes 3 --duration 60",
     "sparkplug watch": "Simulation/node-1",
-    "user add": "admin --role operator -c forebay.toml",
+    "user add": "plc1 --role device -c forebay.toml",
     "acl allow": "write 'line/1/#' --user plc1 -c forebay.toml",
     "cert issue": "gateway --server --host gateway.example",
     "size": "--rate 200 --payload 120 --outage 3d",

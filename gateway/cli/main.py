@@ -1,6 +1,8 @@
 """The ``forebay`` command. Exit codes are listed in ``manual.py``."""
 
+import functools
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any, final
 
@@ -8,17 +10,12 @@ import typer
 from typer.core import TyperGroup
 
 from gateway import __version__
-from gateway.appliance.service_install import ServiceError
-from gateway.auth.ca import CertificateError, SubjectError
-from gateway.auth.passwords import AuthError, UserError
-from gateway.auth.policy import AccessError
-from gateway.auth.tokens import HolderError, TokenError
-from gateway.cli import appliance, backup, board, collector, queue, safe_mode, service, sessions, update
+from gateway.cli import appliance, backup, board, collector, fleet, login, queue, safe_mode, service, sessions, update
 from gateway.cli.clients import collect, pubsub
 from gateway.cli.clients.consume import consume
-from gateway.cli.common.control import NoBrokerError, RefusedError
-from gateway.cli.common.options import UsageError
-from gateway.cli.common.remote import Remote, check_command, choose
+from gateway.cli.common import logins
+from gateway.cli.common.remote import at_url
+from gateway.cli.common.target import choose
 from gateway.cli.common.terminal import print_error
 from gateway.cli.config import commands as config
 from gateway.cli.doctor import doctor
@@ -26,6 +23,7 @@ from gateway.cli.help import EXAMPLES, GROUPS
 from gateway.cli.image import commands as image
 from gateway.cli.image.bundle import bundle_command
 from gateway.cli.image.flash import flash_command
+from gateway.cli.reach import check_remote, mqtt_defaults
 from gateway.cli.run import run
 from gateway.cli.security import acl, cert, token, user
 from gateway.cli.size import size_command
@@ -34,15 +32,12 @@ from gateway.cli.sparkplug import ladder, probe, profile
 from gateway.cli.status import status
 from gateway.cli.uplink import commands as uplink
 from gateway.cli.web import web
-from gateway.settings.table import SettingsError
-from gateway.store.admin.backup import BackupError, VersionError
-from gateway.store.admin.queue_reader import QueueError
-from gateway.store.db.connection import StoreError
+from gateway.manage.errors import UsageError, failure_of
 
 
 @final
 class Commands(TyperGroup):
-    """The root group. Orders the help by task and rejects local-only commands with --url."""
+    """The root group. Orders the help by task and rejects local-only commands for a remote gateway."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -57,10 +52,10 @@ class Commands(TyperGroup):
             command.help += f"\n\nExample: forebay {path} {arguments}"
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if ctx.params.get("url") and args:
+        if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
             inner = isinstance(self.commands.get(args[0]), TyperGroup)
             if not inner or (len(args) > 1 and not args[1].startswith("-")):
-                check_command(args[: 2 if inner else 1])
+                check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))
         return super().resolve_command(ctx, args)
 
 
@@ -72,6 +67,9 @@ app = typer.Typer(
 )
 app.command()(run)
 app.command()(status)
+app.command()(login.login)
+app.command()(login.logout)
+app.command()(login.gateways)
 app.command()(web)
 app.command()(backup.backup)
 app.command("restore")(backup.restore_backup)
@@ -113,10 +111,20 @@ def _version(wanted: bool) -> None:
 
 @app.callback()
 def _options(
+    ctx: typer.Context,
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
     ] = False,
-    url: Annotated[str, typer.Option(metavar="https://HOST:PORT", help="Run the command on a remote gateway.")] = "",
+    gateway: Annotated[
+        str,
+        typer.Option(
+            metavar="NAME",
+            help="Run the command on a gateway from forebay login. Separate several names with commas; {gateway} in "
+            "an argument stands for each name.",
+            autocompletion=logins.names,
+        ),
+    ] = "",
+    url: Annotated[str, typer.Option(metavar="https://HOST:PORT", help="Run the command on this gateway.")] = "",
     token_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="With --url: file containing an API token.", show_default=False)
     ] = None,
@@ -129,39 +137,40 @@ def _options(
 ) -> None:
     if not url and (token_file is not None or ca is not None):
         raise UsageError("--token-file and --ca: expected --url https://HOST:PORT as well")
-    choose(Remote(url, token_file, ca) if url else None)
+    if url and gateway:
+        raise UsageError("expected either --gateway or --url")
+    remote = logins.load(gateway) if gateway else at_url(url, token_file, ca) if url else None
+    choose(remote)
+    if remote is not None:
+        ctx.default_map = mqtt_defaults(remote)
 
 
 def main() -> None:
     """Run the command and exit; an expected failure is one line on stderr."""
+    sys.exit(_exit_code(_run_on_each, sys.argv[1:]))
+
+
+def _run_on_each(words: list[str]) -> int:
+    names, rest = fleet.split(words)
+    return fleet.run_on(names, rest, functools.partial(_exit_code, _run)) if names else _run(words)
+
+
+def _run(words: list[str]) -> int:
+    return app(words, prog_name="forebay", standalone_mode=False) or 0
+
+
+def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
     try:
-        sys.exit(app(prog_name="forebay", standalone_mode=False) or 0)
+        return command(words)
     except typer.TyperException as error:
-        _fail(error.exit_code, error.format_message().replace("\n", " "))
-    except (SettingsError, UsageError, VersionError, UserError, HolderError, SubjectError) as error:
-        _fail(2, error)
-    except UnicodeEncodeError as error:  # an argument may be any bytes
-        _fail(2, f"{error.object[error.start : error.end]!r}: expected text in UTF-8")
+        code, message = error.exit_code, error.format_message().replace("\n", " ")
     except typer.Abort:
-        _fail(1, "stopped")
-    except NoBrokerError as error:
-        _fail(3, error)
-    except (
-        RefusedError,
-        AuthError,
-        AccessError,
-        CertificateError,
-        StoreError,
-        BackupError,
-        QueueError,
-        TokenError,
-        ServiceError,
-    ) as error:
-        _fail(1, error)
-    except OSError as error:
-        _fail(1, f"{error.filename}: {error.strerror}" if error.filename else error.strerror or error)
-
-
-def _fail(code: int, error: Exception | str) -> None:
-    print_error(str(error))
-    sys.exit(code)
+        print_error("stopped")
+        sys.exit(1)  # also for the rest of a fleet
+    except Exception as error:
+        failure = failure_of(error)
+        if failure is None:
+            raise
+        code, message = failure
+    print_error(message)
+    return code

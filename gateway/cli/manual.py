@@ -43,7 +43,7 @@ def lines() -> Iterator[str]:
     yield ".SH DESCRIPTION"
     yield from _paragraphs(
         "forebay run starts the broker. Other commands edit its files or use the control socket in its data folder, "
-        "which only the owner can open. Many also work remotely: forebay --url https://HOST:PORT --token-file FILE "
+        "which only the owner can open. After forebay login HOST, they also work remotely: forebay --gateway NAME "
         "COMMAND.\n\nMost commands support --json for machine-readable output. All support --help."
     )
     yield ".SH OPTIONS"

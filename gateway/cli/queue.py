@@ -2,14 +2,12 @@
 
 import asyncio
 import base64
-import contextlib
 import json
 import sys
 from collections import deque
-from collections.abc import Callable, Iterator
-from itertools import islice
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple, TextIO
+from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 from rich.console import Console
@@ -28,15 +26,16 @@ from gateway.cli.common.mqtt_options import (
     tls_with,
     while_open,
 )
-from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, settings_from
-from gateway.cli.common.remote import broker_at
-from gateway.cli.common.terminal import bar, confirm, json_text, shown, stdout
+from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import YesOption, confirm, json_text, shown, stdout
+from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.status import JsonOption, say, size
 from gateway.client import Client, RefusedError
 from gateway.core.base.ingest_properties import PREFIX
-from gateway.mqtt.packets import PUBLISH, Properties
-from gateway.mqtt.properties import decode_properties
-from gateway.store.admin.queue_reader import QueueError, Waiting, waiting
+from gateway.manage.operations import queues, sessions
+from gateway.mqtt.packets import Properties
+from gateway.store.admin.queue_reader import QueueError
 
 _OURS: Final = PREFIX.decode()
 
@@ -62,7 +61,6 @@ ClientArgument = Annotated[
         autocompletion=completion.sessions,
     ),
 ]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 @app.command()
@@ -74,7 +72,8 @@ def peek(
     as_json: JsonOption = False,
 ) -> None:
     """Show the oldest queued messages without removing them."""
-    rows = [_row(found) for found in islice(_found(config, data_dir, client_id), count)]
+    download = gateway_at(config, data_dir).call(queues.export, client_id, count)
+    rows = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
     if as_json:
         typer.echo(json_text(rows, indent=2))
         return
@@ -98,30 +97,26 @@ def export(
     as_json: JsonOption = False,
 ) -> None:
     """Export queued messages as JSON lines without removing them."""
-    try:
-        with (
-            bar("exported", file is not None or not sys.stdout.isatty()) as show,
-            contextlib.nullcontext(sys.stdout) if file is None else _new(file) as out,
-        ):
-            count = _write(_found(config, data_dir, client_id, lambda percent: show(percent, "")), out)
-    except FileExistsError:
-        raise QueueError(f"{file}: already exists") from None
-    except OSError as error:
-        raise QueueError(f"{file or 'the output'}: cannot be written: {error.strerror}") from None
     if file is not None:
+        require_new(file)
+    download = gateway_at(config, data_dir).call(queues.export, client_id)
+    count = 0
+
+    def counted() -> Iterator[bytes]:
+        nonlocal count
+        for chunk in with_progress(download, file is not None or not sys.stdout.isatty()):
+            count += chunk.count(b"\n")
+            yield chunk
+
+    if file is not None:
+        create(file, counted(), 0o666)
         say(as_json, f"{file}: {count} messages", file=file, messages=count)
-
-
-@contextlib.contextmanager
-def _new(file: Path) -> Iterator[TextIO]:
-    """Create a file, and delete it on failure so that a retry can create it again."""
-    out = file.open("x", encoding="utf-8")
+        return
     try:
-        with out:
-            yield out
-    except BaseException:
-        file.unlink(missing_ok=True)
-        raise
+        for chunk in counted():
+            typer.echo(chunk, nl=False)
+    except OSError as error:
+        raise QueueError(f"the output: cannot be written: {error.strerror}") from None
 
 
 @app.command()
@@ -133,11 +128,11 @@ def drop(
     as_json: JsonOption = False,
 ) -> None:
     """Delete an offline session's queued messages. Keeps the session and its subscriptions."""
-    broker = broker_at(config, data_dir)
-    row = broker.ask({"cmd": "session", "client_id": client_id})
+    gateway = gateway_at(config, data_dir)
+    row = gateway.call(sessions.show, client_id)
     if not yes:
         confirm(f"Permanently drop {row['queue_messages']} messages of {client_id}?")
-    dropped = broker.ask({"cmd": "discard", "client_id": client_id})
+    dropped = gateway.call(queues.drop, client_id)
     say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
 
 
@@ -216,49 +211,3 @@ def _read(row: dict[str, Any], prefix: str) -> Exported:
     if not topic or "+" in topic or "#" in topic or qos not in (0, 1, 2):
         raise ValueError
     return Exported(topic, payload, qos, bool(row["retain"]), properties)
-
-
-def _found(
-    config: Path | None, data_dir: str | None, client_id: str, show: Callable[[int], None] = lambda _: None
-) -> Iterator[Waiting]:
-    return waiting(settings_from(config, data_dir).data_dir / "forebay.db", client_id, show)
-
-
-def _write(found: Iterator[Waiting], out: Any) -> int:
-    count = 0
-    for one in found:
-        out.write(json.dumps(_row(one), ensure_ascii=False) + "\n")
-        count += 1
-    return count
-
-
-def _row(found: Waiting) -> dict[str, Any]:
-    message, props = found.message, found.message.forwarded()
-    properties = decode_properties(props, 0, len(props), PUBLISH)
-    topic = message.topic.decode("utf-8", "replace")
-    return {"position": message.seq, **row_of(topic, found.qos, message.retain, message.payload, properties)}
-
-
-def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Properties) -> dict[str, Any]:
-    """Convert a message to a JSON row. Binary payloads are base64-encoded."""
-    row: dict[str, Any] = {"topic": topic, "qos": qos, "retain": retain, "bytes": len(payload)}
-    try:
-        row["payload"] = payload.decode()
-    except UnicodeDecodeError:
-        row["payload_base64"] = base64.b64encode(payload).decode()
-    if fields := _property_row(properties):
-        row["properties"] = fields
-    return row
-
-
-def _property_row(found: Properties) -> dict[str, Any]:
-    row: dict[str, Any] = {}
-    if found.content_type is not None:
-        row["content_type"] = found.content_type
-    if found.response_topic is not None:
-        row["response_topic"] = found.response_topic
-    if found.correlation_data is not None:
-        row["correlation_data_base64"] = base64.b64encode(found.correlation_data).decode()
-    if found.user_properties:
-        row["user_properties"] = [list(pair) for pair in found.user_properties]
-    return row

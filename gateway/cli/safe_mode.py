@@ -5,9 +5,10 @@ from typing import Any
 
 import typer
 
-from gateway.cli.common.control import ask
-from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.target import gateway_at
 from gateway.cli.status import JsonOption, say, span
+from gateway.manage.operations import broker
 
 app = typer.Typer(
     help="Show or leave safe mode (last good settings, no uplinks), which follows repeated crashes.",
@@ -18,7 +19,7 @@ app = typer.Typer(
 @app.command()
 def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Show whether the gateway is in safe mode. Exit code 1 if it is."""
-    found: dict[str, Any] | None = ask(settings_from(config, data_dir).control_socket, {"cmd": "status"})["safe_mode"]
+    found: dict[str, Any] | None = gateway_at(config, data_dir).call(broker.status)["safe_mode"]
     if as_json:
         typer.echo(json.dumps(found))
     elif found is None:
@@ -34,5 +35,5 @@ def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
 @app.command()
 def leave(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Apply the current settings and reconnect the uplinks."""
-    ask(settings_from(config, data_dir).control_socket, {"cmd": "safe_mode_leave"})
+    gateway_at(config, data_dir).call(broker.leave_safe_mode)
     say(as_json, "left safe mode", left=True)

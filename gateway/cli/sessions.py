@@ -7,11 +7,12 @@ from rich.table import Table
 
 from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.remote import broker_at
+from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.common.watch import WatchOption
 from gateway.cli.common.watch import show as show_result
 from gateway.cli.status import JsonOption, say, size, span
+from gateway.manage.operations import sessions
 
 app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.", no_args_is_help=True)
 
@@ -25,8 +26,8 @@ def list_sessions(
     config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False, watch: WatchOption = 0
 ) -> None:
     """List the sessions, the longest queue first."""
-    broker = broker_at(config, data_dir)
-    show_result(lambda: broker.ask({"cmd": "sessions"}), _table, as_json, watch)
+    gateway = gateway_at(config, data_dir)
+    show_result(lambda: gateway.call(sessions.list_), _table, as_json, watch)
 
 
 @app.command("watch")
@@ -65,7 +66,7 @@ def show(
     client_id: SessionArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Show one session with its subscriptions."""
-    row = broker_at(config, data_dir).ask({"cmd": "session", "client_id": client_id})
+    row = gateway_at(config, data_dir).call(sessions.show, client_id)
     if as_json:
         typer.echo(json_text(row, indent=2))
         return
@@ -104,7 +105,7 @@ def remove(
     client_id: SessionArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Delete a session with its subscriptions and queue, and disconnect its client."""
-    broker_at(config, data_dir).ask({"cmd": "remove", "client_id": client_id})
+    gateway_at(config, data_dir).call(sessions.remove, client_id)
     say(as_json, f"{shown(client_id)}: removed", client_id=client_id, removed=True)
 
 
@@ -122,7 +123,7 @@ def reassign(
     """Give a session and its queue to another user. A connected client is disconnected."""
     if bool(user) == anonymous:
         raise UsageError("expected either a user or --anonymous")
-    broker_at(config, data_dir).ask({"cmd": "reassign", "client_id": client_id, "user": user})
+    gateway_at(config, data_dir).call(sessions.reassign, client_id, user)
     line = shown(f"{client_id}: reassigned to {user or 'no user'}")
     say(as_json, line, client_id=client_id, user=user or None, reassigned=True)
 

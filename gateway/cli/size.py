@@ -4,22 +4,22 @@ import dataclasses
 import json
 import time
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
 from rich.progress import Progress, TimeRemainingColumn
 from rich.table import Table
 
-from gateway.cli.common.control import ask
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import Target, gateway_at, is_remote
 from gateway.cli.common.terminal import stdout
-from gateway.cli.config.edit import stamp, tell
+from gateway.cli.config.edit import print_outcome
 from gateway.cli.doctor import OutageOption, seconds_of
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
 from gateway.doctor.size import Load, Sized, size
-from gateway.settings.file import planned, write
+from gateway.manage.operations import broker, machine
+from gateway.manage.operations import config as configuration
 from gateway.settings.kinds import Size
 from gateway.system.boards import CLASSES, NONE, Board
 from gateway.system.boards import board as board_of
@@ -69,14 +69,15 @@ def size_command(
 
     Exit code 1 if the load does not fit on the board.
     """
-    settings = settings_from(config, data_dir)
-    where = _board(board or (settings.on_board if settings.on_board != NONE else "x86"), endurance)
+    gateway = gateway_at(config, data_dir)
+    own = gateway.call(machine.board)["board"]
+    where = _board(board or (own if own != NONE else "x86"), endurance)
     load = Load(
         rate=rate, payload=payload, topic=topic, burst=burst, collectors=sessions, connections=connections,
         outage_s=seconds_of("--outage", outage), away_days=away, prompt=not batching, drain=drain,
     )  # fmt: skip
     if measure:
-        load = _measured(load, settings.control_socket, seconds_of("--measure", measure))
+        load = _measured(load, gateway, seconds_of("--measure", measure))
     if load.rate <= 0:
         raise UsageError("no rate: expected --rate MESSAGES or --measure TIME")
     sized = size(load, where)
@@ -86,9 +87,9 @@ def size_command(
     else:
         _print(load, where, sized)
     if do_write:
-        if config is None:
+        if config is None and not is_remote():
             raise UsageError("--write: expected --config FILE or FOREBAY_CONFIG")
-        tell(config, write(config, planned(config, sized.settings), stamp()), err=as_json)
+        print_outcome(gateway.call(configuration.change, dict(sized.settings)), err=as_json)
     if not sized.fits:
         raise typer.Exit(1)
 
@@ -104,13 +105,13 @@ def _board(name: str, endurance: str) -> Board:
         raise UsageError(f"--endurance {endurance}: expected {_SIZE.allowed}") from None
 
 
-def _measured(load: Load, path: Path, seconds: int) -> Load:
+def _measured(load: Load, gateway: Target, seconds: int) -> Load:
     """Measure the running broker's load."""
-    before, began = ask(path, {"cmd": "status"}), time.monotonic()
+    before, began = gateway.call(broker.status), time.monotonic()
     with Progress(*Progress.get_default_columns()[:-1], TimeRemainingColumn(), transient=True) as progress:
         for _ in progress.track(range(seconds * 10), description="measuring"):
             time.sleep(max(0.0, min(0.1, began + seconds - time.monotonic())))
-    after = ask(path, {"cmd": "status"})
+    after = gateway.call(broker.status)
     return measured(load, before, after, time.monotonic() - began)
 
 

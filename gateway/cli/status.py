@@ -1,32 +1,27 @@
 """``forebay status``."""
 
-from typing import Annotated, Any
+from typing import Any
 
-import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.remote import broker_at
-from gateway.cli.common.terminal import json_text, shown
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import JsonOption as JsonOption
+from gateway.cli.common.terminal import say as say
+from gateway.cli.common.terminal import shown
 from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.store import check as store_findings
+from gateway.manage.operations import broker
 from gateway.util.units import size as size
 from gateway.util.units import span as span
-
-JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
-
-
-def say(as_json: bool, line: str, /, **facts: object) -> None:
-    """Print a command's result as a line of text or a JSON object."""
-    typer.echo(json_text(facts) if as_json else line)
 
 
 def status(
     config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False, watch: WatchOption = 0
 ) -> None:
     """Show the running broker's sessions, queues, storage and dropped messages."""
-    broker = broker_at(config, data_dir)
-    show(lambda: broker.ask({"cmd": "status"}), _table, as_json, watch)
+    gateway = gateway_at(config, data_dir)
+    show(lambda: gateway.call(broker.status), _table, as_json, watch)
 
 
 def _table(answer: dict[str, Any]) -> Table:

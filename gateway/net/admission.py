@@ -18,6 +18,7 @@ from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import user_of
 
 THREADS: Final = max(1, min(2, len(os.sched_getaffinity(0)) - 1))  # leave one core to the event loop
+VOUCHED: Final = "management API"  # the peer of a connection whose user the web process has authenticated
 WAITING_MAX: Final = 4096
 KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
 
@@ -86,6 +87,9 @@ class Admission:
             self._refuse(client, BANNED, "it reconnects too often")
         elif certificate:
             client.proof = CERTIFICATE
+            self._answer(client, True)
+        elif client.peer == VOUCHED and connect.username is not None:
+            client.proof = PASSWORD
             self._answer(client, True)
         elif connect.username is None or self.verify is None:
             self._answer(client, link.anonymous)

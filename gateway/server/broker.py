@@ -134,7 +134,7 @@ class Broker:
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next wall clock reading
         self._chores_at = 0
-        self._page = StatusPage(log)
+        self._page = StatusPage(log, self._on_hangup)
 
     async def serve(self) -> int:
         """Start, serve until told to stop, shut down; returns the exit status."""

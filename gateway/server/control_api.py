@@ -6,6 +6,7 @@ from typing import Any, cast, final
 
 from gateway.bridge.bridge import Bridge, BridgeError
 from gateway.core.session.purge import NO_QUEUE, PRESENT
+from gateway.net.admission import VOUCHED
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes
@@ -51,7 +52,8 @@ class Commands:
         if name in ("probe", "probe_do", "probe_events"):
             return self._probes.command(command, peer)
         if name == "mqtt":
-            return peer.become(cast(asyncio.Protocol, Connection(self._turn, "control socket", True)))
+            name = VOUCHED if command.get("vouched") else "control socket"
+            return peer.become(cast(asyncio.Protocol, Connection(self._turn, name, True)))
         lists = {
             "status": self._reporter.status, "sessions": self._router.sessions, "uplinks": self._uplinks.rows,
             "bans": self._access.bans,

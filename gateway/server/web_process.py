@@ -5,9 +5,11 @@ import contextlib
 import json
 import sys
 from asyncio.subprocess import PIPE, Process
+from collections.abc import Callable
 from typing import Final, final
 
-from gateway.settings.table import Settings
+from gateway.server import listener_trial
+from gateway.settings.table import Settings, SettingsError
 from gateway.util.log import Log
 
 RESTART_S: Final = 1.0  # initial restart delay; doubles each time
@@ -83,10 +85,15 @@ class ChildProcess:
 
 @final
 class StatusPage:
-    """The process that serves metrics and the status page, where the settings have a listener for it."""
+    """The process that serves metrics and the status page, where the settings have a listener for it.
 
-    def __init__(self, log: Log) -> None:
+    ``reload`` applies the settings file, after an unconfirmed change to the listener was reverted in it.
+    """
+
+    def __init__(self, log: Log, reload: Callable[[], None]) -> None:
         self._log = log
+        self._reload = reload
+        self._trial = ""  # the ID of the change whose time is running
         self._settings: Settings | None = None
         self._companion: ChildProcess | None = None
         self._changing: asyncio.Task[None] | None = None
@@ -94,6 +101,10 @@ class StatusPage:
     def configure(self, settings: Settings) -> None:
         """Start, stop or restart the process to match the settings."""
         old, self._settings = self._settings, settings
+        trial = listener_trial.pending(settings.data_dir)
+        if trial and trial != self._trial:
+            asyncio.get_running_loop().call_later(settings.http_confirm_within, self._revert, settings, trial)
+        self._trial = trial
         if old is None:
             self._start(settings)
         elif any(getattr(settings, name) != getattr(old, name) for name in OF_THE_PAGE) and self._changing is None:
@@ -104,6 +115,18 @@ class StatusPage:
             self._changing.cancel()
         if self._companion is not None:
             await self._companion.stop()
+
+    def _revert(self, settings: Settings, trial: str) -> None:
+        path = settings.sources.config
+        if path is None or listener_trial.pending(settings.data_dir) != trial:
+            return
+        try:
+            listener_trial.revert(settings.data_dir, path)
+        except (SettingsError, OSError) as error:
+            self._log.error(f"the unconfirmed change to the management listener cannot be reverted: {error}")
+            return
+        self._log.warning("nobody reached the management listener after it was changed: the change is reverted")
+        self._reload()
 
     async def _renew(self) -> None:
         await asyncio.sleep(ANSWERS_S)

@@ -2,6 +2,7 @@
 
 import difflib
 import os
+import time
 import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -15,6 +16,7 @@ from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.system.clock import read_clocks
 from gateway.util.files import copy_owner, stage
 
 HISTORY_MAX: Final = 20
@@ -82,6 +84,12 @@ def write(path: Path, text: str, stamp: str) -> Settings:
         except OSError as error:
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
     return settings
+
+
+def stamp() -> str:
+    """Name a version in the settings history."""
+    seconds, milliseconds = divmod(read_clocks().wall_ms, 1000)
+    return f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime(seconds))}.{milliseconds:03}Z"
 
 
 @contextmanager

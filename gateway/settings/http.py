@@ -4,7 +4,7 @@ import dataclasses
 
 from gateway.settings.entry import setting
 from gateway.settings.kafka import KafkaSettings
-from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Integer
+from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, Integer
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)
@@ -27,6 +27,13 @@ class HttpSettings(KafkaSettings):
         Choice("auto", "always"),
         "auto",
         'When the status page requires a login: "auto" exempts local browsers on a loopback listener.',
+    )
+    http_confirm_within: int = setting(
+        "http.confirm_within",
+        Duration(2, 3600),
+        "2m",
+        "A remote change to the HTTP listeners, their certificate or password_file reverts unless someone logs in or "
+        "uses a token within this time.",
     )
     http_metrics_open: bool = setting(
         "http.metrics_open",

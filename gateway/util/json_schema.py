@@ -7,6 +7,7 @@ from typing import Any, Final
 
 _TYPE_NAMES: Final = {
     "object": "a table", "array": "a list", "string": "text", "integer": "a whole number", "boolean": "true or false",
+    "number": "a number", "null": "null",
 }  # fmt: skip
 
 
@@ -50,7 +51,8 @@ def _expected(schema: dict[str, Any]) -> str:
     if "pattern" in schema:
         return f"text like {schema['pattern']}"
     if "minimum" in schema and "maximum" in schema:
-        return f"a whole number from {schema['minimum']} to {schema['maximum']}"
+        kind = "a number" if schema.get("type") == "number" else "a whole number"
+        return f"{kind} from {schema['minimum']} to {schema['maximum']}"
     wanted = schema.get("type", [])
     text = " or ".join(_TYPE_NAMES[name] for name in ([wanted] if isinstance(wanted, str) else wanted)) or "a value"
     least = schema.get("minLength", 0)

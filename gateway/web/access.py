@@ -81,7 +81,7 @@ class Access:
             user, session, mark = self._cookies.loads(request.cookies.get(COOKIE, ""), max_age=LOGIN_S)
         except (BadData, ValueError, TypeError):
             return Visitor("", secrets.token_urlsafe(16), True)
-        if session in self._ended or (user and (not mark or mark != self._mark(user))):
+        if session in self._ended or (user and (not mark or mark != self.mark(user))):
             return Visitor("", secrets.token_urlsafe(16), True)
         return Visitor(user, session, False)
 
@@ -93,7 +93,7 @@ class Access:
 
     def remember(self, response: Response, visitor: Visitor, secure: bool) -> None:
         """Set the session cookie."""
-        value = self._cookies.dumps([visitor.user, visitor.session, self._mark(visitor.user)])
+        value = self._cookies.dumps([visitor.user, visitor.session, self.mark(visitor.user)])
         response.set_cookie(COOKIE, value, max_age=LOGIN_S, httponly=True, samesite="strict", secure=secure, path="/")
 
     def form_token(self, visitor: Visitor) -> str:
@@ -119,26 +119,24 @@ class Access:
         self._lockout.wrong(address, user)
         self._waiting += 1
         try:
-            mark = self._mark(user)
+            mark = self.mark(user)
             loop = asyncio.get_running_loop()
             right = await loop.run_in_executor(self._pool, self._passwords.verify, user, password.encode())
         finally:
             self._waiting -= 1
-        if not (right and mark == self._mark(user) and may(user)):  # the user may have changed during the hash
+        if not (right and mark == self.mark(user) and may(user)):  # the user may have changed during the hash
             return False
         self._lockout.undo(address, user)
         return True
 
     async def basic(self, request: Request) -> bool:
         """Check HTTP Basic credentials for access to the metrics. Raises BusyError."""
-        kind, _, encoded = request.headers.get("authorization", "").partition(" ")
-        if kind.lower() != "basic":
-            return False
-        try:
-            user, _, password = base64.b64decode(encoded, validate=True).decode().partition(":")
-        except ValueError:
-            return False
-        return await self.knows(address_of(request), user, password, self._roles.reads)
+        credentials = basic_credentials(request)
+        return credentials is not None and await self.knows(address_of(request), *credentials, self._roles.reads)
+
+    def role_of(self, user: str) -> str:
+        """Return a user's management role: admin, operator or ""."""
+        return self._roles.management_role(user)
 
     def logout(self, visitor: Visitor) -> None:
         """Invalidate the session, including copies of its cookie."""
@@ -154,7 +152,7 @@ class Access:
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    def _mark(self, user: str) -> str:
+    def mark(self, user: str) -> str:
         """Return the password's fingerprint, so that a password change ends existing logins."""
         self._refresh()
         return self._passwords.mark(user) if user else ""
@@ -170,6 +168,18 @@ class Access:
             self._read_at = at
             with contextlib.suppress(AuthError):
                 self._passwords.reload()
+
+
+def basic_credentials(request: Request) -> tuple[str, str] | None:
+    """Return the user and password of HTTP Basic authentication, if any."""
+    kind, _, encoded = request.headers.get("authorization", "").partition(" ")
+    if kind.lower() != "basic":
+        return None
+    try:
+        user, _, password = base64.b64decode(encoded, validate=True).decode().partition(":")
+    except ValueError:
+        return None
+    return user, password
 
 
 def is_local(request: Request) -> bool:

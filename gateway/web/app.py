@@ -7,27 +7,25 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from gateway.auth.tokens import FILE, Tokens
+from gateway.web.api import Api
 from gateway.web.edit import Editing
 from gateway.web.headers import Headers
 from gateway.web.health import Health
 from gateway.web.pages import Guard, PageHandlers
-from gateway.web.remote import Remote
 from gateway.web.site import Site
 
 
 def application(site: Site) -> ASGIApp:
-    """The ASGI application. Raises TokenError."""
+    """The ASGI application."""
     settings = site.settings
     health = Health(site.access, site.poll, settings.http_metrics_open, settings.http_session_metrics)
     pages, guard = PageHandlers(site), Guard(site)
     editing = Editing(site, pages)
-    remote = Remote(site, Tokens(settings.data_dir / FILE))
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
-        Route("/api/control", remote.control, methods=["POST"]),
+        *Api(site).routes(),
         Route("/", guard.wrap(pages.overview)),
         Route("/sessions", guard.wrap(pages.sessions)),
         Route("/session", guard.wrap(pages.session)),

@@ -83,6 +83,7 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     finally:
         polling.cancel()
         access.close()
+        site.runner.close()
 
 
 def _on_input(stopping: asyncio.Event) -> None:

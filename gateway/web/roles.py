@@ -21,6 +21,10 @@ class Roles:
         """May see the pages and use their forms."""
         return self._role(user) == OPERATOR
 
+    def management_role(self, user: str) -> str:
+        """Return admin, operator or ""."""
+        return self._access.role_of(user) if self.operates(user) else ""
+
     def reads(self, user: str) -> bool:
         """May see the metrics."""
         return self._role(user) in READERS

@@ -7,6 +7,8 @@ from typing import Any, Final, final
 
 from markupsafe import Markup
 
+from gateway.auth.tokens import FILE as TOKENS
+from gateway.auth.tokens import Tokens
 from gateway.bridge import profiles
 from gateway.bridge.profiles import Profile
 from gateway.doctor.answer import report
@@ -14,9 +16,11 @@ from gateway.doctor.snapshot import Ask
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 from gateway.web.access import Access
+from gateway.web.callers import Callers
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.poll import Poll
 from gateway.web.render import Pages
+from gateway.web.runner import Runner
 from gateway.web.views import flows, nodes, status
 from gateway.web.views.values import NodeValues
 
@@ -29,7 +33,7 @@ Values = dict[str, Any]
 
 @final
 class Site:
-    """``control`` serves requests outside the regular poll."""
+    """``control`` serves requests outside the regular poll. Raises TokenError."""
 
     def __init__(self, settings: Settings, access: Access, poll: Poll, control: Control, log: Log) -> None:
         self.settings = settings
@@ -38,6 +42,8 @@ class Site:
         self.control = control
         self.log = log
         self.pages = Pages()
+        self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
+        self.runner = Runner(settings, log)
         self._made: dict[tuple[str, str], tuple[int, Markup]] = {}
         self._answers: dict[str, tuple[float, Any]] = {}  # question -> until when it holds, answer
         self._values: dict[str, NodeValues] = {}

@@ -20,9 +20,9 @@ from gateway.cli.common.mqtt_options import (
 )
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, shown
-from gateway.cli.queue import row_of
 from gateway.client import Client, Delivery, RefusedError, Subscription
 from gateway.core.base.limits import NEVER
+from gateway.manage.message_rows import row_of
 from gateway.settings.kinds import Duration
 
 _RESUME_S = 300  # how long the broker keeps a QoS 2 publisher that went away

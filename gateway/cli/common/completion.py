@@ -8,7 +8,7 @@ import typer
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from gateway.settings.table import TABLE, Settings, Sources, load
 
 _TIMEOUT_S: Final = 1.0
@@ -18,7 +18,7 @@ def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context
     """Build a completer that calls ``find`` with the settings selected on the command line."""
 
     def complete(ctx: typer.Context) -> list[str]:
-        if ctx.find_root().params.get("url"):
+        if ctx.find_root().params.get("url") or ctx.find_root().params.get("gateway"):
             return []
         data_dir = ctx.params.get("data_dir")
         options = () if data_dir is None else (("data_dir", data_dir),)

@@ -1,13 +1,16 @@
 """Options shared by several commands."""
 
+import functools
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, TextIO
 
 import typer
 
 from gateway.cli.common import completion
+from gateway.manage.errors import UsageError as UsageError
 from gateway.settings.table import Settings, Sources, load
 
 ConfigOption = Annotated[
@@ -35,23 +38,36 @@ SetOption = Annotated[
 ]
 
 
-class UsageError(Exception):
-    """An invalid argument. The message names it, its value and the allowed values."""
-
-
-def read_password(file: Path | None, prompt: str) -> bytes | None:
+def read_password(file: Path | None, prompt: str, twice: bool = False) -> bytes | None:
     """Read a password from the file, FOREBAY_PASSWORD or the terminal, in that order; None if unavailable."""
     if file is not None:
         try:
-            data = sys.stdin.buffer.readline() if str(file) == "-" else file.read_bytes()
+            data = _first_line(sys.stdin) if str(file) == "-" else file.read_bytes()
         except OSError as error:
             raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
         return data.split(b"\n", 1)[0].rstrip(b"\r")
     if "FOREBAY_PASSWORD" in os.environ:
-        return os.environb[b"FOREBAY_PASSWORD"]
+        return os.fsencode(os.environ["FOREBAY_PASSWORD"])
     if prompt and sys.stdin.isatty():
-        return str(typer.prompt(prompt, hide_input=True, err=True)).encode()
+        return str(typer.prompt(prompt, hide_input=True, confirmation_prompt=twice, err=True)).encode()
     return None
+
+
+@functools.lru_cache(1)
+def _first_line(stdin: TextIO) -> bytes:
+    """Read it once, so that each gateway of a fleet gets the same password."""
+    return stdin.buffer.readline()
+
+
+def sources_from(
+    config: Path | None, data_dir: str | None, listen: list[str] | None = None, sets: Sequence[str] | None = None
+) -> Sources:
+    options: list[tuple[str, object]] = []
+    if listen:
+        options.append(("listen", listen))
+    if data_dir is not None:
+        options.append(("data_dir", data_dir))
+    return Sources(config, tuple(sets or ()), tuple(options))
 
 
 def settings_from(
@@ -62,12 +78,7 @@ def settings_from(
     tell: bool = True,
 ) -> Settings:
     """Load the settings selected by the options. Raises SettingsError."""
-    options: list[tuple[str, object]] = []
-    if listen:
-        options.append(("listen", listen))
-    if data_dir is not None:
-        options.append(("data_dir", data_dir))
-    settings = load(Sources(config, tuple(sets or ()), tuple(options)))
+    settings = load(sources_from(config, data_dir, listen, sets))
     for note in settings.notes if tell else ():
         typer.echo(f"forebay: {note}", err=True)
     return settings

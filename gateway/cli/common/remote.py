@@ -1,127 +1,219 @@
-"""HTTPS client of the control API: ``forebay --url https://HOST:PORT --token-file FILE ...``."""
+"""HTTPS client of the management API."""
 
+import base64
+import contextlib
+import dataclasses
 import json
+import os
+import socket
+import ssl
+import time
 import urllib.parse
-from collections.abc import Sequence
-from contextvars import ContextVar
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, Protocol, final
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypeVar, cast, final
 
-from gateway.cli.common import control
-from gateway.cli.common.control import NoBrokerError, RefusedError
-from gateway.cli.common.options import UsageError, settings_from
+from gateway.cli.common.terminal import bar, print_error, shown
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operation import CHUNK_BYTES, PREFIX, UPLOAD, Download, Operation
 from gateway.net.tls import TlsError, client_context
 from gateway.util.hostname import is_host
 
-COMMANDS: Final = (
-    *("status", "doctor", "sessions list", "sessions show", "sessions remove", "sessions reassign", "queue drop"),
-    *("uplink list", "uplink pause", "uplink resume", "uplink drain", "sparkplug nodes", "sparkplug rebirth"),
-    *("config show", "config get", "config set", "config unset", "user bans"),
-)
-PATH: Final = "/api/control"
+if TYPE_CHECKING:
+    from http.client import HTTPConnection, HTTPResponse
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
 TOKEN_BYTES_MAX: Final = 4096
 ANSWER_BYTES_MAX: Final = 67_108_864
-_TIMEOUT_S: Final = 10.0
-
-
-class Broker(Protocol):
-    """The target of control requests."""
-
-    def ask(self, request: dict[str, Any]) -> Any:
-        """Send one request and return its result. Raises NoBrokerError or RefusedError."""
+CONNECT_S: Final = 10.0
+_ANSWER_S: Final = 60.0
+_SLOW_ANSWER_S: Final = 3600.0
+_ERRORS: Final[dict[int, type[Exception]]] = {422: UsageError, 503: NoBrokerError}
 
 
 @final
-class Local:
-    """The broker behind a control socket."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def ask(self, request: dict[str, Any]) -> Any:
-        return control.ask(self._path, request)
-
-
-@final
+@dataclasses.dataclass(frozen=True)
 class Remote:
-    """A remote gateway. Each request opens a new connection."""
+    """A remote gateway. Each request opens a new connection.
 
-    def __init__(self, url: str, token_file: Path | None, ca: Path | None) -> None:
-        """Verify the gateway against ``ca``, or the system CAs if it is None. Raises UsageError."""
-        self._host, self._port = _address(url)
-        if token_file is None:
-            raise UsageError(
-                "--url: expected --token-file FILE as well; run forebay token add on the gateway to create a token"
-            )
-        self._token = _token(token_file)
-        try:
-            self._tls = client_context(ca, None, None)
-        except TlsError as error:
-            raise UsageError(f"--ca: {error}") from None
+    Its certificate must be for ``server_name`` (default: ``host``), and come from ``ca`` or else a system CA.
+    """
 
-    def ask(self, request: dict[str, Any]) -> Any:
+    host: str
+    port: int
+    authorization: str = dataclasses.field(repr=False)
+    ca: Path | None = None
+    server_name: str = ""
+    name: str = ""  # of its saved login
+    mqtt_port: int = 8883
+
+    @property
+    def url(self) -> str:
+        return f"https://[{self.host}]:{self.port}" if ":" in self.host else f"https://{self.host}:{self.port}"
+
+    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Raises UsageError, RefusedError and NoBrokerError."""
+        arguments = operation.arguments(*args, **kwargs)
+        json.dumps(arguments, ensure_ascii=False, default=str).encode()  # raises UnicodeEncodeError
+        link = self._connect(_SLOW_ANSWER_S if operation.slow else _ANSWER_S)
+        with contextlib.ExitStack() as closing, self._network_errors():
+            closing.callback(link.close)
+            response = self._request(link, operation, arguments)
+            if response.status == 200 and operation.downloads:
+                for line in json.loads(response.getheader("forebay-warnings") or "[]"):
+                    print_error(line)
+                chunks = self._chunks(response, closing.pop_all())
+                return cast(R, Download("", chunks, response.length))
+            body = _parse(response.read(ANSWER_BYTES_MAX))
+            if response.status == 404 and "error" not in body and operation.control:  # version 0.1 has only this route
+                link.close()
+                link = self._connect(_ANSWER_S)
+                closing.callback(link.close)
+                link.request(
+                    "POST", "/api/control", json.dumps({"cmd": operation.control, **arguments}), self._headers()
+                )
+                response = link.getresponse()
+                body = _parse(response.read(ANSWER_BYTES_MAX))
+        return cast(R, self._result(response.status, body))
+
+    def _connect(self, timeout_s: float) -> "HTTPConnection":
         import http.client
 
-        link = http.client.HTTPSConnection(self._host, self._port, timeout=_TIMEOUT_S, context=self._tls)
-        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
-        where = f"https://{self._host}:{self._port}"
         try:
-            link.request("POST", PATH, json.dumps(request).encode(), headers)
-            answer = link.getresponse()
-            body = answer.read(ANSWER_BYTES_MAX)
+            context = client_context(self.ca, None, None)
+        except TlsError as error:
+            raise UsageError(f"--ca: {error}") from None
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the pinned certificate need not be a root
+        link = http.client.HTTPConnection(self.host, self.port)
+        with self._network_errors(), socket.create_connection((self.host, self.port), CONNECT_S) as plain:
+            link.sock = context.wrap_socket(plain, server_hostname=self.server_name or self.host)
+        link.sock.settimeout(timeout_s)
+        link.auto_open = 0  # never reconnect without TLS
+        return link
+
+    def _headers(self) -> dict[str, str]:
+        return {"Authorization": self.authorization, "Content-Type": "application/json"}
+
+    def _request(self, link: "HTTPConnection", operation: Operation[Any, Any], given: dict[str, Any]) -> "HTTPResponse":
+        path, headers = PREFIX + operation.path, self._headers()
+        if operation.has_json_body:
+            link.request(operation.method, path, json.dumps(given).encode(), headers)
+            return link.getresponse()
+        query = {name: _text(value) for name, value in given.items() if name != UPLOAD and value is not None}
+        path += f"?{urllib.parse.urlencode(query)}" if query else ""
+        if UPLOAD not in given:
+            link.request(operation.method, path, None, headers)
+            return link.getresponse()
+        file = given[UPLOAD]
+        size = file.seek(0, os.SEEK_END)
+        file.seek(0)
+        headers |= {"Content-Type": "application/octet-stream", "Content-Length": str(size), "Expect": "100-continue"}
+        link.request(operation.method, path, None, headers)
+        if _may_continue(link):
+            _send(link, file, size)
+        return link.getresponse()
+
+    def _chunks(self, response: "HTTPResponse", closing: contextlib.ExitStack) -> Iterator[bytes]:
+        with closing, self._network_errors("the download is incomplete: "):
+            while chunk := response.read(CHUNK_BYTES):
+                yield chunk
+            if response.length:
+                raise ConnectionError("the connection was closed")
+
+    def _result(self, status: int, body: dict[str, Any]) -> Any:
+        for line in body.get("warnings", ()):
+            print_error(line)
+        if status == 200 and "result" in body:
+            return body["result"]
+        why = body.get("error") or f"not a Forebay gateway, or too old for this command: HTTP status {status}"
+        if status == 401 and self.name:
+            why += "; run forebay login again"
+        raise _ERRORS.get(status, RefusedError)(f"{self.name or self.url}: {why}")
+
+    @contextlib.contextmanager
+    def _network_errors(self, prefix: str = "") -> Iterator[None]:
+        import http.client
+
+        try:
+            yield
         except (OSError, http.client.HTTPException) as error:  # ssl.SSLError is an OSError
-            raise NoBrokerError(f"{where}: {_why(error)}") from None
-        finally:
-            link.close()
-        parsed = _parse_body(body)
-        if answer.status == 200 and "result" in parsed:
-            return parsed["result"]
-        why = f"{where}: {parsed.get('error') or f'not a Forebay gateway: HTTP status {answer.status}'}"
-        raise NoBrokerError(why) if answer.status == 503 else RefusedError(why)
+            raise NoBrokerError(f"{self.url}: {prefix}{reason(error)}") from None
 
 
-_chosen: ContextVar[Remote | None] = ContextVar("remote", default=None)
+def at_url(url: str, token_file: Path | None, ca: Path | None) -> Remote:
+    """Return the gateway that ``--url`` names. Raises UsageError."""
+    host, port = address_of(url, 443, f"--url {url}: expected https://HOST:PORT")
+    if token_file is None:
+        raise UsageError("--url: expected --token-file FILE as well; or use forebay login and --gateway")
+    return Remote(host, port, bearer(_token(token_file)), ca)
 
 
-def choose(remote: Remote | None) -> None:
-    """Set the target of the current command."""
-    _chosen.set(remote)
+def bearer(token: str) -> str:
+    return f"Bearer {token}"
 
 
-def broker_at(config: Path | None, data_dir: str | None) -> Broker:
-    """Return the broker named by ``--url``, or the local one. Raises SettingsError."""
-    remote = _chosen.get()
-    return remote if remote is not None else Local(settings_from(config, data_dir).control_socket)
+def basic(user: str, password: bytes) -> str:
+    return f"Basic {base64.b64encode(user.encode() + b':' + password).decode()}"
 
 
-def is_remote() -> bool:
-    return _chosen.get() is not None
-
-
-def check_command(words: Sequence[str]) -> None:
-    """Raises UsageError for a command that works on this machine only."""
-    shown = " ".join(words)
-    if shown not in COMMANDS:
-        raise UsageError(f"--url: forebay {shown} only works locally; remote commands: {', '.join(COMMANDS)}")
-
-
-def _address(url: str) -> tuple[str, int]:
-    expected = UsageError(f"--url {url}: expected https://HOST:PORT")
+def address_of(url: str, default_port: int, expected: str) -> tuple[str, int]:
+    """Split https://HOST[:PORT]. Raises UsageError with the message ``expected``."""
     try:
         parts = urllib.parse.urlsplit(url)
         host, port = parts.hostname, parts.port
     except ValueError:
-        raise expected from None
-    if (
-        parts.scheme != "https"
-        or not host
-        or not is_host(host)
-        or parts.path.strip("/")
-        or parts.query
-        or parts.username is not None
-    ):
-        raise expected
-    return host, port or 443
+        raise UsageError(expected) from None
+    has_more = parts.path.strip("/") or parts.query or parts.username is not None
+    if parts.scheme != "https" or not host or not is_host(host) or has_more:
+        raise UsageError(expected)
+    return host, port or default_port
+
+
+def first_reachable(candidates: list[Remote], within_s: float, attempt: Any) -> Remote | None:
+    """Try each candidate in turn until ``attempt(remote)`` is true; None if the time is up."""
+    end = time.monotonic() + within_s
+    while time.monotonic() < end:
+        time.sleep(1)
+        for remote in candidates:
+            with contextlib.suppress(NoBrokerError, RefusedError):
+                if attempt(remote):
+                    return remote
+    return None
+
+
+def reason(error: Exception) -> str:
+    """Describe a certificate or system error."""
+    return shown(str(getattr(error, "verify_message", "") or getattr(error, "strerror", "") or error or "no response"))
+
+
+def _may_continue(link: "HTTPConnection") -> bool:
+    """Wait for the gateway to accept an upload. A refusal is left unread, for ``getresponse``."""
+    stream = link.sock.makefile("rb")
+    accepted: bool = stream.peek(12).startswith(b"HTTP/1.1 100")
+
+    def response(*args: Any, **kwargs: Any) -> "HTTPResponse":
+        import http.client
+
+        made = http.client.HTTPResponse(*args, **kwargs)
+        made.fp.close()
+        made.fp = stream  # it holds the bytes that were peeked at
+        return made
+
+    link.response_class = cast(Any, response)
+    return accepted
+
+
+def _send(link: "HTTPConnection", file: BinaryIO, size: int) -> None:
+    with bar("uploading", size > CHUNK_BYTES) as show:
+        while chunk := file.read(min(CHUNK_BYTES, size - file.tell())):
+            link.send(chunk)
+            show(100 * file.tell() / size, "")
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else json.dumps(value)
 
 
 def _token(file: Path) -> str:
@@ -131,21 +223,16 @@ def _token(file: Path) -> str:
             text = source.read(TOKEN_BYTES_MAX).partition(b"\n")[0].strip()
     except OSError as error:
         raise UsageError(f"--token-file {file}: cannot be read: {error.strerror}") from None
-    if mode & 0o077:
+    if mode & 0o077 and os.name == "posix":
         raise UsageError(f"--token-file {file}: readable by other users: expected mode 600 (chmod 600 {file})")
     if not text or not text.isascii() or not text.decode().isprintable():
         raise UsageError(f"--token-file {file}: expected a token on its first line, as forebay token add prints it")
     return text.decode()
 
 
-def _parse_body(body: bytes) -> dict[str, Any]:
+def _parse(body: bytes) -> dict[str, Any]:
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):
         return {}
     return found if isinstance(found, dict) else {}
-
-
-def _why(error: Exception) -> str:
-    """Describe a certificate or system error."""
-    return str(getattr(error, "verify_message", "") or getattr(error, "strerror", "") or error or "no response")

@@ -6,17 +6,20 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
-from gateway.cli.common.options import UsageError
+from gateway.manage.errors import UsageError
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NOT_ASCII = re.compile(r"[^\x00-\x7e]")
 _PIPE_COLUMNS = 1000
+
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 def stdout() -> Console:
@@ -51,6 +54,11 @@ def json_text(value: object, indent: int | None = None) -> str:
     """Return readable JSON in which every character that a terminal would act on is escaped."""
     text = json.dumps(value, indent=indent, ensure_ascii=False, default=str)
     return _NOT_ASCII.sub(lambda found: found[0] if found[0].isprintable() else json.dumps(found[0])[1:-1], text)
+
+
+def say(as_json: bool, line: str, /, **facts: object) -> None:
+    """Print a command's result as a line of text or a JSON object."""
+    typer.echo(json_text(facts) if as_json else line)
 
 
 def print_error(line: str) -> None:

@@ -8,10 +8,11 @@ import typer
 
 from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
-from gateway.cli.common.remote import broker_at, is_remote
+from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.config import edit
 from gateway.cli.config.import_broker import import_settings
 from gateway.cli.status import JsonOption, say
+from gateway.manage.operations import config as operations
 from gateway.settings.table import TABLE, as_toml
 
 app = typer.Typer(help="Validate, show, edit and import settings.", no_args_is_help=True)
@@ -33,13 +34,9 @@ def check(
     as_json: JsonOption = False,
 ) -> None:
     """Validate the settings. Exit code 2 if they are invalid."""
-    settings_from(config, data_dir, listen, sets)
-    say(
-        as_json,
-        f"Configuration is valid: {config or 'no settings file, using defaults and overrides'}",
-        file=config,
-        sound=True,
-    )
+    checked = gateway_at(config, data_dir, sets, listen).call(operations.check)
+    source = checked["file"] or "no settings file, using defaults and overrides"
+    say(as_json, f"Configuration is valid: {source}", **checked)
 
 
 @app.command()
@@ -59,9 +56,7 @@ def show(
         if name not in TABLE:
             raise UsageError(f"{name} is not a setting; forebay config show lists them")
     if is_remote():
-        if listen or sets:
-            raise UsageError("--url: expected no --listen and no --set, which change the settings of this machine")
-        running = broker_at(config, data_dir).ask({"cmd": "settings"})
+        running = gateway_at(config, data_dir, sets, listen).call(operations.running)
         lines = iter([f"{name} = {value}" for name, value in running.items() if not names or name in names])
     else:
         lines = as_toml(settings_from(config, data_dir, listen, sets), names or ())

@@ -1,6 +1,6 @@
 """``forebay config set``, ``unset``, ``get``, ``diff``, ``history`` and ``rollback``."""
 
-import difflib
+import dataclasses
 import json
 import tomllib
 from pathlib import Path
@@ -8,15 +8,17 @@ from typing import Annotated, Any
 
 import typer
 
-from gateway.cli.common import completion
-from gateway.cli.common.control import NoBrokerError, RefusedError, ask
+from gateway.cli.common import completion, logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
-from gateway.cli.common.remote import broker_at, is_remote
-from gateway.cli.common.terminal import time_of
+from gateway.cli.common.remote import Remote, first_reachable
+from gateway.cli.common.target import chosen_remote, gateway_at, is_remote
 from gateway.cli.status import JsonOption
-from gateway.settings.file import changed_lines, check, history, planned, read, write
-from gateway.settings.table import TABLE, Settings, as_toml
-from gateway.system.clock import read_clocks
+from gateway.manage.errors import RefusedError
+from gateway.manage.operations import config as operations
+from gateway.manage.operations import login
+from gateway.manage.operations.config import entry_of
+from gateway.settings.file import stamp as stamp
+from gateway.settings.table import as_toml
 
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
 
@@ -29,11 +31,9 @@ def get(
     as_json: JsonOption = False,
 ) -> None:
     """Print the value of one setting as TOML."""
-    _known(name)
+    entry_of(name)
     if is_remote():
-        if sets:
-            raise UsageError("--url: expected no --set, which changes the settings of this machine")
-        value = broker_at(config, data_dir).ask({"cmd": "settings"}).get(name, '""')
+        value = gateway_at(config, data_dir, sets).call(operations.running).get(name, '""')
     else:
         (line,) = as_toml(settings_from(config, data_dir, None, sets), [name])
         value = line.partition(" = ")[2]
@@ -63,7 +63,7 @@ def set_(
         name = name.strip()
         if not equals:
             raise UsageError(f'"{text}": expected KEY=VALUE')
-        changes[name] = _known(name).kind.from_text(value.strip())
+        changes[name] = entry_of(name).kind.from_text(value.strip())
     _change(config, changes, dry_run, as_json)
 
 
@@ -75,27 +75,23 @@ def unset(
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
     for name in names:
-        _known(name)
+        entry_of(name)
     _change(config, dict.fromkeys(names), dry_run, as_json)
 
 
 def diff(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Show where the running gateway differs from its settings file; exit code 1 when it does."""
-    settings = settings_from(config, data_dir)
-    running = ask(settings.control_socket, {"cmd": "settings"})
-    file = dict(line.split(" = ", 1) for line in as_toml(settings))
-    found = {name: (running.get(name), value) for name, value in file.items() if running.get(name) != value}
+    found = gateway_at(config, data_dir).call(operations.diff)
     if as_json:
-        typer.echo(json.dumps({name: {"running": old, "file": new} for name, (old, new) in found.items()}, indent=2))
-    else:
-        for name, (old, new) in found.items():
-            typer.echo(f"- {name} = {old}\n+ {name} = {new}")
+        typer.echo(json.dumps(found, indent=2))
+    for name, values in () if as_json else found.items():
+        typer.echo(f"- {name} = {values['running']}\n+ {name} = {values['file']}")
     raise typer.Exit(1 if found else 0)
 
 
 def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> None:
     """List earlier versions of the settings file, newest last."""
-    names = [path.stem for path in history(_file(config))]
+    names = gateway_at(config, None).call(operations.history)
     typer.echo(json.dumps(names) if as_json else "\n".join(names) or "no earlier versions")
 
 
@@ -106,59 +102,43 @@ def rollback(
     as_json: JsonOption = False,
 ) -> None:
     """Restore an earlier version of the settings file. The current version is added to the history."""
-    path = _file(config)
-    kept = {found.stem: found for found in history(path)}
-    if not kept:
-        raise UsageError(f"{path}: no earlier version to roll back to")
-    name = to or list(kept)[-1]
-    if name not in kept:
-        raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
-    _write(path, read(kept[name]), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.rollback, to, dry_run), dry_run, as_json)
 
 
 def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_json: bool) -> None:
-    """Edit the local settings file, or the remote one with --url."""
-    if is_remote():
-        result = broker_at(config, None).ask({"cmd": "config", "set": changes, "dry_run": dry_run})
-        _report(result, dry_run, as_json)
-    else:
-        path = _file(config)
-        _write(path, planned(path, changes), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
 
 
-def _write(path: Path, text: str, dry_run: bool, as_json: bool) -> None:
-    before = read(path)
-    settings = check(path, text) if dry_run else write(path, text, stamp())
-    result: dict[str, Any] = {"file": str(path), "diff": changed_lines(before, text, path), "later": [], "fault": ""}
-    _report(result if dry_run else result | _apply(settings), dry_run, as_json)
-
-
-def tell(path: Path, settings: Settings, err: bool = False) -> None:
-    """Apply saved settings and report when they take effect."""
-    _print_outcome({"file": str(path), **_apply(settings)}, err)
-
-
-def _apply(settings: Settings) -> dict[str, Any]:
-    """Reload the running gateway. Return the keys that need a restart, or the error."""
-    try:
-        return {"running": True, "later": ask(settings.control_socket, {"cmd": "reload"}), "fault": ""}
-    except NoBrokerError:
-        return {"running": False, "later": [], "fault": ""}
-    except RefusedError as error:
-        return {"running": True, "later": [], "fault": str(error)}
+def _confirm(remote: Remote, result: dict[str, Any]) -> None:
+    """Reach the changed management listener, which makes the gateway keep the change. Raises RefusedError."""
+    ports = dict.fromkeys([remote.port, *(port for _, port in result["listen_tls"])])
+    candidates = [dataclasses.replace(remote, port=port) for port in ports]
+    within_s = result["confirm_within_s"]
+    reached = first_reachable(candidates, within_s / 2, lambda one: not one.call(login.whoami)["unconfirmed_change"])
+    if reached is None:
+        raise RefusedError(
+            f"the gateway is not reachable with the new settings. They revert {within_s:g} s after the change, "
+            "unless you log in before then with forebay login or the web UI"
+        )
+    if reached != remote and remote.name:
+        logins.save(reached)
+    if reached != remote:
+        typer.echo(f"forebay: the gateway is now at {reached.url}", err=True)
 
 
 def _report(result: dict[str, Any], dry_run: bool, as_json: bool) -> None:
+    if "confirm_within_s" in result and (remote := chosen_remote()) is not None:
+        _confirm(remote, result)
     if as_json:
         typer.echo(json.dumps(result, indent=2, ensure_ascii=False))
         raise typer.Exit(1 if result["fault"] else 0)
     for line in result["diff"]:
         typer.echo(line)
     if not dry_run:
-        _print_outcome(result)
+        print_outcome(result)
 
 
-def _print_outcome(result: dict[str, Any], err: bool = False) -> None:
+def print_outcome(result: dict[str, Any], err: bool = False) -> None:
     if result["fault"]:
         typer.echo(f"{result['file']}: saved, but the running gateway refused it: {result['fault']}", err=err)
         raise typer.Exit(1)
@@ -168,20 +148,3 @@ def _print_outcome(result: dict[str, Any], err: bool = False) -> None:
         typer.echo(f"{result['file']}: {outcome}", err=err)
     else:
         typer.echo(f"{result['file']}: saved; the gateway is not running", err=err)
-
-
-def _file(config: Path | None) -> Path:
-    if config is None:
-        raise UsageError("no settings file: expected --config FILE or FOREBAY_CONFIG")
-    return config
-
-
-def _known(name: str) -> Any:
-    if name not in TABLE:
-        near = difflib.get_close_matches(name, TABLE, 1, 0.5)
-        raise UsageError(f"{name} is not a setting" + (f"; did you mean {near[0]}?" if near else ""))
-    return TABLE[name]
-
-
-def stamp() -> str:
-    return time_of(read_clocks().wall_ms).translate({ord(":"): None, ord("-"): None})

@@ -3,28 +3,40 @@
 import json
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from rich.table import Table
 
-from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority, Issued
-from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
-from gateway.cli.common.terminal import stdout
+from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.target import Local, Target, gateway_at, is_remote
+from gateway.cli.common.terminal import json_text, stdout
+from gateway.cli.common.transfer import create, open_upload, require_new
 from gateway.cli.status import JsonOption, say
-from gateway.system.clock import read_clocks
+from gateway.manage.errors import UsageError
+from gateway.manage.operations import certificates
 
 app = typer.Typer(
-    help="Manage a private certificate authority (CA) and its TLS certificates.",
+    help="Manage the certificate authority (CA), its TLS certificates, and uploaded certificate files.",
     no_args_is_help=True,
 )
 
 FolderOption = Annotated[Path | None, typer.Option("--dir", help="CA folder (default: ca in the data folder).")]
 DaysOption = Annotated[int, typer.Option("--days", min=1, max=36525, help="Validity in days.")]
+OutOption = Annotated[
+    Path | None,
+    typer.Option("--out", metavar="FOLDER", help="Copy certificate and key here (default if remote: this folder)."),
+]
 
 
-def _authority(folder: Path | None, config: Path | None, data_dir: str | None) -> Authority:
-    return Authority(folder or settings_from(config, data_dir).data_dir / "ca", read_clocks().wall_ms)
+def _gateway(folder: Path | None, config: Path | None, data_dir: str | None) -> Target:
+    target = gateway_at(config, data_dir)
+    if isinstance(target, Local):
+        target.gateway.ca_folder = folder
+    elif folder is not None:
+        raise UsageError("--dir names a folder on this machine: not allowed for a remote gateway")
+    return target
 
 
 @app.command()
@@ -37,10 +49,25 @@ def init(
     as_json: JsonOption = False,
 ) -> None:
     """Create the CA's key, certificate and an empty revocation list."""
-    authority = _authority(folder, config, data_dir)
-    authority.create(name, days)
-    lines = f'tls.client_ca = "{authority.certificate}"\ntls.crl = "{authority.revocations}"'
-    say(as_json, lines, certificate=authority.certificate, revocations=authority.revocations)
+    made = _gateway(folder, config, data_dir).call(certificates.create_ca, name, days)
+    say(as_json, f'tls.client_ca = "{made["certificate"]}"\ntls.crl = "{made["revocations"]}"', **made)
+
+
+@app.command()
+def ca(
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    folder: FolderOption = None,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Download the CA certificate that clients need to verify the gateway, and show its fingerprint."""
+    found = _gateway(folder, config, data_dir).call(certificates.ca)
+    if file is not None:
+        create(file, [found["certificate"].encode()], 0o666)
+        say(as_json, f"{file}: fingerprint {found['fingerprint']}", file=file, **found)
+    else:
+        say(as_json, f"Fingerprint {found['fingerprint']}\n{found['certificate'].rstrip()}", **found)
 
 
 @app.command()
@@ -51,29 +78,75 @@ def issue(
         list[str] | None, typer.Option("--host", help="Host name or address to include; may be repeated.")
     ] = None,
     days: DaysOption = DAYS,
+    out: OutOption = None,
     folder: FolderOption = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Issue a certificate. A client that presents it authenticates as the user NAME."""
-    files = _authority(folder, config, data_dir).issue(name, server=server, hosts=hosts or (), days=days)
-    _print_files(files, server, as_json)
+    gateway, copies = _gateway(folder, config, data_dir), _copies(name, out, not server)
+    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days), copies, as_json)
 
 
 @app.command()
 def renew(
     name: str,
     days: DaysOption = DAYS,
+    out: OutOption = None,
     folder: FolderOption = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Reissue NAME's certificate with a new key. The old one stays valid until it expires."""
-    authority = _authority(folder, config, data_dir)
-    files = authority.renew(name, days)
-    _print_files(files, authority.issued()[-1].server, as_json)
+    gateway = _gateway(folder, config, data_dir)
+    is_client = is_remote() and any(
+        row["name"] == name and not row["server"] for row in gateway.call(certificates.list_)
+    )
+    copies = _copies(name, out, is_client)
+    _report(gateway, name, gateway.call(certificates.renew, name, days), copies, as_json)
+
+
+@app.command()
+def download(
+    name: str,
+    out: Annotated[Path, typer.Option("--out", metavar="FOLDER", help="Folder for the two files.")] = Path(),
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Download the certificate and private key that the CA issued for NAME, as NAME.crt and NAME.key."""
+    _report(gateway_at(config, data_dir), name, {"server": False}, _copies(name, out, True), as_json)
+
+
+@app.command()
+def upload(
+    file: Annotated[Path, typer.Argument(help="PEM file: certificates, a private key or revocation lists.")],
+    name: Annotated[str, typer.Option("--name", help="File name on the gateway (default: the same).")] = "",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Copy a file to the gateway, replacing one of the same name, and print its path for use in settings."""
+    with open_upload(file) as source:
+        stored = gateway_at(config, data_dir).call(certificates.upload, name or file.name, source)
+    say(as_json, stored["path"], **stored)
+
+
+@app.command()
+def uploads(
+    delete: Annotated[str, typer.Option("--delete", metavar="NAME", help="Delete this file first.")] = "",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List the uploaded files."""
+    gateway = gateway_at(config, data_dir)
+    if delete:
+        gateway.call(certificates.delete_upload, delete)
+    rows = gateway.call(certificates.uploads)
+    typer.echo(json_text(rows, indent=2) if as_json else "\n".join(row["path"] for row in rows) or "no uploaded files")
 
 
 @app.command()
@@ -85,7 +158,7 @@ def revoke(
     as_json: JsonOption = False,
 ) -> None:
     """Revoke NAME's valid certificates. Existing connections stay open; use forebay user ban to close them."""
-    count = _authority(folder, config, data_dir).revoke(name)
+    count = _gateway(folder, config, data_dir).call(certificates.revoke, name)["revoked"]
     say(as_json, f"{name}: {count} certificate{'' if count == 1 else 's'} revoked", name=name, revoked=count)
 
 
@@ -97,7 +170,7 @@ def list_certificates(
     as_json: JsonOption = False,
 ) -> None:
     """List issued certificates and their expiry dates."""
-    rows = _authority(folder, config, data_dir).issued()
+    rows = [Issued(**row) for row in _gateway(folder, config, data_dir).call(certificates.list_)]
     if as_json:
         typer.echo(json.dumps([one._asdict() for one in rows], indent=2))
         return
@@ -119,7 +192,22 @@ def _day(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
 
 
-def _print_files(files: tuple[Path, Path], server: bool, as_json: bool) -> None:
-    certificate, key = files
-    rows = f'tls.cert = "{certificate}"\ntls.key = "{key}"'
-    say(as_json, rows if server else f"certificate {certificate}, key {key}", certificate=certificate, key=key)
+def _copies(name: str, out: Path | None, is_client: bool) -> dict[str, Path]:
+    """Choose the local files for a certificate and its key. A remote server's key stays on it unless asked for."""
+    if out is None and not (is_remote() and is_client):
+        return {}
+    files = {"certificate": (out or Path()) / f"{name}.crt", "key": (out or Path()) / f"{name}.key"}
+    require_new(*files.values())
+    return files
+
+
+def _report(gateway: Target, name: str, issued: dict[str, Any], copies: dict[str, Path], as_json: bool) -> None:
+    if copies:
+        content = gateway.call(certificates.download, name)
+        for kind, file in copies.items():
+            create(file, [content[kind].encode()])
+    certificate, key = ((copies or issued)[kind] for kind in ("certificate", "key"))
+    line = f"certificate {certificate}, key {key}"
+    if issued["server"] and not copies:
+        line = f'tls.cert = "{certificate}"\ntls.key = "{key}"'
+    say(as_json, line, certificate=certificate, key=key)

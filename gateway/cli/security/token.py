@@ -5,53 +5,41 @@ from typing import Annotated
 
 import typer
 
-from gateway.auth.tokens import FILE, READ_ONLY, ROLES, Tokens
-from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.auth.tokens import READ_ONLY, ROLES
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.target import gateway_at
 from gateway.cli.status import JsonOption, say
-from gateway.settings.table import Settings
+from gateway.manage.operations import tokens
 
 app = typer.Typer(
-    help="Manage API tokens for remote commands (forebay --url).",
+    help="Manage API tokens for scripts (forebay --url).",
     no_args_is_help=True,
 )
 
 NameArgument = Annotated[str, typer.Argument(help="Token name.", show_default=False)]
 
 
-def _tokens(settings: Settings) -> Tokens:
-    tokens = Tokens(settings.data_dir / FILE)
-    for line in tokens.damage:
-        typer.echo(f"forebay: {line}", err=True)
-    return tokens
-
-
 @app.command()
 def add(
     name: NameArgument,
-    role: Annotated[str, typer.Option("--role", help=f"{' or '.join(ROLES)}.")] = READ_ONLY,
+    role: Annotated[str, typer.Option("--role", help=f"One of {', '.join(ROLES)}.")] = READ_ONLY,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Create a token, valid immediately. It is shown only once: the gateway stores only its hash."""
-    settings = settings_from(config, data_dir)
-    token = _tokens(settings).make(name, role)
-    say(as_json, token, name=name, role=role, token=token)
-    if not settings.http_listen_tls:
-        typer.echo("forebay: no HTTPS listener is configured: set http.listen_tls to use this token", err=True)
+    made = gateway_at(config, data_dir).call(tokens.add, name, role)
+    say(as_json, made["token"], **made)
 
 
 @app.command("list")
 def list_tokens(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """List token names and roles."""
-    holders = _tokens(settings_from(config, data_dir)).holders()
+    rows = gateway_at(config, data_dir).call(tokens.list_)
     if as_json:
-        typer.echo(
-            json.dumps([{"name": holder.name, "role": holder.role} for holder in holders], indent=2, ensure_ascii=False)
-        )
-        return
-    for holder in holders:
-        typer.echo(f"{holder.name} ({holder.role})")
+        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+    for row in () if as_json else rows:
+        typer.echo(f"{row['name']} (login of {row['user']})" if "user" in row else f"{row['name']} ({row['role']})")
 
 
 @app.command()
@@ -59,5 +47,4 @@ def revoke(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Revoke a token with immediate effect."""
-    _tokens(settings_from(config, data_dir)).revoke(name)
-    say(as_json, f"{name}: revoked", name=name, revoked=True)
+    say(as_json, f"{name}: revoked", **gateway_at(config, data_dir).call(tokens.revoke, name))

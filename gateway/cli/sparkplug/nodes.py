@@ -6,9 +6,10 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.remote import broker_at
+from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout, time_of
 from gateway.cli.status import JsonOption, say
+from gateway.manage.operations import nodes as operations
 
 
 def nodes(
@@ -18,7 +19,7 @@ def nodes(
     as_json: JsonOption = False,
 ) -> None:
     """List Sparkplug nodes with their connection details, QoS and possible data loss."""
-    rows = broker_at(config, data_dir).ask({"cmd": "sparkplug_nodes"})
+    rows = gateway_at(config, data_dir).call(operations.list_)
     if node:
         rows = [row for row in rows if row["node"] == node]
         if not rows:
@@ -36,7 +37,7 @@ def rebirth(
     node: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Ask a node (GROUP/EDGE_NODE) to publish its births again."""
-    broker_at(config, data_dir).ask({"cmd": "sparkplug_rebirth", "node": node})
+    gateway_at(config, data_dir).call(operations.rebirth, node)
     say(as_json, f"{node}: rebirth requested", node=node, asked=True)
 
 

@@ -1,8 +1,11 @@
 """``forebay sparkplug probe``: how a live node behaves when its link fails."""
 
+import contextlib
 import dataclasses
 import sys
+import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,9 +15,12 @@ from gateway.bridge.probe import STEPS, Ask, Do, Plan, Probe, Tell
 from gateway.bridge.profiles import as_toml, schema
 from gateway.bridge.sightings import Eyes
 from gateway.bridge.verdict import Judged, draft, judge, name_of
-from gateway.cli.common.control import ControlConnection, RefusedError
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
+from gateway.cli.common.control import RefusedError
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
+from gateway.manage.errors import NoBrokerError
+from gateway.manage.operations import probes
 from gateway.util.json_schema import check
 
 POLL_S = 0.2
@@ -66,13 +72,12 @@ def probe(
     target = out if out is not None else Path(f"{name_of(node)}.toml")
     if target.exists() and not force:
         raise UsageError(f"{target}: already exists; use --force to overwrite")
-    path = settings_from(config, data_dir).control_socket
-    with ControlConnection(path) as control:
-        opened = control.ask({"cmd": "probe", "node": node, "client_id": client_id})
+    gateway = gateway_at(config, data_dir)
+    with _probing(gateway, node, client_id) as opened:
         typer.echo(f"{shown(node)}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
         eyes = Eyes()
         machine = Probe(node, plan, opened["now"])
-        _run(control, machine, eyes, yes)
+        _run(gateway, opened["id"], machine, eyes, yes)
     findings = machine.findings
     judged = judge(findings)
     if as_json:
@@ -106,10 +111,30 @@ def _plan(
     )  # fmt: skip
 
 
-def _run(control: ControlConnection, machine: Probe, eyes: Eyes, yes: bool) -> None:
+@contextlib.contextmanager
+def _probing(gateway: Target, node: str, client_id: str) -> Iterator[dict[str, Any]]:
+    """Hold a probe open, also while a question waits for its answer."""
+    opened = gateway.call(probes.start, node, client_id)
+    ended = threading.Event()
+
+    def keep() -> None:
+        while not ended.wait(probes.IDLE_S / 3):
+            with contextlib.suppress(NoBrokerError, RefusedError):
+                gateway.call(probes.keep, opened["id"])
+
+    threading.Thread(target=keep, daemon=True).start()
+    try:
+        yield opened
+    finally:
+        ended.set()
+        with contextlib.suppress(NoBrokerError, RefusedError):  # it then ends by itself
+            gateway.call(probes.stop, opened["id"])
+
+
+def _run(gateway: Target, id: str, machine: Probe, eyes: Eyes, yes: bool) -> None:
     missed = 0
     while not machine.done:
-        response = control.ask({"cmd": "probe_events"})
+        response = gateway.call(probes.events, id)
         for event in response["events"]:
             sighting = eyes.see(event)
             if sighting is not None:
@@ -120,7 +145,7 @@ def _run(control: ControlConnection, machine: Probe, eyes: Eyes, yes: bool) -> N
         machine.tick(response["now"])
         for output in machine.take():
             if isinstance(output, Do):
-                _do(control, output)
+                _do(gateway, id, output)
             elif isinstance(output, Tell):
                 typer.echo(shown(output.text), err=True)
             else:
@@ -128,9 +153,9 @@ def _run(control: ControlConnection, machine: Probe, eyes: Eyes, yes: bool) -> N
         time.sleep(POLL_S)
 
 
-def _do(control: ControlConnection, do: Do) -> None:
+def _do(gateway: Target, id: str, do: Do) -> None:
     try:
-        control.ask({"cmd": "probe_do", "action": do.action})
+        gateway.call(probes.act, id, do.action)
     except RefusedError:
         # the node may just have disconnected, which makes these actions unnecessary
         if do.action not in ("cut", "withhold", "release", "deaden"):
@@ -154,7 +179,7 @@ def _as_json(node: str, judged: Judged, findings: Any) -> dict[str, Any]:
 
 
 def _write(values: dict[str, Any], path: Path) -> None:
-    comment = "# Written by forebay sparkplug probe. To use it, copy it to profiles/ in the data folder.\n"
+    comment = "# Written by forebay sparkplug probe. To use it, run forebay profile add FILE.\n"
     try:
         path.write_text(comment + as_toml(values), encoding="utf-8")
     except OSError as error:

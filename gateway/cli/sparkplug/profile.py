@@ -1,38 +1,37 @@
 """``forebay profile``: device profiles."""
 
-import dataclasses
 import json
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.table import Table
 
 from gateway.bridge import profiles
-from gateway.bridge.profiles import Profile, ProfileError
-from gateway.cli.common.control import RefusedError, ask
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError, settings_from
-from gateway.cli.common.terminal import stdout
+from gateway.bridge.profiles import ProfileError
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import say, stdout
 from gateway.cli.status import JsonOption
+from gateway.manage.operations import profiles as operations
 
-app = typer.Typer(help="Look up and validate Sparkplug device profiles.", no_args_is_help=True)
+app = typer.Typer(help="Look up, add and validate Sparkplug device profiles.", no_args_is_help=True)
 
 
 @app.command("list")
 def list_profiles(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """List built-in profiles and custom ones from profiles/ in the data folder."""
-    found = _load(config, data_dir)
+    found = gateway_at(config, data_dir).call(operations.list_)
     if as_json:
-        _print_json([_brief(profile) for profile in found.values()])
+        _print_json(found)
         return
     table = Table(box=None, pad_edge=False)
     for heading in ("name", "verdict", "confidence", "QoS 1", "stores", "source"):
         table.add_column(heading, overflow="fold")
-    for profile in found.values():
-        brief = _brief(profile)
+    for brief in found:
         can, stores = brief["qos1_can_be_set"], brief["stores"]
         table.add_row(
-            profile.name, brief["verdict"], brief["confidence"], "yes" if can else "-", "yes" if stores else "-",
+            brief["name"], brief["verdict"], brief["confidence"], "yes" if can else "-", "yes" if stores else "-",
             "custom" if brief["own"] else "built-in",
         )  # fmt: skip
     stdout().print(table)
@@ -41,15 +40,31 @@ def list_profiles(config: ConfigOption = None, data_dir: DataDirOption = None, a
 @app.command()
 def show(name: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Print a profile's file."""
-    found = _load(config, data_dir)
-    if name not in found:
-        raise UsageError(f"{name} is not a profile: expected one of {', '.join(found)}")
-    profile = found[name]
+    found = gateway_at(config, data_dir).call(operations.show, name)
     if as_json:
-        _print_json(dataclasses.asdict(profile))
-        return
-    assert profile.path is not None
-    typer.echo(f"# {profile.path}\n{profile.path.read_text(encoding='utf-8-sig')}", nl=False)
+        _print_json(found["profile"])
+    else:
+        typer.echo(f"# {found['profile']['path']}\n{found['text']}", nl=False)
+
+
+@app.command()
+def add(
+    file: Annotated[Path, typer.Argument(help="Profile file; its name is the profile's name.", show_default=False)],
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Store a custom profile on the gateway, replacing one of the same name. It applies immediately."""
+    if faults := _faults(file):
+        raise UsageError("; ".join(faults))
+    stored = gateway_at(config, data_dir).call(operations.add, file.stem, file.read_text(encoding="utf-8-sig"))
+    say(as_json, f"{stored['name']}: added", **stored)
+
+
+@app.command()
+def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+    """Remove a custom profile."""
+    say(as_json, f"{name}: removed", **gateway_at(config, data_dir).call(operations.remove, name))
 
 
 @app.command()
@@ -89,59 +104,16 @@ def match(
     as_json: JsonOption = False,
 ) -> None:
     """Find the profiles that match a device, best first. Exit code 1 if none does."""
-    facts = {"client_id": client_id, "make": make, "model": model, "topic": _node(topic)}
-    if node:
-        rows = ask(settings_from(config, data_dir).control_socket, {"cmd": "sparkplug_nodes"})
-        row = next((row for row in rows if row["node"] == node), None)
-        if row is None:
-            raise RefusedError(f"{node} is not a known node")
-        live = {"client_id": row["client_id"], "make": row["make"], "model": row["model"], "topic": node}
-        facts = {name: value or live[name] for name, value in facts.items()}
-    if not any(facts.values()):
-        raise UsageError("nothing to match: expected GROUP/NODE, --client-id, --make, --model or --topic")
-    found = profiles.match(_load(config, data_dir).values(), **facts)
+    found = gateway_at(config, data_dir).call(operations.match, node, client_id, make, model, topic)
     if as_json:
-        _print_json([{**_brief(one.profile), "by": one.by} for one in found])
+        _print_json(found)
     for one in () if as_json else found:
-        evidence = one.profile.evidence
-        told = (
-            f"{one.profile.name}: {evidence.verdict}, confidence {evidence.confidence}, matched by {', '.join(one.by)}"
+        typer.echo(
+            f"{one['name']}: {one['verdict']}, confidence {one['confidence']}, matched by {', '.join(one['by'])}"
         )
-        typer.echo(told)
     if not found:
         typer.echo("forebay: no profile matches", err=True)
         raise typer.Exit(1)
-
-
-def _load(config: Path | None, data_dir: str | None) -> dict[str, Profile]:
-    found, faults = profiles.load(settings_from(config, data_dir).data_dir / "profiles")
-    for fault in faults:
-        typer.echo(f"forebay: {fault}: ignored", err=True)
-    return found
-
-
-def _node(topic: str) -> str:
-    """Extract GROUP/NODE from a Sparkplug topic. Input already in that form is returned unchanged."""
-    parts = topic.split("/")
-    if len(parts) >= 4 and parts[0].startswith("sp"):
-        return f"{parts[1]}/{parts[3]}"
-    if topic and len(parts) != 2:
-        raise UsageError(f"--topic {topic}: expected spBv1.0/GROUP/TYPE/NODE or GROUP/NODE")
-    return topic
-
-
-def _brief(profile: Profile) -> dict[str, Any]:
-    return {
-        "name": profile.name,
-        "title": profile.title,
-        "verdict": profile.evidence.verdict,
-        "confidence": profile.evidence.confidence,
-        "qos1_can_be_set": profile.upgrade.possible,
-        "stores": profile.native.available,
-        "fallback": profile.evidence.fallback,
-        "own": profile.own,
-        "path": str(profile.path),
-    }
 
 
 def _print_json(value: object) -> None:

@@ -23,8 +23,8 @@ from gateway.cli.common.mqtt_options import (
     tls_with,
 )
 from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageError, settings_from
-from gateway.cli.uplink.check import uplink_named
 from gateway.core.base.limits import NEVER
+from gateway.manage.operations.uplinks import uplink_named
 from gateway.settings.kinds import Duration
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher

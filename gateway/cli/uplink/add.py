@@ -1,21 +1,28 @@
 """``forebay uplink add``: validate an ``[[uplink]]`` and add it to the settings file."""
 
+import contextlib
+import secrets
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from gateway.cli.common.control import NoBrokerError, RefusedError, ask
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.config.edit import stamp
+from gateway.cli.common.control import NoBrokerError, RefusedError
+from gateway.cli.common.mqtt_options import password_of
+from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, UsageError
+from gateway.cli.common.target import Target, gateway_at
+from gateway.cli.common.terminal import shown
+from gateway.cli.common.transfer import open_upload
 from gateway.cli.status import JsonOption, say
-from gateway.settings.entry import RowError
-from gateway.settings.file import read, write
-from gateway.settings.rows import with_rows
-from gateway.settings.table import Sources, load
-from gateway.settings.uplink import FIELDS, parsed
+from gateway.manage.operations import certificates, uplinks
+from gateway.settings.uplink import FIELDS
 
 Filters = list[str] | None
+
+
+def _pem_option(name: str, help: str) -> Any:
+    return typer.Option(name, metavar="FILE", help=f"{help} (PEM); copied to the gateway.", show_default=False)
 
 
 def add(
@@ -36,6 +43,11 @@ def add(
     local_prefix: Annotated[str, typer.Option(help="Topic prefix on the local broker, for all rules.")] = "",
     remote_prefix: Annotated[str, typer.Option(help="Topic prefix on the remote broker.")] = "",
     qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
+    user: Annotated[str, typer.Option("--user", "-u", help="User name on the remote broker.")] = "",
+    password_file: PasswordFileOption = None,
+    ca: Annotated[Path | None, _pem_option("--tls-ca", "CA of the remote broker")] = None,
+    cert: Annotated[Path | None, _pem_option("--tls-cert", "Client certificate")] = None,
+    key: Annotated[Path | None, _pem_option("--tls-key", "Private key of the client certificate")] = None,
     sets: Annotated[
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Set another uplink key; may be repeated.")
     ] = None,
@@ -44,8 +56,6 @@ def add(
     as_json: JsonOption = False,
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
-    if config is None:
-        raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG")
     rules: list[dict[str, object]] = []
     for direction, filters in (("out", out), ("in", inward), ("both", both)):
         for filter in filters or ():
@@ -55,13 +65,37 @@ def add(
     row: dict[str, object] = {"name": name, "addresses": addresses, **_others(sets or []), "rules": rules}
     if not rules:
         raise UsageError("no rule: expected --out, --in or --both with a topic filter")
+    if password := password_of(user or None, password_file):
+        row["password"] = password.decode(errors="surrogateescape")
+    if user:
+        row["user"] = user
+    gateway = gateway_at(config, data_dir)
+    with _uploaded(gateway, {"ca": ca, "cert": cert, "key": key}) as paths:
+        added = gateway.call(uplinks.add, row | paths)
+    but = "but " if added["state"].startswith("the running broker") else ""
+    say(as_json, shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
+
+
+@contextlib.contextmanager
+def _uploaded(gateway: Target, files: dict[str, Path | None]) -> Iterator[dict[str, str]]:
+    """Copy files to the gateway under new names and yield their paths there. Delete them again on failure."""
+    stored: dict[str, dict[str, Any]] = {}
     try:
-        parsed(row, "")
-    except RowError as error:
-        raise UsageError(f"uplink{error}") from None
-    write(config, with_rows(config, read(config), {"uplink": [row]}), stamp())
-    state = _apply(config, data_dir, name)
-    say(as_json, f"{name}: added to {config}, {state}", name=name, file=config, state=state.removeprefix("but "))
+        for key, file in files.items():
+            if file is not None:
+                with open_upload(file) as source:
+                    try:
+                        stored[key] = gateway.call(
+                            certificates.upload, f"uplink-{secrets.token_hex(4)}-{key}.pem", source
+                        )
+                    except UsageError as error:
+                        raise UsageError(f"{file}: {str(error).partition('.pem: ')[2] or error}") from None
+        yield {key: one["path"] for key, one in stored.items()}
+    except BaseException:
+        for one in stored.values():
+            with contextlib.suppress(NoBrokerError, RefusedError):
+                gateway.call(certificates.delete_upload, one["name"])
+        raise
 
 
 def _others(sets: list[str]) -> dict[str, object]:
@@ -73,19 +107,3 @@ def _others(sets: list[str]) -> dict[str, object]:
             raise UsageError(f"--set: {key}: expected KEY=VALUE with one of the keys {keys}")
         found[key] = FIELDS[key].kind.from_text(text)
     return found
-
-
-def _apply(config: Path, data_dir: str | None, name: str) -> str:
-    """Reload a running broker and return the new uplink's state."""
-    options: tuple[tuple[str, object], ...] = () if data_dir is None else (("data_dir", data_dir),)
-    path = load(Sources(config, (), options)).control_socket
-    try:
-        ask(path, {"cmd": "reload"})
-        rows = ask(path, {"cmd": "uplinks"})
-    except NoBrokerError:
-        return "applies at the next start"
-    except RefusedError as error:
-        return f"but the running broker could not apply it: {error}"
-    if any(row["name"] == name for row in rows):
-        return "applied"
-    return "but the running broker reads other settings"

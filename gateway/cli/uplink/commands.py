@@ -10,11 +10,12 @@ from rich.table import Table
 from gateway.cli.common import completion
 from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.remote import Broker, broker_at
+from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.status import JsonOption, say, size, span
 from gateway.cli.uplink.add import add
 from gateway.cli.uplink.check import check_uplink
+from gateway.manage.operations import uplinks
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
@@ -31,7 +32,7 @@ Row = dict[str, Any]
 @app.command("list")
 def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """List the running broker's uplinks with state, address, backlog and rate."""
-    rows = broker_at(config, data_dir).ask({"cmd": "uplinks"})
+    rows = gateway_at(config, data_dir).call(uplinks.list_)
     if as_json:
         typer.echo(json_text(rows, indent=2))
         return
@@ -60,11 +61,25 @@ def _cells(row: Row) -> list[str]:
 
 
 @app.command()
+def remove(
+    name: NameArgument,
+    discard: Annotated[bool, typer.Option("--discard", help="Also delete messages that are still queued.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Remove an uplink from the settings file and stop it. Refused while it has queued messages."""
+    removed = gateway_at(config, data_dir).call(uplinks.remove, name, discard)
+    lost = f", {removed['discarded']} messages discarded" if removed["discarded"] else ""
+    say(as_json, f"{name}: removed{lost}", **removed)
+
+
+@app.command()
 def pause(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Disconnect an uplink until it is resumed, even across restarts. Outgoing messages are queued."""
-    broker_at(config, data_dir).ask({"cmd": "uplink_pause", "name": name})
+    gateway_at(config, data_dir).call(uplinks.pause, name)
     say(as_json, f"{name}: paused", name=name, paused=True)
 
 
@@ -73,7 +88,7 @@ def resume(
     name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
 ) -> None:
     """Reconnect a paused uplink."""
-    broker_at(config, data_dir).ask({"cmd": "uplink_resume", "name": name})
+    gateway_at(config, data_dir).call(uplinks.resume, name)
     say(as_json, f"{name}: resumed", name=name, paused=False)
 
 
@@ -86,11 +101,11 @@ def drain(
     as_json: JsonOption = False,
 ) -> None:
     """Wait until the uplink's queue is empty. Exit code 1 on timeout."""
-    broker = broker_at(config, data_dir)
+    gateway = gateway_at(config, data_dir)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False)
     end = time.monotonic() + timeout
     with console.status("") as line:
-        while left := _left(row := _row(broker, name)):
+        while left := _left(row := _row(gateway, name)):
             line.update(_progress(row, left))
             if timeout and time.monotonic() >= end:
                 raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")
@@ -98,8 +113,8 @@ def drain(
     say(as_json, f"{name}: empty", name=name, waiting=0)
 
 
-def _row(broker: Broker, name: str) -> Row:
-    rows: list[Row] = broker.ask({"cmd": "uplinks"})
+def _row(gateway: Target, name: str) -> Row:
+    rows: list[Row] = gateway.call(uplinks.list_)
     for row in rows:
         if row["name"] == name:
             return row

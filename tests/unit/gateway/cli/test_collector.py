@@ -53,7 +53,7 @@ def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
 
 def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
-    assert told.keys() == {"name", "client_id", "password", "set"}
+    assert told.keys() == {"name", "client_id", "password", "set", "file", "raised"}
     assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
 
 

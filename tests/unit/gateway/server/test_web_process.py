@@ -76,7 +76,7 @@ async def test_one_that_does_not_leave_is_killed(monkeypatch: pytest.MonkeyPatch
 
 
 async def test_without_a_listener_there_is_no_page() -> None:
-    page = StatusPage(Log(io.StringIO()))
+    page = StatusPage(Log(io.StringIO()), lambda: None)
     page.configure(load(Sources(), {}))
     assert page._companion is None
     await page.stop()
@@ -87,7 +87,7 @@ async def test_a_listener_that_comes_with_a_reload_starts_it_and_one_that_goes_e
 ) -> None:
     monkeypatch.setattr(web_process, "ANSWERS_S", 0.01)
     data = f"data_dir={tmp_path}"
-    page = StatusPage(Log(io.StringIO()))
+    page = StatusPage(Log(io.StringIO()), lambda: None)
     without, listening = load(Sources(sets=(data,)), {}), load(Sources(sets=(data, "http.listen=127.0.0.1:0")), {})
     page.configure(without)
     page.configure(listening)

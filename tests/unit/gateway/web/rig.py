@@ -57,6 +57,7 @@ class Rig:
         await part(self._controls[1])
         await part(self._controls[0], self._server)
         self.site.access.close()
+        self.site.runner.close()
 
     def _command(self, command: dict[str, Any], _: ControlProtocol) -> Any:
         self.asked.append(command)

@@ -13,7 +13,6 @@ import pytest
 import trustme
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY, Tokens
-from gateway.cli.common.remote import COMMANDS
 from tests.command import Forebay, Result
 from tests.harness import Broker, beside_env, free_port
 from tests.page import Page
@@ -119,24 +118,6 @@ def test_settings_are_read_and_changed_over_there(far: Far, forebay: Forebay) ->
     assert "max_inflight" not in far.config.read_text()
     assert forebay(*reader, "config", "get", "mqtt.max_inflight", "--set", "a=1").code == 2
     assert forebay(*reader, "config", "show", "--set", "a=1").code == 2
-
-
-@pytest.mark.parametrize(
-    "words",
-    [
-        *(("run",), ("backup", "x"), ("restore", "x"), ("pub", "t", "x"), ("sub", "t"), ("config", "check")),
-        *(("user", "add", "x"), ("token", "list"), ("cert", "list"), ("queue", "peek", "s1"), ("acl", "list")),
-    ],
-)
-def test_what_is_for_the_machine_itself_does_nothing_here(far: Far, forebay: Forebay, words: tuple[str, ...]) -> None:
-    code, out, err = forebay(*far.at(OPERATOR), *words)
-    assert (code, out) == (2, "")
-    assert "only works locally; remote commands: status, doctor" in err
-
-
-def test_the_list_names_commands(forebay: Forebay) -> None:
-    for command in COMMANDS:
-        assert forebay(*command.split(), "--help").code == 0
 
 
 def test_only_the_pinned_authority_and_the_right_token(far: Far, forebay: Forebay, tmp_path: Path) -> None:

@@ -8,11 +8,13 @@ import pytest
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.net.control import CommandError
+from gateway.web.api import BYTES_MAX
 from gateway.web.guesses import FAILURES_MAX
-from gateway.web.remote import BYTES_MAX, CHANGES, QUESTIONS
 from tests.asgi import Said, called
 from tests.unit.gateway.web.rig import FAR, Rig
 
+QUESTIONS = {"status", "sessions", "session", "uplinks", "doctor", "settings", "sparkplug_nodes"}
+CHANGES = {"remove", "reassign", "discard", "uplink_pause", "uplink_resume", "sparkplug_rebirth", "reload", "config"}
 FILE = "# ours\nsys_interval = 0\n"
 
 
@@ -46,7 +48,7 @@ async def test_questions_are_for_every_token_and_changes_for_an_operators(tmp_pa
                 else:
                     assert (said.status, json.loads(said.text)) == (200, {"result": {"answer": name}})
         assert {command["cmd"] for command in rig.asked} == QUESTIONS | CHANGES - {"config"}
-        assert "remove c1 by the token operator from 10.0.0.5" in rig.text.getvalue()
+        assert 'sessions.remove client_id="c1" by the token operator from 10.0.0.5' in rig.text.getvalue()
         for secret in (reader, operator):
             assert secret not in rig.text.getvalue()
 
@@ -67,7 +69,7 @@ async def test_what_the_broker_refuses_and_a_broker_that_is_away(tmp_path: Path)
     async with Rig(tmp_path, broker=False) as rig:
         said = await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"})
         assert said.status == 503
-        assert "is not responding" in said.text
+        assert "no broker is running" in said.text
 
 
 async def test_never_without_encryption(tmp_path: Path) -> None:
@@ -140,7 +142,7 @@ async def test_settings_are_changed_in_the_file_and_in_the_broker(tmp_path: Path
         assert (told["file"], told["later"], told["fault"]) == (str(rig.config), ["durability"], "")
         assert rig.config.read_text() == "# ours\n\n[mqtt]\nmax_inflight = 50\n"
         assert rig.asked == [{"cmd": "reload"}]
-        assert "config mqtt.max_inflight, sys_interval by the token operator" in rig.text.getvalue()
+        assert '"sys_interval": null} by the token operator' in rig.text.getvalue()
         rig.answers["reload"] = CommandError("something is wrong")
         told = json.loads((await ask(rig, operator, {**change, "set": {"sys_interval": 1}})).text)["result"]
         assert told["fault"] == "something is wrong"

@@ -1,0 +1,70 @@
+"""The gateway that a command manages: the one on this machine, or the one named by ``--gateway`` or ``--url``."""
+
+import getpass
+import os
+from collections.abc import Sequence
+from contextvars import ContextVar
+from pathlib import Path
+from typing import ParamSpec, Protocol, TypeVar, final
+
+from gateway.auth.tokens import ADMIN
+from gateway.cli.common.options import sources_from
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.terminal import print_error
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operation import Operation
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_chosen: ContextVar[Remote | None] = ContextVar("remote", default=None)
+
+
+class Target(Protocol):
+    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Run an operation on the gateway. Its warnings go to stderr."""
+
+
+@final
+class Local:
+    """Whoever can open the gateway's files is its admin."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self.gateway = gateway
+
+    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return operation.run(self.gateway, operation.arguments(*args, **kwargs))
+
+
+def choose(remote: Remote | None) -> None:
+    """Set the target of the current command."""
+    _chosen.set(remote)
+
+
+def chosen_remote() -> Remote | None:
+    return _chosen.get()
+
+
+def is_remote() -> bool:
+    return _chosen.get() is not None
+
+
+def gateway_at(
+    config: Path | None, data_dir: str | None, sets: Sequence[str] | None = None, listen: list[str] | None = None
+) -> Local | Remote:
+    """Return the remote gateway if one was chosen, otherwise the local one with these settings."""
+    remote = _chosen.get()
+    if remote is None:
+        caller = Caller(f"the local user {_local_user()}", ADMIN)
+        return Local(Gateway(sources_from(config, data_dir, listen, sets), caller, print_error))
+    if sets or listen:
+        raise UsageError("--set and --listen change the settings of this machine: not allowed for a remote gateway")
+    return remote
+
+
+def _local_user() -> str:
+    try:
+        return os.environ.get("SUDO_USER") or getpass.getuser()
+    except (KeyError, OSError, ImportError):
+        return "unknown"

@@ -1,0 +1,48 @@
+"""Which commands work on a remote gateway: all but those listed as local."""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from gateway.cli.common.remote import Remote
+from gateway.manage.errors import UsageError
+
+LOCAL: Final = {
+    "run": "starts a broker on this machine",
+    "web": "starts a web server on this machine",
+    "consume": "runs an application on this machine, which names its own broker",
+    "service": "manages this machine's systemd service",
+    "appliance": "is run by a flashed gateway's own services",
+    "update backend": "is run by RAUC",
+    "image": "works on files and disks of this machine",
+    "config init": "only writes a file on this machine",
+    "config import": "only converts a file on this machine",
+    "profile check": "only reads files on this machine",
+    "sparkplug decode": "only reads a file on this machine",
+    "login": "manages the logins saved on this machine",
+    "logout": "manages the logins saved on this machine",
+    "gateways": "manages the logins saved on this machine",
+}
+MQTT_CLIENTS: Final = (
+    "pub", "sub", "collect", "queue replay", "sparkplug watch", "sparkplug simulate", "sparkplug check",
+    "sparkplug republish",
+)  # fmt: skip
+
+
+def check_remote(words: Sequence[str], by_url: bool) -> None:
+    """Raises UsageError for a command that works on this machine only."""
+    command = " ".join(words)
+    why = LOCAL.get(command) or LOCAL.get(words[0])
+    if why:
+        raise UsageError(f"forebay {command} only works locally: it {why}")
+    if by_url and command in MQTT_CLIENTS:
+        raise UsageError(f"forebay {command} is an MQTT client: expected --gateway or --host instead of --url")
+
+
+def mqtt_defaults(remote: Remote) -> dict[str, Any]:
+    """Point the MQTT client commands at the gateway's TLS listener, as a ``default_map`` of the root command."""
+    defaults: dict[str, Any] = {}
+    for command in MQTT_CLIENTS:
+        group, _, name = command.rpartition(" ")
+        table = defaults.setdefault(group, {}) if group else defaults
+        table[name] = {"host": remote.host, "port": remote.mqtt_port, "tls_ca": remote.ca}
+    return defaults

@@ -1,0 +1,88 @@
+"""The gateway on this machine as one operation sees it, and the caller of that operation."""
+
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NamedTuple, final
+
+from gateway.auth.tokens import ADMIN, ROLES
+from gateway.manage import control
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.settings.table import Settings, Sources, load
+
+
+class Caller(NamedTuple):
+    """``name`` describes the caller in logs. ``user`` is empty for a plain token, ``address`` for a local command."""
+
+    name: str
+    role: str
+    user: str = ""
+    address: str = ""
+    token: str = ""  # the name of its token
+
+    def has(self, role: str) -> bool:
+        return ROLES.index(self.role) >= ROLES.index(role)
+
+    @property
+    def is_admin(self) -> bool:
+        return self.role == ADMIN
+
+    def __str__(self) -> str:
+        return f"{self.name} from {self.address}" if self.address else self.name
+
+
+@final
+class Gateway:
+    """Settings are read on first use, so that an operation can repair an invalid settings file.
+
+    ``running`` are the settings that the broker started with, where known. ``warn`` and ``progress`` reach the caller.
+    """
+
+    def __init__(
+        self, sources: Sources, caller: Caller, warn: Callable[[str], None], running: Settings | None = None
+    ) -> None:
+        self.sources = sources
+        self.caller = caller
+        self.warn = warn
+        self.progress: Callable[[float, str], None] = lambda percent, step: None
+        self.ca_folder: Path | None = None  # replaces the CA in the data folder
+        self._running = running
+        self._settings: Settings | None = None
+
+    @property
+    def settings(self) -> Settings:
+        """The settings in the file, with overrides. Raises SettingsError."""
+        if self._settings is None:
+            self._settings = load(self.sources)
+            for note in () if self.caller.address else self._settings.notes:
+                self.warn(note)
+        return self._settings
+
+    def reread_settings(self) -> None:
+        self._settings = load(self.sources)
+
+    @property
+    def data_dir(self) -> Path:
+        return (self._running or self.settings).data_dir
+
+    @property
+    def control_socket(self) -> Path:
+        return (self._running or self.settings).control_socket
+
+    @property
+    def settings_file(self) -> Path:
+        """Raises UsageError or RefusedError if there is none."""
+        if self.sources.config is not None:
+            return self.sources.config
+        if self.caller.address:
+            raise RefusedError("the broker was started without a settings file: forebay run --config FILE")
+        raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG")
+
+    def ask(self, command: str, /, **arguments: object) -> Any:
+        """Send a control command to the broker. Raises NoBrokerError and RefusedError."""
+        return control.ask(self.control_socket, {"cmd": command, **arguments})
+
+    def reload_users(self) -> None:
+        """Apply changed users, roles, rules and bans. A stopped broker reads them at its next start."""
+        with contextlib.suppress(NoBrokerError):
+            self.ask("reload_users")

@@ -1,0 +1,136 @@
+"""An operation: one function that the local CLI calls directly, and the web process serves under /api/v1.
+
+Its first parameter is the Gateway. The others are JSON values, whose annotations define the request schema; one named
+``upload`` is the request body, as a file. It returns a JSON value or a Download, and blocks.
+"""
+
+import dataclasses
+import functools
+import inspect
+import threading
+import types
+import typing
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import nullcontext
+from typing import Any, BinaryIO, Concatenate, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
+
+from gateway.manage import audit
+from gateway.manage.errors import ForbiddenError
+from gateway.manage.gateway import Caller, Gateway
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+PREFIX: Final = "/api/v1"
+UPLOAD: Final = "upload"
+CHUNK_BYTES: Final = 262_144
+_TYPES: Final[dict[object, str]] = {
+    str: "string", int: "integer", float: "number", bool: "boolean", dict: "object", type(None): "null",
+}  # fmt: skip
+_changing: Final = threading.Lock()  # two edits of one file must not interleave
+
+
+class Download(NamedTuple):
+    """A streamed result. ``size`` is None if it is not known in advance."""
+
+    name: str
+    chunks: Iterator[bytes]
+    size: int | None = None
+
+
+class Range(NamedTuple):
+    """Bounds of a number: ``Annotated[int, Range(1, 100)]``."""
+
+    minimum: float
+    maximum: float
+
+
+@final
+@dataclasses.dataclass(frozen=True, eq=False)
+class Operation(Generic[P, R]):
+    function: Callable[Concatenate[Gateway, P], R]
+    method: str
+    path: str  # below PREFIX
+    role: str  # the weakest that may call it
+    audited: bool
+    control: str  # its command at /api/control, if any
+    slow: bool  # may take minutes, and runs beside other changes
+    upload_bytes_max: int
+
+    @property
+    def name(self) -> str:
+        return f"{self.function.__module__.rpartition('.')[2]}.{self.function.__name__.rstrip('_')}"
+
+    @functools.cached_property
+    def parameters(self) -> dict[str, inspect.Parameter]:
+        return dict(list(inspect.signature(self.function).parameters.items())[1:])
+
+    @property
+    def has_json_body(self) -> bool:
+        """Otherwise the arguments are in the query string."""
+        return self.method == "POST" and UPLOAD not in self.parameters
+
+    @functools.cached_property
+    def schema(self) -> dict[str, Any]:
+        """The JSON Schema of the arguments."""
+        given = {name: one for name, one in self.parameters.items() if name != UPLOAD}
+        return {
+            "type": "object",
+            "properties": {name: _schema(one.annotation) for name, one in given.items()},
+            "required": [name for name, one in given.items() if one.default is one.empty],
+            "additionalProperties": False,
+        }
+
+    @property
+    def downloads(self) -> bool:
+        return self.function.__annotations__["return"] is Download
+
+    def arguments(self, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
+        """Name the arguments of a call."""
+        return {**dict(zip(self.parameters, args, strict=False)), **kwargs}
+
+    def authorize(self, caller: Caller) -> None:
+        """Raises ForbiddenError."""
+        if not caller.has(self.role):
+            name = self.control or self.name
+            raise ForbiddenError(f"{caller.name} is {caller.role}: {name} requires the {self.role} role")
+
+    def run(self, gateway: Gateway, arguments: Mapping[str, Any]) -> R:
+        """Check the caller's role, run the function and record a change in the audit log."""
+        self.authorize(gateway.caller)
+        function: Callable[..., R] = self.function
+        with _changing if self.audited and not self.slow else nullcontext():
+            result = function(gateway, **arguments)
+        if self.audited and not arguments.get("dry_run"):
+            audit.record(gateway, self.name, {name: value for name, value in arguments.items() if name != UPLOAD})
+        return result
+
+
+def operation(
+    method: str, path: str, role: str, *, audited: bool | None = None, control: str = "", slow: bool = False,
+    upload_bytes_max: int = 0,
+) -> Callable[[Callable[Concatenate[Gateway, P], R]], Operation[P, R]]:  # fmt: skip
+    """Declare an operation. By default, every method but GET is audited."""
+    recorded = method != "GET" if audited is None else audited
+    return lambda function: Operation(function, method, path, role, recorded, control, slow, upload_bytes_max)
+
+
+def chunks_of(file: BinaryIO) -> Iterator[bytes]:
+    """Yield a file's content, and close it."""
+    with file:
+        while chunk := file.read(CHUNK_BYTES):
+            yield chunk
+
+
+def _schema(annotation: Any) -> dict[str, Any]:
+    origin, inner = typing.get_origin(annotation), typing.get_args(annotation)
+    if origin is typing.Annotated:
+        return {**_schema(inner[0]), **inner[1]._asdict()}
+    if origin is typing.Literal:
+        return {"type": "string", "enum": list(inner)}
+    if origin in (types.UnionType, typing.Union):  # X | None
+        schema = _schema(inner[0])
+        return schema | {"type": [schema["type"], "null"]}
+    if origin is list:
+        return {"type": "array", "items": _schema(inner[0])}
+    return {"type": _TYPES[origin or annotation]}

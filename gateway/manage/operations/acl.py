@@ -1,0 +1,94 @@
+"""Publish and subscribe permissions."""
+
+from typing import Any, Final, Literal
+
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.auth.tokens import ADMIN
+from gateway.core.base.acl import READ, ROLES, WRITE, Rights, Rule, filters_of
+from gateway.core.base.topics import check_filter, split_share
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.settings.rule_kinds import ACCESS, AclRules
+
+_KIND: Final = AclRules()
+
+
+@operation("GET", "/acl", ADMIN)
+def list_(gateway: Gateway) -> list[dict[str, Any]]:
+    """List the rules from the settings file, from this API (numbered) and from roles."""
+    own = Access(gateway.settings.access_file).rules
+    rows: list[dict[str, Any]] = [{"from": "settings", **_KIND.row(rule)} for rule in gateway.settings.acl]
+    rows += [{"number": number, "from": "acl", **_KIND.row(rule)} for number, rule in enumerate(own, 1)]
+    for role, rules in ROLES.items():
+        rows += [{"from": "role", **_KIND.row(rule), "role": role} for rule in rules]
+    return rows
+
+
+@operation("POST", "/acl", ADMIN)
+def add(
+    gateway: Gateway, effect: Literal["allow", "deny"], access: str, topic: str, user: str = "", client_id: str = "",
+    role: str = "",
+) -> dict[str, Any]:  # fmt: skip
+    """Allow or deny `access` (read, write or readwrite) to a topic filter. Deny rules override allow rules."""
+    if access not in ACCESS:
+        raise UsageError(f"{access}: expected read, write or readwrite")
+    try:
+        rule = _KIND.one({effect: access, "topic": topic, "username": user, "client_id": client_id, "role": role})
+    except ValueError:
+        raise UsageError(f"{topic}: expected a topic filter without $share") from None
+    file = Access(gateway.settings.access_file)
+    with file.change():
+        if rule not in file.rules:
+            file.rules.append(rule)
+    gateway.reload_users()
+    return _KIND.row(rule)
+
+
+@operation("DELETE", "/acl", ADMIN)
+def remove(gateway: Gateway, number: int) -> dict[str, Any]:
+    """Remove a rule by its number in the list, and return it."""
+    file = Access(gateway.settings.access_file)
+    with file.change():
+        if not 1 <= number <= len(file.rules):
+            raise UsageError(f"{number}: expected the number of a rule in forebay acl list")
+        rule = file.rules.pop(number - 1)
+    gateway.reload_users()
+    return _KIND.row(rule)
+
+
+@operation("GET", "/acl/check", ADMIN)
+def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: str = "") -> dict[str, Any]:
+    """Check whether a client may read a filter or write a topic, and name the deciding rule."""
+    settings = gateway.settings
+    if access not in ("read", "write"):
+        raise UsageError(f"{access}: expected read or write")
+    try:
+        share, plain = split_share(topic)
+    except ValueError:
+        share = plain = ""
+    if not check_filter(plain, 0) or (access == "write" and (share or "+" in plain or "#" in plain)):
+        raise UsageError(f"{topic}: expected {'a topic' if access == 'write' else 'a topic filter'}")
+    file = Access(settings.access_file)
+    acl = file.acl(settings.acl)
+    rights = None if acl is None else acl.of(user, client_id)
+    if user in file.removed and user not in Passwords(settings.passwords).names():
+        return {"allowed": False, "why": "the user was removed"}
+    if acl is None or rights is None:
+        return {"allowed": True, "why": "no rule applies to this client"}
+    may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
+    why = _why(acl.rules_of(user, client_id), user, client_id, ACCESS[access], plain, share != "", may)
+    return {"allowed": may, "why": why}
+
+
+def _why(rules: list[Rule], user: str, client_id: str, access: int, topic: str, shared: bool, may: bool) -> str:
+    """Describe the deciding rule."""
+    for rule in rules:
+        if rule.allow == may and rule.access & access and filters_of(rule, user, client_id):
+            all_else = [] if may else [Rule(True, READ | WRITE, topic)]
+            rights = Rights(user, client_id, [*all_else, rule])
+            decides = rights.may_write(topic) if access == WRITE else rights.may_subscribe(topic, shared)
+            if decides == may:
+                return _KIND.show_one(rule)
+    return "no rule allows it"

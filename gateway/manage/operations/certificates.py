@@ -1,0 +1,128 @@
+"""The gateway's certificate authority (CA), and certificate files from elsewhere."""
+
+import re
+import ssl
+from pathlib import Path
+from typing import Annotated, Any, BinaryIO, Final
+
+from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority
+from gateway.auth.tokens import ADMIN, READ_ONLY
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Range, operation
+from gateway.manage.settings_edit import UPLOADS, files_of
+from gateway.system.clock import read_clocks
+from gateway.util.files import locked, replace
+from gateway.util.fingerprint import fingerprint
+from gateway.util.pem import PemError, normalized
+
+UPLOAD_BYTES_MAX: Final = 1 << 20
+FILES_MAX: Final = 200
+_FILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,99}")
+
+Days = Annotated[int, Range(1, 36_525)]
+
+
+@operation("GET", "/ca", READ_ONLY)
+def ca(gateway: Gateway) -> dict[str, Any]:
+    """Return the CA certificate (PEM) that clients need to verify the gateway, and its fingerprint."""
+    path = (gateway.ca_folder or gateway.data_dir / "ca") / "ca.crt"
+    if not path.exists():
+        raise RefusedError(f"{path.parent}: no certificate authority found (forebay cert init)")
+    text = path.read_text()
+    return {"certificate": text, "fingerprint": fingerprint(ssl.PEM_cert_to_DER_cert(text))}
+
+
+@operation("POST", "/ca", ADMIN)
+def create_ca(gateway: Gateway, name: str = "Forebay plant authority", days: Days = AUTHORITY_DAYS) -> dict[str, Any]:
+    """Create the CA's key, certificate and an empty revocation list."""
+    if not 0 < len(name.encode()) <= 64:
+        raise UsageError(f"--name {name}: expected 1 to 64 characters")
+    authority = _authority(gateway)
+    authority.create(name, days)
+    return {"certificate": str(authority.certificate), "revocations": str(authority.revocations)}
+
+
+@operation("GET", "/certificates", READ_ONLY)
+def list_(gateway: Gateway) -> list[dict[str, Any]]:
+    """List the certificates that the CA has issued."""
+    return [one._asdict() for one in _authority(gateway).issued()]
+
+
+@operation("POST", "/certificates", ADMIN)
+def issue(
+    gateway: Gateway, name: str, server: bool = False, hosts: list[str] | None = None, days: Days = DAYS
+) -> dict[str, Any]:
+    """Issue a certificate and return its paths on the gateway. A client that presents it is the user `name`."""
+    certificate, key = _authority(gateway).issue(name, server=server, hosts=hosts or (), days=days)
+    return {"certificate": str(certificate), "key": str(key), "server": server}
+
+
+@operation("POST", "/certificates/renew", ADMIN)
+def renew(gateway: Gateway, name: str, days: Days = DAYS) -> dict[str, Any]:
+    """Reissue a certificate with a new key. The old one stays valid until it expires."""
+    authority = _authority(gateway)
+    certificate, key = authority.renew(name, days)
+    return {"certificate": str(certificate), "key": str(key), "server": authority.issued()[-1].server}
+
+
+@operation("DELETE", "/certificates", ADMIN)
+def revoke(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Revoke the valid certificates of a name."""
+    return {"name": name, "revoked": _authority(gateway).revoke(name)}
+
+
+@operation("GET", "/certificates/files", ADMIN, audited=True)
+def download(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Return the latest certificate of a name and its private key (PEM)."""
+    authority = _authority(gateway)
+    if not any(one.name == name for one in authority.issued()):
+        raise RefusedError(f"{name}: was never issued a certificate")
+    folder = authority.folder / "issued"
+    return {"certificate": (folder / f"{name}.crt").read_text(), "key": (folder / f"{name}.key").read_text()}
+
+
+@operation("PUT", "/uploads", ADMIN, upload_bytes_max=UPLOAD_BYTES_MAX)
+def upload(gateway: Gateway, name: str, upload: BinaryIO) -> dict[str, Any]:
+    """Store a PEM file with certificates, a key or revocation lists, and return its path for use in settings."""
+    path = _upload_path(gateway, name)
+    data = upload.read(UPLOAD_BYTES_MAX + 1)
+    if len(data) > UPLOAD_BYTES_MAX:
+        raise UsageError(f"{name}: larger than {UPLOAD_BYTES_MAX} bytes")
+    try:
+        text = normalized(data)
+    except PemError as error:
+        raise UsageError(f"{name}: {error}") from None
+    with locked(path):
+        if not path.exists() and len(list(path.parent.iterdir())) >= FILES_MAX:
+            raise RefusedError(f"{path.parent}: has {FILES_MAX} files; delete one first")
+        replace(path, text.encode())
+    return {"name": name, "path": str(path)}
+
+
+@operation("GET", "/uploads", ADMIN)
+def uploads(gateway: Gateway) -> list[dict[str, Any]]:
+    """List the uploaded files."""
+    return [
+        {"name": path.name, "path": str(path)} for path in sorted((gateway.data_dir.absolute() / UPLOADS).glob("*"))
+    ]
+
+
+@operation("DELETE", "/uploads", ADMIN)
+def delete_upload(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Delete an uploaded file that no setting uses."""
+    path = _upload_path(gateway, name)
+    if path in {used.absolute() for _, used in files_of(gateway.settings)}:
+        raise RefusedError(f"{path}: the settings use this file")
+    path.unlink()
+    return {"name": name, "deleted": True}
+
+
+def _upload_path(gateway: Gateway, name: str) -> Path:
+    if not _FILE_NAME.fullmatch(name) or name.endswith(".new"):
+        raise UsageError(f"{name!r}: expected a file name of 1 to 100 letters, digits and . _ @ -, without a folder")
+    return gateway.data_dir.absolute() / UPLOADS / name
+
+
+def _authority(gateway: Gateway) -> Authority:
+    return Authority(gateway.ca_folder or gateway.data_dir / "ca", read_clocks().wall_ms)

@@ -1,0 +1,135 @@
+"""Collectors: subscribers that must not miss messages."""
+
+import secrets
+import socket
+from typing import Annotated, Any
+
+from gateway.auth.passwords import AuthError, Passwords, check_user
+from gateway.auth.policy import Access
+from gateway.auth.tokens import ADMIN, READ_ONLY
+from gateway.core.base.acl import READ, Rule
+from gateway.core.base.topics import check_filter, split_share
+from gateway.core.outbound.client_policy import rule_of
+from gateway.doctor.presets import Wanted, client_config, is_ours, limits, rows
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Range, operation
+from gateway.manage.settings_edit import save
+from gateway.settings.collector import PRODUCTS
+from gateway.settings.file import check, planned, read
+from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.table import Settings
+
+
+@operation("GET", "/collectors", READ_ONLY)
+def list_(gateway: Gateway) -> list[dict[str, Any]]:
+    """List the collectors that the settings declare."""
+    users = Passwords(gateway.settings.passwords).names()
+    return [
+        {
+            "name": rule.name, "product": rule.product, "client_id": rule.client_id, "topics": list(rule.topics),
+            "user": rule.name in users,
+        }
+        for rule in gateway.settings.collector
+    ]  # fmt: skip
+
+
+@operation("POST", "/collectors", ADMIN)
+def add(
+    gateway: Gateway, product: str, name: str, topics: list[str], client_id: str = "", host: str = "",
+    outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] = 28_800,
+) -> dict[str, Any]:  # fmt: skip
+    """Create a collector's user, ACL rules and settings. Return its password, once, and its configuration."""
+    path, settings = gateway.settings_file, gateway.settings
+    _validate(settings, product, name, topics, client_id)
+    address, port = _address(settings)
+    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s)
+    low = {key: value for key, value in limits(product).items() if settings.limits().max_inflight < value}
+    text = with_rows(path, planned(path, low) if low else read(path), rows(wanted))
+    check(path, text)
+    passwords = Passwords(settings.passwords)
+    if name in passwords.names():
+        raise AuthError(f'{settings.passwords}: user "{name}" already exists')
+    password = secrets.token_urlsafe(18)
+    check_user(name, password.encode())
+    _allow(settings, wanted)  # first: a user without rules could do more
+    passwords.add(name, password.encode())
+    try:
+        saved = save(gateway, text)
+    except BaseException:
+        passwords.remove(name)
+        _forbid(settings, name)
+        raise
+    _report_fault(gateway, saved)
+    rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
+    if rule is not None and not rule.application:
+        gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
+    return {
+        "name": name, "client_id": wanted.client_id, "password": password, "set": client_config(wanted, password),
+        "file": str(path), "raised": low,
+    }  # fmt: skip
+
+
+@operation("DELETE", "/collectors", ADMIN)
+def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Remove a collector's user and settings. Its session and queue stay."""
+    path, settings = gateway.settings_file, gateway.settings
+    rule = next((rule for rule in settings.collector if rule.name == name), None)
+    if rule is None:
+        raise UsageError(f"{name}: no such collector; forebay collector list shows them")
+    saved = save(gateway, without_rows(path, read(path), is_ours(name, rule.client_id)))
+    passwords = Passwords(settings.passwords)
+    if name in passwords.names():
+        passwords.remove(name)
+    _forbid(settings, name)
+    gateway.reload_users()
+    _report_fault(gateway, saved)
+    return {"name": name, "removed": True}
+
+
+def _validate(settings: Settings, product: str, name: str, topics: list[str], client_id: str) -> None:
+    if product not in PRODUCTS:
+        raise UsageError(f"{product}: expected one of {', '.join(PRODUCTS)}")
+    if any(rule.name == name for rule in settings.collector):
+        raise UsageError(f"{name}: collector already exists; remove it with forebay collector remove {name}")
+    if product == "factry" and not client_id:
+        raise UsageError("a Factry collector derives its client id from its UUID: expected --client-id '*UUID*'")
+    for topic in topics or [""]:
+        if not _is_filter(topic):
+            raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")
+
+
+def _report_fault(gateway: Gateway, saved: dict[str, Any]) -> None:
+    if saved["fault"]:
+        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
+
+
+def _allow(settings: Settings, wanted: Wanted) -> None:
+    """Grant read access to its topics. A user with its own rules is denied everything else."""
+    access = Access(settings.access_file)
+    with access.change():
+        for topic in wanted.topics:
+            rule = Rule(True, READ, split_share(topic)[1], wanted.name)
+            if rule not in access.rules:
+                access.rules.append(rule)
+
+
+def _forbid(settings: Settings, name: str) -> None:
+    access = Access(settings.access_file)
+    with access.change():
+        if any(rule.username == name for rule in access.rules):
+            access.removed.add(name)  # without its rules, its session or certificate would be unrestricted
+        access.rules = [rule for rule in access.rules if rule.username != name]
+
+
+def _address(settings: Settings) -> tuple[str, int]:
+    """Guess the externally reachable address of the first listener."""
+    host, port = (settings.listen or settings.listeners_tls or [("0.0.0.0", 1883)])[0]
+    return (socket.gethostname() if host in ("0.0.0.0", "::") else host), port
+
+
+def _is_filter(topic: str) -> bool:
+    try:
+        return check_filter(split_share(topic)[1], 0)
+    except ValueError:
+        return False

@@ -1,0 +1,79 @@
+"""The settings file and the running settings."""
+
+import difflib
+from typing import Any
+
+from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.settings_edit import save
+from gateway.settings import file
+from gateway.settings.entry import Entry
+from gateway.settings.table import TABLE, as_toml
+
+
+@operation("GET", "/settings", READ_ONLY, control="settings")
+def running(gateway: Gateway) -> Any:
+    """Return the running broker's settings, each value as TOML. Passwords are masked."""
+    return gateway.ask("settings")
+
+
+@operation("POST", "/settings", OPERATOR, control="config")
+def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict[str, Any]:
+    """Change settings in the file and apply them. Keys are dotted names; null restores the default."""
+    if not isinstance(set, dict) or not set:
+        raise RefusedError("expected settings to change")
+    for name in set:
+        entry_of(name)
+    return save(gateway, file.planned(gateway.settings_file, set), dry_run)
+
+
+@operation("GET", "/settings/check", READ_ONLY)
+def check(gateway: Gateway) -> dict[str, Any]:
+    """Validate the settings file."""
+    path = gateway.settings.sources.config
+    return {"file": None if path is None else str(path), "sound": True}
+
+
+@operation("GET", "/settings/diff", READ_ONLY)
+def diff(gateway: Gateway) -> dict[str, Any]:
+    """List the settings in which the running broker differs from the file."""
+    active = gateway.ask("settings")
+    saved = dict(line.split(" = ", 1) for line in as_toml(gateway.settings))
+    return {
+        name: {"running": active.get(name), "file": value} for name, value in saved.items() if active.get(name) != value
+    }
+
+
+@operation("GET", "/settings/history", READ_ONLY)
+def history(gateway: Gateway) -> list[str]:
+    """List earlier versions of the settings file, newest last."""
+    return [path.stem for path in file.history(gateway.settings_file)]
+
+
+@operation("POST", "/settings/rollback", OPERATOR)
+def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> dict[str, Any]:
+    """Restore an earlier version of the settings file, by default the newest."""
+    path = gateway.settings_file
+    versions = {found.stem: found for found in file.history(path)}
+    if not versions:
+        raise UsageError(f"{path}: no earlier version to roll back to")
+    name = to or list(versions)[-1]
+    if name not in versions:
+        raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
+    return save(gateway, file.read(versions[name]), dry_run)
+
+
+@operation("POST", "/settings/reload", OPERATOR, control="reload")
+def reload(gateway: Gateway) -> Any:
+    """Read the settings file again, and return the changed settings that need a restart."""
+    return gateway.ask("reload")
+
+
+def entry_of(name: str) -> Entry:
+    """Raises UsageError for an unknown setting."""
+    if name not in TABLE:
+        near = difflib.get_close_matches(name, TABLE, 1, 0.5)
+        raise UsageError(f"{name} is not a setting" + (f"; did you mean {near[0]}?" if near else ""))
+    return TABLE[name]

@@ -1,0 +1,75 @@
+"""Log in and out. The web process verifies the password or setup code before it runs these operations."""
+
+import socket
+from typing import Any, Final
+
+from gateway import __version__
+from gateway.auth.passwords import Passwords, check_user
+from gateway.auth.policy import Access
+from gateway.auth.tokens import ADMIN, FILE, OPERATOR, READ_ONLY, Tokens
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.provisioning import setup_code
+from gateway.server import listener_trial
+
+PASSWORD_CHARS_MIN: Final = 8
+
+
+@operation("POST", "/login", OPERATOR)
+def login(gateway: Gateway) -> dict[str, Any]:
+    """Exchange a user's password (HTTP Basic) for a token, which has the user's role until the password changes."""
+    user = gateway.caller.user
+    if not user or gateway.caller.token:
+        raise RefusedError("expected a user name and password")
+    return _token(gateway, user)
+
+
+@operation("POST", "/setup", ADMIN)
+def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
+    """Exchange the setup code (HTTP Basic, user `setup`) for the first admin user and a token. The code then ends."""
+    if gateway.caller.user != setup_code.USER:
+        raise RefusedError("expected the setup code")
+    passwords, access = Passwords(gateway.settings.passwords), Access(gateway.settings.access_file)
+    check_user(user, password.encode())
+    if user in passwords.names() or user in access.roles:
+        raise UsageError(f"user {user} already exists: choose another name for the first admin")
+    if len(password) < PASSWORD_CHARS_MIN:
+        raise UsageError(f"expected a password of at least {PASSWORD_CHARS_MIN} characters")
+    with access.change():
+        access.set_role(user, ADMIN)
+    passwords.add(user, password.encode())
+    passwords.remove(setup_code.USER)
+    with access.change():
+        access.set_role(setup_code.USER, "")
+    gateway.reload_users()
+    return _token(gateway, user)
+
+
+@operation("GET", "/login", READ_ONLY)
+def whoami(gateway: Gateway) -> dict[str, Any]:
+    """Return the caller's user and role, and the gateway's name, version and first MQTT TLS port.
+
+    `unconfirmed_change` is true while a change to the management listener can still revert.
+    """
+    listeners = gateway.settings.listeners_tls
+    return {
+        "user": gateway.caller.user or None, "role": gateway.caller.role, "hostname": socket.gethostname(),
+        "version": __version__, "mqtt_tls_port": listeners[0][1] if listeners else None,
+        "unconfirmed_change": bool(listener_trial.pending(gateway.data_dir)),
+    }  # fmt: skip
+
+
+@operation("DELETE", "/login", READ_ONLY)
+def logout(gateway: Gateway) -> dict[str, Any]:
+    """Revoke the token of this request."""
+    if not gateway.caller.token:
+        raise RefusedError("expected a token")
+    Tokens(gateway.data_dir / FILE).revoke(gateway.caller.token)
+    return {"revoked": True}
+
+
+def _token(gateway: Gateway, user: str) -> dict[str, Any]:
+    mark = Passwords(gateway.settings.passwords).mark(user)
+    name, token = Tokens(gateway.data_dir / FILE).make_login(user, mark)
+    return {"name": name, "user": user, "token": token}

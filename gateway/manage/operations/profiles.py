@@ -1,0 +1,121 @@
+"""Sparkplug device profiles."""
+
+import dataclasses
+import json
+import re
+import tempfile
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.bridge import profiles
+from gateway.bridge.profiles import Profile, ProfileError
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.util.files import locked, replace
+
+FOLDER: Final = "profiles"  # in the data folder
+CUSTOM_MAX: Final = 1000
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+
+
+@operation("GET", "/profiles", READ_ONLY)
+def list_(gateway: Gateway) -> list[dict[str, Any]]:
+    """List the built-in and custom profiles."""
+    return [_brief(profile) for profile in known(gateway).values()]
+
+
+@operation("GET", "/profile", READ_ONLY)
+def show(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Return a profile's values and the text of its file."""
+    found = known(gateway)
+    if name not in found:
+        raise UsageError(f"{name} is not a profile: expected one of {', '.join(found)}")
+    profile = found[name]
+    assert profile.path is not None
+    values = json.loads(json.dumps(dataclasses.asdict(profile), default=str))
+    return {"profile": values, "text": profile.path.read_text(encoding="utf-8-sig")}
+
+
+@operation("POST", "/profile", OPERATOR)
+def add(gateway: Gateway, name: str, text: str) -> dict[str, Any]:
+    """Validate and store a custom profile (TOML), replacing one of the same name. It applies immediately."""
+    path = _path(gateway, name)
+    with tempfile.TemporaryDirectory() as folder:
+        draft = Path(folder) / path.name
+        draft.write_text(text, encoding="utf-8")
+        try:
+            profiles.read(draft)
+        except ProfileError as error:
+            raise UsageError("; ".join(error.faults).replace(f"{folder}/", "")) from None
+    with locked(path):
+        if not path.exists() and len(list(path.parent.iterdir())) >= CUSTOM_MAX:
+            raise RefusedError(f"{path.parent}: has {CUSTOM_MAX} profiles; remove one first")
+        replace(path, text.encode())
+    return {"name": name, "path": str(path)}
+
+
+@operation("DELETE", "/profile", OPERATOR)
+def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Remove a custom profile."""
+    path = _path(gateway, name)
+    if not path.exists():
+        raise UsageError(f"{name} is not a custom profile")
+    path.unlink()
+    return {"name": name, "removed": True}
+
+
+@operation("GET", "/profiles/match", READ_ONLY)
+def match(
+    gateway: Gateway, node: str = "", client_id: str = "", make: str = "", model: str = "", topic: str = ""
+) -> list[dict[str, Any]]:
+    """Find the profiles that match a known node or the given facts, best first."""
+    facts = {"client_id": client_id, "make": make, "model": model, "topic": _node(topic)}
+    if node:
+        row = next((row for row in gateway.ask("sparkplug_nodes") if row["node"] == node), None)
+        if row is None:
+            raise RefusedError(f"{node} is not a known node")
+        live = {"client_id": row["client_id"], "make": row["make"], "model": row["model"], "topic": node}
+        facts = {name: value or live[name] for name, value in facts.items()}
+    if not any(facts.values()):
+        raise UsageError("nothing to match: expected GROUP/NODE, --client-id, --make, --model or --topic")
+    return [{**_brief(one.profile), "by": one.by} for one in profiles.match(known(gateway).values(), **facts)]
+
+
+def known(gateway: Gateway) -> dict[str, Profile]:
+    """Load all profiles, and warn about invalid ones."""
+    found, faults = profiles.load(gateway.data_dir / FOLDER)
+    for fault in faults:
+        gateway.warn(f"{fault}: ignored")
+    return found
+
+
+def _path(gateway: Gateway, name: str) -> Path:
+    if not _NAME.fullmatch(name):
+        raise UsageError(f"{name!r}: expected a profile name of 1 to 100 letters, digits and . _ -")
+    return gateway.data_dir / FOLDER / f"{name}.toml"
+
+
+def _node(topic: str) -> str:
+    """Extract GROUP/NODE from a Sparkplug topic. Input already in that form is returned unchanged."""
+    parts = topic.split("/")
+    if len(parts) >= 4 and parts[0].startswith("sp"):
+        return f"{parts[1]}/{parts[3]}"
+    if topic and len(parts) != 2:
+        raise UsageError(f"--topic {topic}: expected spBv1.0/GROUP/TYPE/NODE or GROUP/NODE")
+    return topic
+
+
+def _brief(profile: Profile) -> dict[str, Any]:
+    return {
+        "name": profile.name,
+        "title": profile.title,
+        "verdict": profile.evidence.verdict,
+        "confidence": profile.evidence.confidence,
+        "qos1_can_be_set": profile.upgrade.possible,
+        "stores": profile.native.available,
+        "fallback": profile.evidence.fallback,
+        "own": profile.own,
+        "path": str(profile.path),
+    }

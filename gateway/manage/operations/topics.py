@@ -1,0 +1,128 @@
+"""The topic browser and the test publish. Both are MQTT clients with the caller's user name, so its ACL applies."""
+
+import secrets
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Annotated, Any, Final, final
+
+from gateway.auth.tokens import OPERATOR
+from gateway.core.base.topics import check_filter
+from gateway.manage.control import ControlConnection
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import CHUNK_BYTES, Range, operation
+from gateway.mqtt.decode import Decoder
+from gateway.mqtt.encode import encode, encode_publish
+from gateway.mqtt.packets import V5, Ack, Connack, Connect, Disconnect, Filter, Packet, Publish, Suback, Subscribe
+from gateway.net.check_client import describe
+
+TOPICS_MAX: Final = 500
+PREVIEW_BYTES: Final = 1024
+_ANSWER_S: Final = 10.0
+_TOPIC_BYTES_MAX: Final = 65_535
+
+
+@operation("GET", "/topics", OPERATOR, slow=True)
+def browse(
+    gateway: Gateway, filter: str = "#", seconds: Annotated[float, Range(0.1, 10)] = 1, retained: bool = True
+) -> dict[str, Any]:
+    """Subscribe for some seconds, and return the last message of up to 500 topics, retained ones included.
+
+    Payloads are cut at 1 KiB; binary ones are hexadecimal.
+    """
+    if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
+        raise UsageError(f"{filter}: expected a topic filter such as line/#")
+    rows: dict[bytes, dict[str, Any]] = {}
+    more = False
+    with _client(gateway) as client:
+        client.send(Subscribe(1, [Filter(filter, 0, False, True, 0 if retained else 2)]))
+        for packet in client.packets(seconds):
+            if isinstance(packet, Suback) and packet.reasons[0] >= 0x80:
+                raise RefusedError(f"{filter}: {describe(packet.reasons[0])}")
+            if isinstance(packet, Publish):
+                if packet.topic in rows or len(rows) < TOPICS_MAX:
+                    rows[packet.topic] = _row(packet, rows.get(packet.topic))
+                else:
+                    more = True
+    return {"topics": [rows[topic] for topic in sorted(rows)], "more": more}
+
+
+@operation("POST", "/topics", OPERATOR, slow=True)
+def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = False) -> dict[str, Any]:
+    """Publish one text message at QoS 1, and return whether any subscription matched."""
+    if not _fits(topic) or "+" in topic or "#" in topic:
+        raise UsageError(f"{topic}: expected a topic without wildcards")
+    with _client(gateway) as client:
+        client.write(encode_publish(V5, topic.encode(), payload.encode(), 1, retain, False, 1, b""))
+        answer = next((packet for packet in client.packets(_ANSWER_S) if isinstance(packet, Ack)), None)
+    if answer is None:
+        raise RefusedError(f"{topic}: not acknowledged within {_ANSWER_S:g} s")
+    if answer.reason >= 0x80:
+        raise RefusedError(f"{topic}: {describe(answer.reason)}")
+    return {"topic": topic, "matched": answer.reason == 0}
+
+
+@final
+class _Client:
+    def __init__(self, link: socket.socket) -> None:
+        self._link = link
+        self._decoder = Decoder(0, V5)
+
+    def send(self, packet: Packet) -> None:
+        self.write(encode(packet, V5))
+
+    def write(self, data: bytes) -> None:
+        self._link.sendall(data)
+
+    def packets(self, seconds: float) -> Iterator[Packet]:
+        """Yield the packets that arrive within this time. Raises RefusedError if the broker disconnects."""
+        end = time.monotonic() + seconds
+        while True:
+            while (packet := self._decoder.next()) is not None:
+                if isinstance(packet, Disconnect | Connack) and packet.reason >= 0x80:
+                    raise RefusedError(f"refused by the broker: {describe(packet.reason)}")
+                yield packet
+            if (left := end - time.monotonic()) <= 0:
+                return
+            self._link.settimeout(left)
+            try:
+                data = self._link.recv(CHUNK_BYTES)
+            except TimeoutError:
+                return
+            if not data:
+                raise RefusedError("the broker closed the connection")
+            self._decoder.feed(data)
+
+
+@contextmanager
+def _client(gateway: Gateway) -> Iterator[_Client]:
+    with ControlConnection(gateway.control_socket) as control:
+        client = _Client(control.become_mqtt())
+        client.send(Connect(V5, f"forebay-api-{secrets.token_hex(6)}", True, 60, gateway.caller.user or None))
+        if next(client.packets(_ANSWER_S), None) is None:
+            raise RefusedError(f"the broker did not answer within {_ANSWER_S:g} s")
+        try:
+            yield client
+        finally:
+            with suppress(OSError):
+                client.send(Disconnect(0))
+
+
+def _fits(topic: str) -> bool:
+    return 0 < len(topic.encode()) <= _TOPIC_BYTES_MAX and "\0" not in topic
+
+
+def _row(packet: Publish, earlier: dict[str, Any] | None) -> dict[str, Any]:
+    start = packet.payload[:PREVIEW_BYTES]
+    text = start.decode(errors="replace")
+    if len(start) < len(packet.payload):
+        text = text.removesuffix("\ufffd")  # the cut may split a character
+    is_text = "\ufffd" not in text and "".join(text.split()).isprintable()
+    was_retained = earlier is not None and earlier["retained"]
+    return {
+        "topic": packet.topic.decode(errors="replace"), "bytes": len(packet.payload), "binary": not is_text,
+        "payload": text if is_text else start.hex(), "messages": 1 + (earlier["messages"] if earlier else 0),
+        "retained": bool(packet.payload) if packet.retain else was_retained,
+    }  # fmt: skip

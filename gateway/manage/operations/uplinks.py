@@ -1,0 +1,126 @@
+"""Uplinks: MQTT bridges to other brokers."""
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Sequence
+from typing import Any
+
+from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.settings_edit import save
+from gateway.settings.entry import RowError
+from gateway.settings.file import read
+from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.uplink import UplinkRow, parsed
+
+
+@operation("GET", "/uplinks", READ_ONLY, control="uplinks")
+def list_(gateway: Gateway) -> Any:
+    """List the running broker's uplinks with state, address, backlog and rate."""
+    return gateway.ask("uplinks")
+
+
+@operation("POST", "/uplinks", OPERATOR)
+def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
+    """Add an uplink, given with the keys of [[uplink]], to the settings file and start it."""
+    path = gateway.settings_file
+    try:
+        name = parsed(uplink, "").name
+    except RowError as error:
+        raise UsageError(f"uplink{error}") from None
+    saved = save(gateway, with_rows(path, read(path), {"uplink": [uplink]}))
+    if not saved["running"]:
+        state = "applies at the next start"
+    elif saved["fault"]:
+        state = f"the running broker could not apply it: {saved['fault']}"
+    elif any(row["name"] == name for row in gateway.ask("uplinks")):
+        state = "applied"
+    else:
+        state = "the running broker reads other settings"
+    return {"name": name, "file": str(path), "state": state}
+
+
+@operation("DELETE", "/uplinks", OPERATOR)
+def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]:
+    """Remove an uplink. If it has queued messages, `discard` must allow their deletion."""
+    path = gateway.settings_file
+    uplink_named(gateway.settings.uplink, name)
+    if not discard and (queued := _backlog(gateway, name)):
+        raise RefusedError(f"{name} has {queued} queued messages: run forebay uplink drain {name}, or use --discard")
+    saved = save(gateway, without_rows(path, read(path), {"uplink": lambda row: row.get("name") == name}))
+    if saved["fault"]:
+        raise RefusedError(f"{path}: saved, but the running broker could not apply it: {saved['fault']}")
+    queued = _backlog(gateway, name)  # it gets no new messages now
+    if queued is None or (queued and not discard):
+        gateway.warn(f"any queued messages stay in the session {SESSION_PREFIX}{name}: see forebay sessions list")
+        queued = 0
+    else:
+        with contextlib.suppress(RefusedError):  # it had no session
+            gateway.ask("remove", client_id=SESSION_PREFIX + name)
+    return {"name": name, "removed": True, "discarded": queued}
+
+
+@operation("POST", "/uplinks/pause", OPERATOR, control="uplink_pause")
+def pause(gateway: Gateway, name: str) -> Any:
+    """Disconnect an uplink until it is resumed. Outgoing messages are queued."""
+    return gateway.ask("uplink_pause", name=name)
+
+
+@operation("POST", "/uplinks/resume", OPERATOR, control="uplink_resume")
+def resume(gateway: Gateway, name: str) -> Any:
+    """Reconnect a paused uplink."""
+    return gateway.ask("uplink_resume", name=name)
+
+
+@operation("POST", "/uplinks/test", OPERATOR, audited=False, slow=True)
+def test(gateway: Gateway, name: str) -> list[dict[str, Any]]:
+    """Connect from the gateway to each address of an uplink, and report every step."""
+    row = uplink_named(gateway.settings.uplink, name)
+    client_id = _client_id(gateway, row)
+    return [_trial(row, number, client_id) for number in range(len(row.addresses))]
+
+
+def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
+    """Raises UsageError when there is none."""
+    for row in uplinks:
+        if row.name == name:
+            return row
+    raise UsageError(f"no uplink {name}: expected one of {', '.join(row.name for row in uplinks) or 'none'}")
+
+
+def _backlog(gateway: Gateway, name: str) -> int | None:
+    """Count an uplink's queued and inflight messages; None if the broker is not running."""
+    try:
+        row = gateway.ask("session", client_id=SESSION_PREFIX + name)
+    except NoBrokerError:
+        return None
+    except RefusedError:
+        return 0
+    return int(row["queue_messages"] + row["inflight"])
+
+
+def _client_id(gateway: Gateway, row: UplinkRow) -> str:
+    """Extend the uplink's client id, so that the same ACLs apply without a session takeover."""
+    try:
+        rows = gateway.ask("uplinks")
+    except (NoBrokerError, RefusedError):
+        rows = []
+    ours = next((one["remote_client_id"] for one in rows if one["name"] == row.name), row.client_id)
+    return f"{ours or f'forebay-{row.name}'}-test-{secrets.token_hex(3)}"
+
+
+def _trial(row: UplinkRow, number: int, client_id: str) -> dict[str, Any]:
+    from gateway.uplink.dial import DialError
+    from gateway.uplink.trial import trial
+
+    remote = row.addresses[number]
+    steps: list[dict[str, str]] = []
+    try:
+        asyncio.run(trial(row, remote, client_id, lambda step, what: steps.append({"step": step, "result": what})))
+    except DialError as error:
+        return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
+    return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}

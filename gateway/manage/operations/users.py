@@ -1,0 +1,146 @@
+"""Users, their roles, and bans."""
+
+from typing import Any
+
+from gateway.auth.passwords import Passwords, check_user
+from gateway.auth.policy import ADMIN, Access, Ban, read_ban
+from gateway.auth.tokens import READ_ONLY
+from gateway.core.base.acl import ROLES
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+
+
+@operation("GET", "/users", ADMIN)
+def list_(gateway: Gateway) -> list[dict[str, Any]]:
+    """List users and their roles. Users without a password authenticate by certificate."""
+    names, access = _passwords(gateway).names(), Access(gateway.settings.access_file)
+    users = dict.fromkeys([*names, *access.roles])
+    return [{"user": name, "role": access.role_of(name) or None, "password": name in names} for name in users]
+
+
+@operation("POST", "/users", ADMIN)
+def add(gateway: Gateway, name: str, password: str, role: str | None = None) -> dict[str, Any]:
+    """Add a user or change the password. Without `role` the role is unchanged; "none" removes it."""
+    passwords, secret = _passwords(gateway), password.encode(errors="surrogateescape")
+    check_user(name, secret)  # before anything is written
+    if role is not None:
+        _set_role(gateway, name, role)  # first: a user without the role could do more
+    added = passwords.add(name, secret)
+    gateway.reload_users()
+    return {"user": name, "added": added}
+
+
+@operation("DELETE", "/users", ADMIN)
+def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Remove a user and close its connections. Return its persistent sessions, which keep their queues."""
+    passwords, access = _passwords(gateway), Access(gateway.settings.access_file)
+    _keep_an_admin(gateway, access, name)
+    if name in passwords.names() or name not in access.roles:  # certificate users have no password
+        passwords.remove(name)
+    try:
+        with access.change():
+            access.set_role(name, "")
+            access.removed.add(name)
+    finally:
+        gateway.reload_users()  # the password is gone in any case
+    return {"user": name, "removed": True, "sessions": _persistent_sessions(gateway, name)}
+
+
+@operation("POST", "/users/role", ADMIN)
+def set_role(gateway: Gateway, name: str, role: str) -> dict[str, Any]:
+    """Set the role of a password or certificate user; "none" removes it."""
+    _set_role(gateway, name, role)
+    gateway.reload_users()
+    return {"user": name, "role": None if role == "none" else role}
+
+
+@operation("GET", "/bans", READ_ONLY, control="bans")
+def bans(gateway: Gateway) -> Any:
+    """List the manual bans and the temporary flapping bans."""
+    manual = [{one.kind: one.value} for one in Access(gateway.settings.access_file).bans]
+    return {"bans": manual, "flapping": _flapping(gateway)}
+
+
+@operation("POST", "/bans", ADMIN)
+def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, Any]:
+    """Ban one of a user, a client id and an address, and disconnect matching clients."""
+    banned, access = _ban(name, client_id, address), Access(gateway.settings.access_file)
+    with access.change():
+        if banned not in access.bans:
+            access.bans.append(banned)
+    gateway.reload_users()
+    return {banned.kind: banned.value, "banned": True}
+
+
+@operation("DELETE", "/bans", ADMIN)
+def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, Any]:
+    """Remove a manual or flapping ban."""
+    banned, access = _ban(name, client_id, address), Access(gateway.settings.access_file)
+    lifted = any(row["client_id"] == client_id for row in _flapping(gateway))
+    if lifted:
+        gateway.ask("unban", client_id=client_id)
+    if banned in access.bans or not lifted:
+        with access.change():
+            if banned not in access.bans:
+                raise UsageError(f"{banned.value}: expected a {banned.kind} in forebay user bans")
+            access.bans.remove(banned)
+    gateway.reload_users()
+    return {banned.kind: banned.value, "banned": False}
+
+
+def _passwords(gateway: Gateway) -> Passwords:
+    passwords = Passwords(gateway.settings.passwords)
+    for line in passwords.damage:
+        gateway.warn(line)
+    return passwords
+
+
+def _set_role(gateway: Gateway, name: str, role: str) -> None:
+    access = Access(gateway.settings.access_file)
+    custom = {rule.role for rule in gateway.settings.acl + access.rules if rule.role}
+    known = {*ROLES, ADMIN, "none", *custom}
+    if role not in known:
+        raise UsageError(f"--role {role}: expected one of {', '.join(sorted(known))}")
+    is_custom_admin = role == ADMIN and ADMIN in custom and name not in access.admins
+    if role != ADMIN:
+        _keep_an_admin(gateway, access, name)
+    with access.change():
+        access.set_role(name, "" if role == "none" or is_custom_admin else role)
+        if is_custom_admin:
+            access.roles[name] = role
+    if is_custom_admin:
+        gateway.warn(f"ACL rules define a role named {ADMIN}: {name} has that role and cannot manage the gateway")
+
+
+def _keep_an_admin(gateway: Gateway, access: Access, leaving: str) -> None:
+    """Refuse a remote change that leaves no admin who can log in."""
+    if gateway.caller.address and access.admins & set(Passwords(gateway.settings.passwords).names()) == {leaving}:
+        raise RefusedError(f"{leaving} is the only admin: add another one first")
+
+
+def _persistent_sessions(gateway: Gateway, user: str) -> list[str] | None:
+    """List the client ids of a user's persistent sessions; None if the broker is not running."""
+    try:
+        rows = gateway.ask("sessions")
+    except NoBrokerError:
+        return None
+    return sorted(row["client_id"] for row in rows if row["persistent"] and row.get("user") == user)
+
+
+def _flapping(gateway: Gateway) -> list[dict[str, Any]]:
+    try:
+        return list(gateway.ask("bans")["flapping"])
+    except NoBrokerError:
+        return []
+
+
+def _ban(name: str, client_id: str, address: str) -> Ban:
+    given = {"username": name, "client_id": client_id, "address": address}
+    chosen = {kind: value for kind, value in given.items() if value}
+    if len(chosen) != 1:
+        raise UsageError("expected one of a user, --client-id and --address")
+    try:
+        return read_ban(chosen)
+    except ValueError:
+        raise UsageError(f"--address {address}: expected an address or network such as 10.0.0.0/24") from None

@@ -1,0 +1,86 @@
+"""Save the settings file and apply it, for every operation that changes settings."""
+
+import dataclasses
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError
+from gateway.manage.gateway import Gateway
+from gateway.server import listener_trial
+from gateway.settings.file import changed_lines, check, read, stamp, write
+from gateway.settings.kinds import KEYS, lasting
+from gateway.settings.table import Settings, SettingsError, Sources, load
+
+UPLOADS: Final = "certs"  # in the data folder
+_USER_SETTINGS: Final = ("data_dir", "password_file")  # they decide who is an admin
+
+
+def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
+    """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
+
+    In the result, ``later`` names the settings that need a restart, and ``fault`` is the broker's objection.
+    ``confirm_within_s`` is present if the change reverts unless someone reaches the management listener.
+    """
+    path = gateway.settings_file
+    before = read(path)
+    new = check(path, text)
+    result: dict[str, Any] = {"file": str(path), "diff": changed_lines(before, text, path), "later": [], "fault": ""}
+    old = _valid(path) if gateway.caller.address else None
+    if not gateway.caller.is_admin:
+        _check_rights(gateway, old, new)
+    if dry_run:
+        return result
+    on_trial = old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
+    write(path, text, stamp())
+    gateway.reread_settings()
+    try:
+        result |= {"running": True, "later": gateway.ask("reload")}
+    except NoBrokerError:
+        result["running"] = False
+    except RefusedError as error:
+        if on_trial:  # the next start would fail to open the listener
+            write(path, before, stamp())
+            listener_trial.end(gateway.data_dir)
+            raise
+        result |= {"running": True, "fault": str(error)}
+    if on_trial:
+        result["confirm_within_s"] = gateway.settings.http_confirm_within
+        result["listen_tls"] = [list(address) for address in gateway.settings.http_listen_tls]
+    return result
+
+
+def _valid(path: Path) -> Settings | None:
+    try:
+        return load(Sources(path))
+    except SettingsError:
+        return None
+
+
+def _check_rights(gateway: Gateway, old: Settings | None, new: Settings) -> None:
+    """Keep an operator from becoming an admin by moving the users, or by sending a secret file to another host."""
+    needs = f"{gateway.caller.name} is {gateway.caller.role}:"
+    if old is None:
+        raise ForbiddenError(f"{needs} repairing an invalid settings file requires the admin role")
+    for name in _USER_SETTINGS:
+        if getattr(old, name) != getattr(new, name):
+            raise ForbiddenError(f"{needs} changing {name} requires the admin role")
+    data = gateway.data_dir.resolve()
+    file = gateway.settings_file.resolve()
+    secret = (data, file, file.with_name(f"{file.name}.history"), old.passwords.resolve(), KEYS, Path("/proc"))
+    for _, path in set(files_of(new)) - set(files_of(old)):
+        real = lasting(path).resolve()
+        if any(real.is_relative_to(place) for place in secret) and not real.is_relative_to(data / UPLOADS):
+            raise ForbiddenError(f"{needs} using {path} in a setting requires the admin role")
+
+
+def files_of(value: object, key: str = "") -> Iterator[tuple[str, Path]]:
+    """Yield each path in the settings with the name of its field."""
+    if isinstance(value, Path):
+        yield key, value
+    elif dataclasses.is_dataclass(value) and not isinstance(value, Sources):
+        for field in dataclasses.fields(value):
+            yield from files_of(getattr(value, field.name), f"{key}.{field.name}")
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from files_of(item, key)

@@ -1,0 +1,99 @@
+"""Identify the caller of an API request: by bearer token, by password, or by the web UI's session."""
+
+import time
+from collections.abc import Callable
+from typing import Final, final
+
+from starlette.requests import Request
+
+from gateway.auth.tokens import LOGIN, OPERATOR, Tokens
+from gateway.manage.gateway import Caller
+from gateway.util.log import Log
+from gateway.web.access import Access, Visitor, address_of, basic_credentials
+from gateway.web.guesses import BusyError, LoginLockout
+
+CSRF_HEADER: Final = "x-csrf-token"
+_CHALLENGE: Final = {"www-authenticate": 'Bearer realm="forebay"'}
+
+
+class HttpError(Exception):
+    """A request fails with this status; the message is one line for the user."""
+
+    def __init__(self, status: int, message: str, headers: dict[str, str] | None = None) -> None:
+        super().__init__(message)
+        self.status = status
+        self.headers = headers
+
+
+@final
+class Callers:
+    """Its methods raise HttpError. ``clock`` returns monotonic seconds."""
+
+    def __init__(self, access: Access, tokens: Tokens, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
+        self._access = access
+        self._tokens = tokens
+        self._log = log
+        self._lockout = LoginLockout(clock)
+        for line in tokens.damage:
+            log.warning(line)
+
+    def by_token_or_session(self, request: Request) -> Caller:
+        if CSRF_HEADER not in request.headers:
+            return self.by_token(request)
+        visitor = self._access.visitor(request)
+        if not self._access.admits(request, visitor) or not self._access.is_own_form(
+            visitor, request.headers[CSRF_HEADER]
+        ):
+            raise HttpError(401, "the session has ended: reload the page", _CHALLENGE)
+        return self.of_visitor(request, visitor)
+
+    def of_visitor(self, request: Request, visitor: Visitor) -> Caller:
+        """Describe a visitor whom the web UI admits. A local browser without a login is an operator."""
+        if not visitor.user:
+            return Caller("a local browser", OPERATOR, address=address_of(request))
+        return self._user(visitor.user, address_of(request))
+
+    def by_token(self, request: Request) -> Caller:
+        _require_https(request, "token")
+        address = address_of(request)
+        try:
+            self._lockout.check(address)
+        except BusyError as error:
+            raise _too_many(error) from None
+        kind, _, token = request.headers.get("authorization", "").partition(" ")
+        self._tokens.refresh()
+        holder = self._tokens.holder(token.strip()) if kind.lower() == "bearer" else None
+        if holder is not None and holder.role != LOGIN:
+            return Caller(f"the token {holder.name}", holder.role, address=address, token=holder.name)
+        if holder is not None and self._access.role_of(holder.user) and self._access.mark(holder.user) == holder.mark:
+            return self._user(holder.user, address)._replace(token=holder.name)
+        self._lockout.wrong(address)
+        self._log.noise("remote control", f"{address} requested remote control without a valid token", "warning")
+        raise HttpError(401, "the token is unknown or was revoked", _CHALLENGE)
+
+    async def by_password(self, request: Request) -> Caller:
+        _require_https(request, "password")
+        address, credentials = address_of(request), basic_credentials(request)
+        if credentials is None:
+            raise HttpError(401, "expected a user name and password (HTTP Basic)", _CHALLENGE)
+        try:
+            visitor = await self._access.login(address, *credentials)
+        except BusyError as error:
+            raise _too_many(error) from None
+        if visitor is None:
+            self._log.noise("remote control", f"{address} failed to log in to the management API", "warning")
+            raise HttpError(401, "wrong user, password or setup code, or the user is no operator or admin", _CHALLENGE)
+        self._lockout.right(address)  # its earlier token may have been revoked
+        return self._user(visitor.user, address)
+
+    def _user(self, user: str, address: str) -> Caller:
+        return Caller(f"the user {user}", self._access.role_of(user) or OPERATOR, user, address)
+
+
+def _require_https(request: Request, secret: str) -> None:
+    if request.url.scheme != "https":
+        raise HttpError(403, f"HTTPS is required to protect the {secret}")
+
+
+def _too_many(error: BusyError) -> HttpError:
+    return HttpError(429, str(error), {"retry-after": str(error.wait_s)})

@@ -1,0 +1,68 @@
+"""Run management operations for the API and the pages, on worker threads."""
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, NamedTuple, final
+
+from gateway.manage import audit
+from gateway.manage.errors import FAILED, INVALID, UNREACHABLE, ForbiddenError, failure_of
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operation import UPLOAD, Operation
+from gateway.server import listener_trial
+from gateway.settings.table import Settings
+from gateway.util.log import Log
+from gateway.web.callers import HttpError
+
+THREADS: Final = 10
+SLOW_MAX: Final = 6  # the other threads stay free for quick requests
+_STATUS: Final = {FAILED: 409, INVALID: 422, UNREACHABLE: 503}
+
+
+class Outcome(NamedTuple):
+    result: Any
+    warnings: list[str]
+
+
+@final
+class Runner:
+    def __init__(self, settings: Settings, log: Log) -> None:
+        self._settings = settings
+        self._log = log
+        self._pool = ThreadPoolExecutor(THREADS, "manage")
+        self._slow = 0
+        self._trial = listener_trial.pending(settings.data_dir)  # the change that this process started with
+
+    def reached(self) -> None:
+        """Note an authenticated request, which confirms a change to the management listener."""
+        if self._trial and self._trial == listener_trial.pending(self._settings.data_dir):
+            with contextlib.suppress(OSError):  # then the change cannot be reverted either
+                listener_trial.end(self._settings.data_dir)
+                self._log.info("the change to the management listener is confirmed")
+        self._trial = ""
+
+    async def run(self, operation: Operation[Any, Any], caller: Caller, arguments: Mapping[str, Any]) -> Outcome:
+        """Raises HttpError for every expected failure."""
+        if operation.slow and self._slow >= SLOW_MAX:
+            raise HttpError(429, f"{SLOW_MAX} long operations are running: try again later", {"retry-after": "5"})
+        warnings: list[str] = []
+        gateway = Gateway(self._settings.sources, caller, warnings.append, self._settings)
+        self._slow += operation.slow
+        try:
+            result = await asyncio.get_running_loop().run_in_executor(self._pool, operation.run, gateway, arguments)
+        except Exception as error:
+            failure = failure_of(error)
+            if failure is None:
+                raise
+            status = 403 if isinstance(error, ForbiddenError) else _STATUS[failure.exit_code]
+            raise HttpError(status, failure.message) from None
+        finally:
+            self._slow -= operation.slow
+        if operation.audited and not arguments.get("dry_run"):
+            details = audit.details({name: value for name, value in arguments.items() if name != UPLOAD})
+            self._log.info(f"{operation.name} {details}".strip() + f" by {caller}")
+        return Outcome(result, warnings)
+
+    def close(self) -> None:
+        self._pool.shutdown(wait=False, cancel_futures=True)
