@@ -39,9 +39,7 @@ def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
     with access.change():
         access.set_role(user, ADMIN)
     passwords.add(user, password.encode())
-    passwords.remove(setup_code.USER)
-    with access.change():
-        access.set_role(setup_code.USER, "")
+    setup_code.finish(passwords, access)
     gateway.reload_users()
     return _token(gateway, user)
 
