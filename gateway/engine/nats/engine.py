@@ -44,6 +44,7 @@ ID: Final = "Nats-Msg-Id"
 BEHIND: Final = "Nats-Expected-Last-Msg-Id"
 
 # error codes of the server
+DENIED: Final = 403  # our own status for a permissions violation
 TOO_LARGE: Final = (10054, 10097)
 STREAM_FAULTS: Final = (10002, 10109)  # account quota and sealed stream, which have status 400 like a bad message
 WRONG_LAST_ID: Final = 10070
@@ -178,7 +179,7 @@ class NatsEngine:
         for at, to in enumerate(self._subjects):
             if to.lower() == denied:
                 self._answers.setdefault(
-                    at, {"error": {"code": 400, "description": f"no permission to publish to {to}"}}
+                    at, {"error": {"code": DENIED, "description": f"no permission to publish to {to}"}}
                 )
         self._finish()
         for timeout, to in self._requests.items():
@@ -315,12 +316,11 @@ class NatsEngine:
             conflict = error.get("err_code") in CONFLICTS
             if at or conflict:
                 return at, conflict
-            text = f"stream {self._options.stream}: {error.get('description', 'refused')}"
-            if answer is None:
-                raise Unconfirmed(text)
-            if error.get("code") == 400 and error.get("err_code") not in STREAM_FAULTS:
-                raise Rejected(text, error.get("err_code") in TOO_LARGE)
-            raise Rejected(text, True) if "large" in error.get("description", "") else EngineDown(text)
+            raise (
+                _fault(self._options.stream, error)
+                if answer is not None
+                else Unconfirmed(f"stream {self._options.stream}: no answer")
+            )
         return self._expected, False
 
     # consumers
@@ -369,6 +369,19 @@ class NatsEngine:
             "fallen_off": self._consumers.fallen_off,
             "warnings": list(self._stream.warnings.values()),
         }
+
+
+def _fault(stream: str, error: dict[str, Any]) -> EngineError:
+    """Classify the error reply to a message. An unknown "bad request" may be temporary, so it counts like silence."""
+    text = f"stream {stream}: {error.get('description', 'refused')}"
+    too_large = error.get("err_code") in TOO_LARGE or "large" in error.get("description", "")
+    if too_large or error.get("code") == DENIED:
+        return Rejected(text, too_large)
+    return (
+        Unconfirmed(text)
+        if error.get("code") == 400 and error.get("err_code") not in STREAM_FAULTS
+        else EngineDown(text)
+    )
 
 
 def describe(record: Record) -> str:
