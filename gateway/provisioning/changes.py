@@ -24,6 +24,7 @@ Record = dict[str, dict[str, str]]
 Step = Callable[[str, Callable[[], None]], bool]
 """Runs a named step, reports its error, and returns whether it succeeded."""
 _SETTINGS: Final = "settings"
+_RETYPE: Final = "its password is empty and this gateway has none stored: type the password on the card again"
 
 
 def label(section: str, name: object = "") -> str:
@@ -147,7 +148,7 @@ class Changes:
         item, stored = label("uplink", row["name"]), effects.uplink_row(self._places, row["name"])
         changed = self._changed_keys(item)
         if stored is None and row.get(SECRET) == "" and not row.get("password_file"):
-            raise CardError(_retype(item))
+            raise CardError(_RETYPE)
         wanted = card_files.store(row, self._files, self._places.data)
         if stored is None or item not in self.record:
             merged = wanted
@@ -169,15 +170,11 @@ class Changes:
             return
         effects.add_collector(self._places, preset, self._stamp)
         if preset.password == "" and not exists:
-            raise CardError(_retype(item))
+            raise CardError(_RETYPE)
 
     def _user(self, user: User) -> None:
         item, exists = label("user", user.name), user.name in Passwords(self._places.users).names()
         if not exists and not user.password:
-            raise CardError(_retype(item))
+            raise CardError(_RETYPE)
         role = user.role if "role" in self._changed_keys(item) else ""
         effects.add_user(self._places, user.name, user.password, role if exists else user.role or effects.DEFAULT_ROLE)
-
-
-def _retype(item: str) -> str:
-    return f"its password is empty and this gateway has none stored for {item}: type the password on the card again"

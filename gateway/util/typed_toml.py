@@ -27,6 +27,7 @@ _TOKEN: Final = re.compile(
     re.DOTALL,
 )
 _AUTOCORRECTED: Final = re.compile(f"[{_DOUBLE[1:]}{_SINGLE[1:]}\u2013\u2014\u2026]")
+_JOINED_ITEMS: Final = re.compile(rf"[{_DOUBLE[1:]}]\s*,\s*[{_DOUBLE[1:]}]")  # a list whose inner quotes are curly
 _ASSIGNMENT: Final = re.compile(r"\s*([\w.-]+)\s*=\s*(.*)")
 
 
@@ -83,7 +84,7 @@ def _note_doubt(token: str, kind: str, guessed: bool, doubts: dict[str, str]) ->
         return  # reported with its line later
     if guessed and not value.isascii():
         doubts[value] = "has non-ASCII characters, but the file is not UTF-8: save it with the encoding UTF-8"
-    elif kind == "mistyped" and _AUTOCORRECTED.search(value):
+    elif (_AUTOCORRECTED if kind == "mistyped" else _JOINED_ITEMS).search(value):
         doubts[value] = "contains curly quotes or dashes: turn off the editor's smart quotes and type it again"
     elif kind == "string" and "\\" in token and re.search(r"[\0-\x1f]", value):
         doubts[value] = "has a backslash that starts an escape such as \\n or \\t: put the text in 'single quotes'"

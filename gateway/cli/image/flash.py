@@ -27,6 +27,8 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import answer
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
+from gateway.provisioning import card_writing
+from gateway.provisioning.network import CardError
 
 
 def flash_command(
@@ -43,6 +45,11 @@ def flash_command(
     bmap: Annotated[
         Path | None, typer.Option("--bmap", help="Block map (default: the one next to the image).", show_default=False)
     ] = None,
+    card: Annotated[
+        Path | None,
+        typer.Option("--card", metavar="FILE", help="Validate this file and write it as the card's forebay.toml."),
+    ] = None,
+    hostname: Annotated[str, typer.Option("--hostname", metavar="NAME", help="Set the host name on the card.")] = "",
     as_json: JsonOption = False,
 ) -> None:
     """Write an image to a disk and verify it.
@@ -52,10 +59,16 @@ def flash_command(
     if target is None:
         raise UsageError(f"DEVICE: expected {_choice()}")
     try:
+        files = card_writing.prepare(card, hostname) if card or hostname else {}
+    except CardError as error:
+        raise UsageError(f"{error}; nothing was written") from None
+    try:
         disk, done = _flash(image, target, force, bmap)
+        if card or hostname:
+            card_writing.write(target, files, hostname)
     except BmapError as error:
         raise UsageError(str(error)) from None
-    except (DiskError, FlashError, ImageError) as error:
+    except (DiskError, FlashError, ImageError, CardError) as error:
         typer.echo(f"forebay: {error}", err=True)
         raise typer.Exit(1) from None
     except KeyboardInterrupt:
@@ -70,6 +83,8 @@ def flash_command(
         note = f", {shown_size(left_out)} skipped" if left_out else ""
         written = f"{shown_size(done.written_bytes)} written in {span(done.write_s * 1000)}"
         typer.echo(f"{target}: {written} and verified{note}")
+        if hostname:
+            typer.echo(f"Boot it, then run: forebay login {hostname.partition('.')[0]}.local")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:

@@ -14,14 +14,6 @@ NOW_MS = 1_796_000_000_000
 STAMP = "20261130-120000"
 
 
-@pytest.fixture
-def places(tmp_path: Path) -> Places:
-    for name in ("fat", "own", "data"):
-        (tmp_path / name).mkdir()
-    (tmp_path / "own/machine-id").write_text("0123456789abcdef0123456789abcdef\n")
-    return Places(tmp_path / "fat", tmp_path / "own", tmp_path / "etc/forebay.toml", tmp_path / "data")
-
-
 def start(places: Places, text: str | None = None, now_ms: int = NOW_MS) -> Outcome:
     if text is not None:
         (places.fat / "forebay.toml").write_text(text)

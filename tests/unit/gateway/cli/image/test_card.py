@@ -1,0 +1,77 @@
+"""``forebay image flash --card`` and the check that it shares with ``config check``."""
+
+import shutil
+import subprocess
+import tomllib
+from pathlib import Path
+
+import pytest
+import trustme
+
+from gateway.provisioning.card_check import is_card, problems
+from tests.command import Forebay
+
+SHIPPED = Path(__file__).parents[4] / "images/fat/forebay.toml"
+CARD = """hostname = "any"
+[[uplink]]
+name = "cloud"
+addresses = ["mqtts://a:8883"]
+ca = "tls/plant.crt"
+rules = [{ direction = "out", filter = "a/#" }]
+[settings]
+listeners.tls = ["0.0.0.0:8884"]
+"""
+needs_tools = pytest.mark.skipif(not all(map(shutil.which, ("mcopy", "sfdisk"))), reason="needs mtools and sfdisk")
+
+
+def image(path: Path, table: str) -> Path:
+    path.write_bytes(bytes(6 << 20))
+    layout = f"label: {table}\nstart=2048,size=2048\nstart=4096,size=4096\n"
+    subprocess.run(["sfdisk", "-q", path], input=layout, text=True, check=True)
+    subprocess.run(["mformat", "-i", f"{path}@@2M", "-T", "4096", "-v", "FOREBAY", "::"], check=True)
+    subprocess.run(["mcopy", "-i", f"{path}@@2M", SHIPPED, "::"], check=True)
+    return path
+
+
+def read(disk: Path, name: str) -> bytes:
+    return subprocess.run(["mcopy", "-i", f"{disk}@@2M", f"::{name}", "-"], capture_output=True, check=True).stdout
+
+
+@pytest.fixture
+def card(tmp_path: Path) -> Path:
+    (tmp_path / "tls").mkdir()
+    trustme.CA().cert_pem.write_to_path(tmp_path / "tls/plant.crt")
+    (tmp_path / "card.toml").write_text(CARD)
+    return tmp_path / "card.toml"
+
+
+def test_a_card_is_checked_without_being_changed(card: Path) -> None:
+    assert is_card(card) and problems(card) == problems(SHIPPED) == []
+    text = f'{CARD}log.level = "loud"\n[user]\nname = "a"\nrole = "boss"\npassword = "12345678"\n'
+    card.write_text(text)
+    assert [line.partition(":")[0] for line in problems(card)] == ["settings log.level", "user a"]
+    assert card.read_text() == text
+    card.write_text('data_dir = "var"\n')
+    assert not is_card(card)
+
+
+@needs_tools
+@pytest.mark.parametrize("table", ["gpt", "dos"])
+def test_flash_writes_the_card_and_its_files(forebay: Forebay, tmp_path: Path, card: Path, table: str) -> None:
+    source, disk = str(image(tmp_path / "image", table)), tmp_path / "disk"
+    result = forebay("image", "flash", source, str(disk), "--card", str(card), "--hostname", "line-4")
+    assert result.code == 0 and "forebay login line-4.local" in result.out, result.err
+    assert read(disk, "forebay.toml").decode() == CARD.replace("any", "line-4")
+    assert read(disk, "tls/plant.crt") == (tmp_path / "tls/plant.crt").read_bytes()
+    assert forebay("image", "flash", source, str(disk), "--force", "disk", "--hostname", "line-5").code == 0
+    written = read(disk, "forebay.toml")
+    assert tomllib.loads(written.decode()) == {"hostname": "line-5"} and written.endswith(SHIPPED.read_bytes())
+
+
+@needs_tools
+def test_nothing_is_flashed_with_an_invalid_card(forebay: Forebay, tmp_path: Path, card: Path) -> None:
+    flash = ("image", "flash", str(image(tmp_path / "image", "gpt")), str(tmp_path / "disk"))
+    (tmp_path / "tls/plant.crt").unlink()
+    for options, cause in ((("--card", str(card)), "no such file on the card"), (("--hostname", "a b"), "hyphens")):
+        code, _, error = forebay(*flash, *options)
+        assert code == 2 and cause in error and not (tmp_path / "disk").exists()
