@@ -11,7 +11,7 @@ import trustme
 from gateway.provisioning.card_check import is_card, problems
 from tests.command import Forebay
 
-SHIPPED = Path(__file__).parents[4] / "images/fat/forebay.toml"
+SHIPPED = Path(__file__).parents[5] / "images/fat/forebay.toml"
 CARD = """hostname = "any"
 [[uplink]]
 name = "cloud"
