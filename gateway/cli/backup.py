@@ -1,18 +1,27 @@
 """``forebay backup`` and ``restore``: the whole gateway in one file."""
 
+import dataclasses
 import json
+import os
+import tempfile
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, Final
 
 import typer
 
-from gateway.appliance import backups
+from gateway.cli.common import logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
-from gateway.cli.common.terminal import bar, shown, time_of
+from gateway.cli.common.remote import Remote, first_reachable
+from gateway.cli.common.target import chosen_remote
+from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
+from gateway.cli.common.transfer import create, open_upload, require_new, with_progress
 from gateway.cli.status import JsonOption, size
-from gateway.store.admin.backup import check
-from gateway.store.admin.restore import restore
-from gateway.system.clock import read_clocks
+from gateway.manage.errors import NoBrokerError, RefusedError
+from gateway.manage.operations import backups as operations
+from gateway.settings.file import stamp
+from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opened
+
+_RESTORE_S: Final = 300.0  # and a second for each megabyte
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", show_default=False)]
 
@@ -32,7 +41,11 @@ def backup(
     """
     if verify:
         manifest = check(file)
+    elif (remote := chosen_remote()) is not None:
+        manifest = _download(remote, file)
     else:
+        from gateway.appliance import backups  # it needs Linux
+
         settings = settings_from(config, data_dir)
         with bar("database") as told:
             manifest = backups.create(
@@ -62,15 +75,88 @@ def restore_backup(
         ),
     ] = None,
     data_dir: DataDirOption = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Move existing files aside.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Move existing files aside; remotely, also if messages are queued.")
+    ] = False,
     data_only: Annotated[
         bool, typer.Option("--data-only", help="Restore only the database, not settings or users.")
     ] = False,
+    yes: YesOption = False,
 ) -> None:
-    """Restore a backup, completely or not at all. Stop the gateway first."""
+    """Restore a backup, completely or not at all.
+
+    Stop a local gateway first. A remote one restarts by itself, with the backup's users, keys, host name and network.
+    """
+    if (remote := chosen_remote()) is not None:
+        if not yes:
+            confirm(f"Replace the {'database' if data_only else 'settings, users and data'} of {remote.url}?")
+        _restore_remote(remote, file, data_only, replace)
+        return
+    from gateway.store.admin.restore import restore  # it needs Linux
+
     folder = None if data_dir is None else Path(data_dir)  # None: the one that it came from
     if data_only and folder is None:
         folder = settings_from(config, None).data_dir
-    stamp = time_of(read_clocks().wall_ms).translate({ord(":"): None, ord("-"): None})
-    for line in restore(file, folder, stamp, replace, not data_only):
+    for line in restore(file, folder, stamp(), replace, not data_only):
         typer.echo(shown(line))
+
+
+def _download(remote: Remote, file: Path) -> Manifest:
+    """Download and verify a backup. Only then does it replace an earlier one of the same name."""
+    if os.path.lexists(file) and not is_backup(file):
+        raise RefusedError(f"{file}: exists and is not a backup")
+    part = file.with_name(f"{file.name}.part")
+    part.unlink(missing_ok=True)
+    require_new(part)
+    create(part, with_progress(remote.call(operations.download)))
+    try:
+        manifest = check(part)
+        part.replace(file)
+    finally:
+        part.unlink(missing_ok=True)
+    return manifest
+
+
+def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) -> None:
+    ca = _ca_in(file)
+    with open_upload(file) as source:
+        started = remote.call(operations.restore, source, data_only, replace)
+    print_error("restoring; waiting for the gateway to start again")
+    outcome: dict[str, Any] = {}
+
+    def has_ended(candidate: Remote) -> bool:
+        try:
+            outcome.update(candidate.call(operations.restore_status))
+        except RefusedError:  # it has the backup's CA, and so its users
+            return candidate.authorization == ""
+        return outcome["id"] == started["id"] and outcome["state"] != "running"
+
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / "ca.crt").write_bytes(ca)
+        old = [one for one in map(logins.load, logins.names()) if one.ca is not None and one.ca.read_bytes() == ca]
+        here = [dataclasses.replace(one, host=remote.host, port=remote.port) for one in old]
+        stranger = dataclasses.replace(remote, ca=Path(folder) / "ca.crt", authorization="", name="")
+        is_other = bool(ca) and not old and not data_only and (remote.ca is None or remote.ca.read_bytes() != ca)
+        candidates = [remote, *here, *old, *([stranger] if is_other else [])]
+        reached = first_reachable(candidates, _RESTORE_S + file.stat().st_size / 1e6, has_ended)
+    if reached is None:
+        raise NoBrokerError("the gateway did not answer again; it may have taken the address of the one in the backup")
+    if outcome.get("state") == "failed":
+        raise RefusedError(f"the restore failed, and nothing was changed: {outcome['error']}")
+    for line in outcome.get("actions") or ():
+        typer.echo(shown(line))
+    if reached is stranger:
+        typer.echo("restored; run forebay login with a user of the backed-up gateway")
+        return
+    if reached is not remote and remote.name:
+        logins.save(dataclasses.replace(reached, name=remote.name))
+    typer.echo("restored")
+
+
+def _ca_in(file: Path) -> bytes:
+    """Return the CA certificate of the backed-up gateway, or nothing. Raises BackupError."""
+    with opened(file) as (tar, manifest):
+        for name, member in manifest.members.items():
+            if member.path.endswith("/ca/ca.crt"):
+                return b"".join(chunks(file, tar, name, member))
+    return b""

@@ -5,12 +5,12 @@ from typing import Final
 GROUPS: Final = {
     "Run and configure": ("run", "config", "service", "web"),
     "Remote gateways": ("login", "logout", "gateways"),
-    "Monitor and troubleshoot": ("status", "doctor", "sessions", "queue", "safe-mode"),
+    "Monitor and troubleshoot": ("status", "doctor", "sessions", "queue", "safe-mode", "logs", "support-bundle"),
     "Publish and subscribe": ("pub", "sub", "collect", "consume"),
     "Connect other systems": ("collector", "uplink", "sparkplug", "profile"),
-    "Security": ("user", "acl", "cert", "token"),
+    "Security": ("user", "acl", "cert", "token", "audit"),
     "Storage and backup": ("size", "backup", "restore"),
-    "Appliance": ("image", "update", "board", "appliance"),
+    "Appliance": ("image", "update", "network", "time", "reboot", "restart", "board", "appliance"),
 }
 EXAMPLES: Final = {
     "run": "-c forebay.toml --listen 0.0.0.0:1883",

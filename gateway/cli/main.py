@@ -4,60 +4,19 @@ import functools
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Any, final
+from typing import Annotated
 
 import typer
-from typer.core import TyperGroup
 
 from gateway import __version__
-from gateway.cli import appliance, backup, board, collector, fleet, login, queue, safe_mode, service, sessions, update
-from gateway.cli.clients import collect, pubsub
-from gateway.cli.clients.consume import consume
+from gateway.cli import fleet
 from gateway.cli.common import logins
 from gateway.cli.common.remote import at_url
 from gateway.cli.common.target import choose
 from gateway.cli.common.terminal import print_error
-from gateway.cli.config import commands as config
-from gateway.cli.doctor import doctor
-from gateway.cli.help import EXAMPLES, GROUPS
-from gateway.cli.image import commands as image
-from gateway.cli.image.bundle import bundle_command
-from gateway.cli.image.flash import flash_command
-from gateway.cli.reach import check_remote, mqtt_defaults
-from gateway.cli.run import run
-from gateway.cli.security import acl, cert, token, user
-from gateway.cli.size import size_command
-from gateway.cli.sparkplug import commands as sparkplug
-from gateway.cli.sparkplug import ladder, probe, profile
-from gateway.cli.status import status
-from gateway.cli.uplink import commands as uplink
-from gateway.cli.web import web
+from gateway.cli.reach import mqtt_defaults
+from gateway.cli.tree import Commands
 from gateway.manage.errors import UsageError, failure_of
-
-
-@final
-class Commands(TyperGroup):
-    """The root group. Orders the help by task and rejects local-only commands for a remote gateway."""
-
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
-        commands: Any = self.commands
-        for title, names in GROUPS.items():
-            for name in names:
-                commands[name] = commands.pop(name)  # help lists commands in insertion order
-                commands[name].rich_help_panel = title
-        for path, arguments in EXAMPLES.items():
-            name, _, subcommand = path.partition(" ")
-            command = commands[name].commands[subcommand] if subcommand else commands[name]
-            command.help += f"\n\nExample: forebay {path} {arguments}"
-
-    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
-            inner = isinstance(self.commands.get(args[0]), TyperGroup)
-            if not inner or (len(args) > 1 and not args[1].startswith("-")):
-                check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))
-        return super().resolve_command(ctx, args)
-
 
 app = typer.Typer(
     cls=Commands,
@@ -65,42 +24,6 @@ app = typer.Typer(
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )
-app.command()(run)
-app.command()(status)
-app.command()(login.login)
-app.command()(login.logout)
-app.command()(login.gateways)
-app.command()(web)
-app.command()(backup.backup)
-app.command("restore")(backup.restore_backup)
-app.command()(doctor)
-app.command("board")(board.board_command)
-app.command("size")(size_command)
-app.command()(pubsub.pub)
-app.command()(pubsub.sub)
-app.command()(collect.collect)
-app.command()(consume)
-app.add_typer(sessions.app, name="sessions")
-app.add_typer(service.app, name="service")
-app.add_typer(queue.app, name="queue")
-app.add_typer(uplink.app, name="uplink")
-app.add_typer(safe_mode.app, name="safe-mode")
-app.add_typer(user.app, name="user")
-app.add_typer(collector.app, name="collector")
-app.add_typer(token.app, name="token")
-app.add_typer(acl.app, name="acl")
-app.add_typer(cert.app, name="cert")
-app.add_typer(config.app, name="config")
-app.add_typer(profile.app, name="profile")
-app.add_typer(sparkplug.app, name="sparkplug")
-app.add_typer(appliance.app, name="appliance")
-app.add_typer(image.app, name="image")
-app.add_typer(update.app, name="update")
-sparkplug.app.command()(ladder.ladder)
-sparkplug.app.command()(ladder.upgrade)
-sparkplug.app.command()(probe.probe)
-image.app.command("bundle")(bundle_command)
-image.app.command("flash")(flash_command)
 
 
 def _version(wanted: bool) -> None:

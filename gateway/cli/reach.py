@@ -12,6 +12,7 @@ LOCAL: Final = {
     "consume": "runs an application on this machine, which names its own broker",
     "service": "manages this machine's systemd service",
     "appliance": "is run by a flashed gateway's own services",
+    "update confirm": "is run by the gateway itself at every boot",
     "update backend": "is run by RAUC",
     "image": "works on files and disks of this machine",
     "config init": "only writes a file on this machine",

@@ -1,24 +1,32 @@
 """``forebay update``: A/B updates with automatic rollback."""
 
 import json
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gateway.appliance.updater import ROOT, UpdateError, Updater
-from gateway.appliance.updating import LEAVE, UNHEALTHY
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import bar, shown
+from gateway.cli.common.transfer import open_upload
 from gateway.cli.status import JsonOption, say
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.operations import machine, updates
+
+if TYPE_CHECKING:
+    from gateway.appliance.updater import Updater
+
+ROOT = Path("/")
 
 app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
 
 SourceArgument = Annotated[
-    str, typer.Argument(metavar="[SOURCE]", help="Bundle, folder or URL (default: a USB stick).")
+    str, typer.Argument(metavar="[SOURCE]", help="Bundle file, URL, or locally a folder (default: a USB stick).")
 ]
 RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of the appliance.")]
 NoRollbackOption = Annotated[
@@ -36,8 +44,11 @@ def check(
     root: RootOption = ROOT,
 ) -> None:
     """Show the available update without installing it. Exit code 1 if it cannot be installed."""
-    with _refusals(), bar("checking") as show:
-        found = Updater(root, config, data_dir).check(source, show)
+    if (remote := chosen_remote()) is not None:
+        found = _send(remote, source, updates.check, updates.check_upload)
+    else:
+        with _local(root, config, data_dir) as updater, bar("checking") as show:
+            found = updater.check(source, show)
     if as_json:
         typer.echo(json.dumps(found))
     else:
@@ -62,20 +73,24 @@ def install(
     The signature, payload and board are verified before anything is written. The update is kept if the gateway is
     healthy after the boot (forebay update confirm); otherwise it is rolled back automatically.
     """
-    with _refusals():
-        updater = Updater(root, config, data_dir)
-        with bar("installing") as show:
+    if (remote := chosen_remote()) is not None:
+        version = _send(remote, source, updates.install, updates.install_upload, no_rollback=no_rollback)["boots_next"]
+    else:
+        with _local(root, config, data_dir) as updater, bar("installing") as show:
             version = updater.install(source, no_rollback, show)["boots_next"]
-        say(as_json, f"version {version} boots next, and stays if it is healthy", boots_next=version)
-        if reboot:
-            updater.reboot()
+    say(as_json, f"version {version} boots next, and stays if it is healthy", boots_next=version)
+    if reboot:
+        _reboot(root)
 
 
 @app.command()
 def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
     """Show the running version, the inactive slot and the update history."""
-    with _refusals():
-        found = Updater(root).status()
+    if (remote := chosen_remote()) is not None:
+        found = remote.call(updates.status)
+    else:
+        with _local(root) as updater:
+            found = updater.status()
     if as_json:
         typer.echo(json.dumps(found, indent=2))
         return
@@ -100,12 +115,14 @@ def rollback(
     root: RootOption = ROOT,
 ) -> None:
     """Boot the version in the other slot next. Data is not changed."""
-    with _refusals():
-        updater = Updater(root, config, data_dir)
-        version = updater.rollback()["boots_next"]
-        say(as_json, f"version {version} boots next", boots_next=version)
-        if reboot:
-            updater.reboot()
+    if (remote := chosen_remote()) is not None:
+        version = remote.call(updates.rollback)["boots_next"]
+    else:
+        with _local(root, config, data_dir) as updater:
+            version = updater.rollback()["boots_next"]
+    say(as_json, f"version {version} boots next", boots_next=version)
+    if reboot:
+        _reboot(root)
 
 
 @app.command()
@@ -124,8 +141,9 @@ def confirm(
 
     Otherwise reboot into the previous version (exit code 1). forebay update status shows the reason.
     """
-    with _refusals():
-        updater = Updater(root, config, data_dir)
+    from gateway.appliance.updating import LEAVE, UNHEALTHY
+
+    with _local(root, config, data_dir) as updater:
         verdict = updater.confirm(wait, failed)
         typer.echo(f"{verdict.result}{': ' if verdict.reason else ''}{verdict.reason}", err=True)
         if verdict.result == LEAVE:
@@ -142,14 +160,35 @@ def backend(
     root: RootOption = ROOT,
 ) -> None:
     """Act as RAUC's custom boot loader backend (bootloader=custom)."""
-    with _refusals():
-        if answer := Updater(root).backend(what, slot, state):
+    with _local(root) as updater:
+        if answer := updater.backend(what, slot, state):
             typer.echo(answer)
 
 
 @contextmanager
-def _refusals() -> Iterator[None]:
+def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator["Updater"]:
+    """Yield the updater of this machine. The root service runs the same one for remote commands."""
+    if not sys.platform.startswith("linux"):
+        raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
+    from gateway.appliance.updater import UpdateError, Updater
+
     try:
-        yield
+        yield Updater(root, config, data_dir)
     except UpdateError as error:
         raise RefusedError(str(error)) from None
+
+
+def _send(remote: Remote, source: str, fetching: Any, uploading: Any, **options: object) -> dict[str, Any]:
+    """Upload a file of this machine; the gateway itself reads a URL or a USB stick."""
+    if not source or source.startswith(("http://", "https://")):
+        return dict(remote.call(fetching, source, **options))
+    with open_upload(Path(source)) as file:
+        return dict(remote.call(uploading, file, **options))
+
+
+def _reboot(root: Path) -> None:
+    if (remote := chosen_remote()) is not None:
+        remote.call(machine.reboot)
+    else:
+        with _local(root) as updater:
+            updater.reboot()

@@ -1,7 +1,6 @@
 """Takes messages from a broker into a file, and acknowledges what is on disk there and nothing else."""
 
 import asyncio
-import fcntl
 import os
 import time
 import uuid
@@ -12,6 +11,7 @@ from typing import Any, Final, final
 
 from gateway.client import Client, Delivery
 from gateway.collect.files import File, FileError, Row
+from gateway.util.files import BINARY, lock_now, sync_folder
 
 _BATCH_S: Final = 0.02  # a batch waits so long for more
 _AGAIN_S: Final = 1.0  # before a file that cannot be written is tried again
@@ -44,20 +44,19 @@ class Identity:
     def take(self) -> str:
         """The client id, made up where there is none yet. Raises FileError."""
         try:
-            self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
+            self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             try:
-                fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                lock_now(self._file)
             except BlockingIOError:
                 raise FileError(f"{self._path}: in use by another collector") from None
-            said = os.pread(self._file, 200, 0).decode(errors="replace").strip()
+            said = os.read(self._file, 200).decode(errors="replace").strip()
             if not said:
                 said = f"collect-{uuid.uuid4()}"
                 self.is_new = True
-                os.pwrite(self._file, said.encode() + b"\n", 0)
+                os.lseek(self._file, 0, os.SEEK_SET)
+                os.write(self._file, said.encode() + b"\n")
                 os.fsync(self._file)
-                folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
-                os.fsync(folder)
-                os.close(folder)
+                sync_folder(self._path.parent)
         except OSError as error:
             raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
         if not said.isprintable() or "\ufffd" in said:

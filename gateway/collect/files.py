@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol, final
 
-from gateway.util.files import synced
+from gateway.util.files import BINARY, synced
 
 _TAIL_BYTES: Final = 8 * 1024 * 1024  # of a file of lines, where what may come again is looked for
 _REMEMBERED: Final = 100_000  # ingest ids
@@ -108,10 +108,11 @@ class Lines:
     def open(self) -> None:
         """What a crash left behind the last whole line was never acknowledged: it goes, and comes again."""
         try:
-            self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
+            self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             size = os.fstat(self._file).st_size
             start = max(0, size - _TAIL_BYTES)
-            tail = os.pread(self._file, size - start, start)
+            os.lseek(self._file, start, os.SEEK_SET)
+            tail = os.read(self._file, size - start)
             end = tail.rfind(b"\n") + 1
             if end == 0 and start:
                 raise FileError(f"{self._path}: expected lines, found no line break near the end")
@@ -137,10 +138,11 @@ class Lines:
         data = b"".join([_line(row) for row in fresh])
         try:
             done = 0
+            os.lseek(self._file, self._size, os.SEEK_SET)
             with synced(self._path.parent):
                 while done < len(data):
-                    done += os.pwrite(self._file, data[done:], self._size + done)
-                os.fdatasync(self._file)
+                    done += os.write(self._file, data[done:])
+                os.fsync(self._file)
         except OSError as error:
             raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
         self._size += len(data)

@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 import tempfile
+import time
 from pathlib import Path
 
 from gateway.provisioning import card as cards
@@ -10,7 +11,6 @@ from gateway.provisioning.applying import apply
 from gateway.provisioning.card_files import is_name, read_files
 from gateway.provisioning.effects import Places
 from gateway.settings.table import TABLE
-from gateway.system.clock import read_clocks
 from gateway.util import typed_toml
 from gateway.util.text import TextError
 
@@ -54,6 +54,8 @@ def problems(path: Path) -> list[str]:
             shutil.copyfile(path.parent / companion, places.fat / companion)
         # A real certificate needs an optional package, but TLS listeners are valid only if the settings name one.
         places.settings.parent.mkdir()
-        places.settings.write_text(f'data_dir = "{places.data}"\n\n[tls]\ncert = "own.crt"\nkey = "own.key"\n')
-        errors = apply(places, contextlib.nullcontext, read_clocks().wall_ms, "check", lasts=False).errors
+        places.settings.write_text(
+            f'data_dir = "{places.data.as_posix()}"\n\n[tls]\ncert = "own.crt"\nkey = "own.key"\n'
+        )
+        errors = apply(places, contextlib.nullcontext, time.time_ns() // 1_000_000, "check", lasts=False).errors
     return [line.replace(f"{places.settings}: ", "") for line in errors]

@@ -2,7 +2,6 @@
 
 import dataclasses
 import os
-import pwd
 import socket
 import time
 import uuid
@@ -96,6 +95,8 @@ def _told(say: Callable[[str], None]) -> Iterator[None]:
 
 def give_all() -> bool:
     """What root has written belongs to the gateway's user; False where there is no such user."""
+    import pwd  # a card is also checked on Windows
+
     try:
         entry = pwd.getpwnam(USER)
     except KeyError:

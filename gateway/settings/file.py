@@ -16,7 +16,6 @@ from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
-from gateway.system.clock import read_clocks
 from gateway.util.files import copy_owner, stage
 
 HISTORY_MAX: Final = 20
@@ -88,7 +87,7 @@ def write(path: Path, text: str, stamp: str) -> Settings:
 
 def stamp() -> str:
     """Name a version in the settings history."""
-    seconds, milliseconds = divmod(read_clocks().wall_ms, 1000)
+    seconds, milliseconds = divmod(time.time_ns() // 1_000_000, 1000)
     return f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime(seconds))}.{milliseconds:03}Z"
 
 

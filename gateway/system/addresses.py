@@ -1,7 +1,6 @@
 """List this machine's IP addresses and wired ports without netlink, which the broker's sandbox forbids."""
 
 import contextlib
-import fcntl
 import ipaddress
 import socket
 import struct
@@ -29,7 +28,7 @@ def addresses() -> list[Address]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for name in _interfaces():
             with contextlib.suppress(OSError):  # it has none
-                answer = fcntl.ioctl(sock, _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
+                answer = _ioctl(sock, _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
                 found.append(Address(socket.inet_ntoa(answer[20:24]), name))
     with contextlib.suppress(OSError):
         for line in _IPV6.read_text().splitlines():
@@ -55,8 +54,8 @@ def has_cable(port: str) -> bool:
 def switch_on(port: str) -> None:
     """Bring a port up, so that it can detect a cable. Needs root. Raises OSError."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        _, flags = struct.unpack("16sH22x", fcntl.ioctl(sock, _SIOCGIFFLAGS, struct.pack("16s24x", port.encode())))
-        fcntl.ioctl(sock, _SIOCSIFFLAGS, struct.pack("16sH22x", port.encode(), flags | _IFF_UP))
+        _, flags = struct.unpack("16sH22x", _ioctl(sock, _SIOCGIFFLAGS, struct.pack("16s24x", port.encode())))
+        _ioctl(sock, _SIOCSIFFLAGS, struct.pack("16sH22x", port.encode(), flags | _IFF_UP))
 
 
 def _interfaces() -> list[str]:
@@ -64,3 +63,9 @@ def _interfaces() -> list[str]:
         return sorted(path.name for path in INTERFACES.iterdir() if path.name != "lo")
     except OSError:
         return []
+
+
+def _ioctl(sock: socket.socket, request: int, argument: bytes) -> bytes:
+    import fcntl  # the remote CLI imports this module on any system
+
+    return fcntl.ioctl(sock, request, argument)

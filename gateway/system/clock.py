@@ -13,8 +13,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, final
 
-from gateway.system.process import LIBC
-
 PLAUSIBLE_GAP_MS: Final = 10 * 365 * 86_400_000  # a longer gap is a broken clock, synchronised or not
 
 KEY_BOOT_ID: Final = "clock.boot_id"
@@ -82,6 +80,8 @@ def ntp_synchronised() -> bool:
 
     If the sandbox blocks adjtimex, use systemd-timesyncd's marker file.
     """
+    from gateway.system.process import LIBC  # the remote CLI imports this module on any system
+
     try:
         timex = _Timex()
         state: int = LIBC.adjtimex(ctypes.byref(timex))

@@ -2,6 +2,7 @@
 
 import codecs
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,7 +15,7 @@ def as_owner_of(folder: Path) -> Iterator[None]:
     A link that the owner planted then leads nowhere that the owner could not go. This affects the whole process. It
     does nothing unless the process is root and the folder belongs to another user.
     """
-    owner = folder.stat() if os.geteuid() == 0 and folder.is_dir() else None
+    owner = folder.stat() if sys.platform != "win32" and os.geteuid() == 0 and folder.is_dir() else None
     if owner is None or owner.st_uid == 0:
         yield
         return

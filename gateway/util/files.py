@@ -1,17 +1,26 @@
 """Atomic file replacement, locking and syncing. Failures raise OSError."""
 
 import errno
-import fcntl
 import os
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
+
+BINARY: Final = getattr(os, "O_BINARY", 0)  # for os.open: Windows would otherwise translate line ends
 
 
 @contextmanager
 def locked(path: Path) -> Iterator[None]:
     """Lock the file's directory, since the file itself gets replaced. Creates the directory and syncs it on exit."""
+    if sys.platform == "win32":  # only a card check gets here, in a private folder
+        path.parent.mkdir(parents=True, exist_ok=True)
+        yield
+        return
+    import fcntl
+
     if not path.parent.is_dir():
         path.parent.mkdir(parents=True, exist_ok=True)
         copy_owner(path.parent, path.parent.parent)
@@ -24,9 +33,24 @@ def locked(path: Path) -> Iterator[None]:
         os.close(folder)
 
 
+def lock_now(descriptor: int) -> None:
+    """Lock an open file until it is closed. Raises BlockingIOError if another process holds the lock."""
+    if sys.platform == "win32":
+        import msvcrt
+
+        try:
+            msvcrt.locking(descriptor, msvcrt.LK_NBLCK, 1)
+        except PermissionError as error:
+            raise BlockingIOError(error.errno, error.strerror) from None
+    else:
+        import fcntl
+
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
 def copy_owner(new: Path, like: Path) -> None:
     """As root, give a file the owner of ``like``, so that the gateway's user can read it."""
-    if os.geteuid() == 0:
+    if sys.platform != "win32" and os.geteuid() == 0:
         owner = like.stat()
         os.chown(new, owner.st_uid, owner.st_gid)
 
@@ -51,7 +75,7 @@ def stage(path: Path, data: bytes, mode: int, sync: bool = True) -> Path:
     """Write the replacement next to ``path`` and return its name."""
     new = path.with_name(path.name + ".new")
     new.unlink(missing_ok=True)  # a leftover would keep its mode
-    with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+    with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY, mode), "wb") as out:
         out.write(data)
         out.flush()
         if sync:
@@ -60,6 +84,8 @@ def stage(path: Path, data: bytes, mode: int, sync: bool = True) -> Path:
 
 
 def sync_folder(folder: Path) -> None:
+    if sys.platform == "win32":  # it cannot open a folder
+        return
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)
@@ -67,7 +93,7 @@ def sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
-def is_read_only(figures: os.statvfs_result) -> bool:
+def is_read_only(figures: "os.statvfs_result") -> bool:
     return bool(figures.f_flag & os.ST_RDONLY)
 
 
@@ -80,5 +106,5 @@ def synced(folder: Path) -> Iterator[None]:
 
 
 def _require(folder: Path) -> None:
-    if is_read_only(os.statvfs(folder)):
+    if sys.platform != "win32" and is_read_only(os.statvfs(folder)):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), str(folder))

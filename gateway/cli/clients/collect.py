@@ -1,6 +1,7 @@
 """``forebay collect``: a basic collector that writes to a file."""
 
 import asyncio
+import contextlib
 import json
 import signal
 import sys
@@ -108,7 +109,8 @@ async def _collect(
     """Collect until stopped. Raises RefusedError."""
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, collector.stop)
+        with contextlib.suppress(NotImplementedError):  # on Windows, Ctrl-C cancels the task instead
+            loop.add_signal_handler(number, collector.stop)
     await client.subscribe([Subscription(name) for name in filters])
     storing = asyncio.ensure_future(collector.run())
     others = [asyncio.ensure_future(one) for one in (client.run(), _print_progress(collector, progress_s))]

@@ -9,7 +9,7 @@ import socket
 import ssl
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypeVar, cast, final
 
@@ -171,7 +171,7 @@ def address_of(url: str, default_port: int, expected: str) -> tuple[str, int]:
     return host, port or default_port
 
 
-def first_reachable(candidates: list[Remote], within_s: float, attempt: Any) -> Remote | None:
+def first_reachable(candidates: list[Remote], within_s: float, attempt: Callable[[Remote], object]) -> Remote | None:
     """Try each candidate in turn until ``attempt(remote)`` is true; None if the time is up."""
     end = time.monotonic() + within_s
     while time.monotonic() < end:

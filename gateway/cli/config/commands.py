@@ -9,10 +9,12 @@ import typer
 from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
+from gateway.cli.common.terminal import print_error
 from gateway.cli.config import edit
 from gateway.cli.config.import_broker import import_settings
 from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import config as operations
+from gateway.provisioning import card_check
 from gateway.settings.table import TABLE, as_toml
 
 app = typer.Typer(help="Validate, show, edit and import settings.", no_args_is_help=True)
@@ -33,7 +35,15 @@ def check(
     sets: SetOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Validate the settings. Exit code 2 if they are invalid."""
+    """Validate the settings, or the card file of a flashed gateway. Exit code 2 if they are invalid."""
+    if config is not None and not is_remote() and card_check.is_card(config):
+        problems = card_check.problems(config)
+        for line in problems:
+            print_error(f"{config}: {line}")
+        if problems:
+            raise typer.Exit(2)
+        say(as_json, f"Card file is valid: {config}", file=config, sound=True)
+        return
     checked = gateway_at(config, data_dir, sets, listen).call(operations.check)
     source = checked["file"] or "no settings file, using defaults and overrides"
     say(as_json, f"Configuration is valid: {source}", **checked)

@@ -9,6 +9,8 @@ import typer
 
 from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import UsageError
+from gateway.cli.image.bundle import bundle_command
+from gateway.cli.image.flash import flash_command
 from gateway.cli.status import JsonOption, say
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
@@ -86,3 +88,7 @@ def verify(
         typer.echo(json.dumps(found, indent=2))
         return
     typer.echo(f"{image}: signature valid: Forebay {found['version']} for {found['board']}")
+
+
+app.command("bundle")(bundle_command)
+app.command("flash")(flash_command)

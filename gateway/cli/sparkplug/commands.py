@@ -10,7 +10,9 @@ from rich.table import Table
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, time_of
 from gateway.cli.sparkplug.check import check
+from gateway.cli.sparkplug.ladder import ladder, upgrade
 from gateway.cli.sparkplug.nodes import nodes, rebirth
+from gateway.cli.sparkplug.probe import probe
 from gateway.cli.sparkplug.republish import republish
 from gateway.cli.sparkplug.simulate import simulate
 from gateway.cli.sparkplug.watch import watch
@@ -27,6 +29,9 @@ app.command()(rebirth)
 app.command()(simulate)
 app.command()(republish)
 app.command()(check)
+app.command()(ladder)
+app.command()(upgrade)
+app.command()(probe)
 
 
 @app.command("decode")

@@ -1,15 +1,17 @@
-"""The machine that the gateway runs on: its board, clock, network, logs and reboots."""
+"""The machine that the gateway runs on: its board, clock, network and reboots."""
 
 import dataclasses
 import json
-from typing import Any
+from typing import Annotated, Any
 
-from gateway.auth.tokens import READ_ONLY
+from gateway.appliance import privileged
+from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.manage.gateway import Gateway
-from gateway.manage.operation import operation
+from gateway.manage.operation import Range, operation
 from gateway.settings.board import defaults_of, found
 from gateway.settings.table import TABLE
 from gateway.system import boards
+from gateway.system.clock import read_clocks
 from gateway.system.disk_info import disk_of, model
 
 
@@ -34,3 +36,52 @@ def board(gateway: Gateway) -> dict[str, Any]:
         "settings": defaults,
         "profile": None if profile is None else dataclasses.asdict(profile),
     }
+
+
+@operation("POST", "/reboot", ADMIN)
+def reboot(gateway: Gateway) -> dict[str, Any]:
+    """Reboot a flashed gateway, two seconds after the response."""
+    privileged.reboot()
+    return {"rebooting": True}
+
+
+@operation("POST", "/restart", ADMIN)
+def restart(gateway: Gateway) -> dict[str, Any]:
+    """Restart the gateway service, two seconds after the response."""
+    privileged.restart()
+    return {"restarting": True}
+
+
+@operation("GET", "/time", READ_ONLY)
+def clock(gateway: Gateway) -> dict[str, Any]:
+    """Return the time in milliseconds since 1970, and whether the clock is synchronised."""
+    now = read_clocks()
+    return {"time_ms": now.wall_ms, "synchronised": now.synced}
+
+
+@operation("POST", "/time", ADMIN)
+def set_time(gateway: Gateway, time_ms: int) -> dict[str, Any]:
+    """Set the system and hardware clocks of a flashed gateway."""
+    privileged.set_time(time_ms)
+    return {"time_ms": time_ms}
+
+
+@operation("GET", "/network", READ_ONLY)
+def network(gateway: Gateway) -> dict[str, Any]:
+    """Return the host name, the network settings and the current addresses of a flashed gateway."""
+    return privileged.network_get()
+
+
+@operation("POST", "/network", ADMIN)
+def set_network(
+    gateway: Gateway, changes: dict[str, Any], revert_after_s: Annotated[int, Range(20, 3600)] = 120
+) -> dict[str, Any]:
+    """Replace `hostname`, `network` or `wifi`, given as on the card. The change reverts unless it is confirmed."""
+    return privileged.network_set(changes, revert_after_s=revert_after_s)
+
+
+@operation("POST", "/network/confirm", ADMIN)
+def confirm_network(gateway: Gateway, id: str = "") -> dict[str, Any]:
+    """Keep a network change. Refused until the change is in effect."""
+    privileged.network_confirm(id)
+    return {"confirmed": True}

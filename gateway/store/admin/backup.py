@@ -86,7 +86,7 @@ def take(
     Includes everything acknowledged before the call. Raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
-    if os.path.lexists(target) and not (target.is_file() and _is_backup(target)):
+    if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
         raise BackupError(f"{target}: exists and is not a backup; refusing to overwrite it")
     source = data_dir / DATABASE
     if not source.is_file():
@@ -127,7 +127,7 @@ def check_members(file: Archive, tar: tarfile.TarFile, manifest: Manifest) -> No
             raise BackupError(f"{file}: damaged: {name!r} is not in the manifest")
 
 
-def _is_backup(file: Path) -> bool:
+def is_backup(file: Path) -> bool:
     """Return whether the file starts like a backup of any version."""
     try:
         with opened(file):

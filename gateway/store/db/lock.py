@@ -1,13 +1,12 @@
 """Keeps two brokers from sharing one data directory."""
 
 import contextlib
-import fcntl
 import os
 from pathlib import Path
 from typing import final
 
 from gateway.store.db.connection import StoreError
-from gateway.util.files import copy_owner
+from gateway.util.files import copy_owner, lock_now
 
 
 @final
@@ -22,7 +21,7 @@ class DirectoryLock:
         except OSError as error:
             raise StoreError(f"cannot write to the data directory {path.parent}: {error.strerror}") from error
         try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_now(self._fd)
         except OSError as error:
             holder = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip()
             os.close(self._fd)

@@ -9,6 +9,7 @@ import ctypes
 import errno
 import os
 import sqlite3
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -24,8 +25,9 @@ _REPORTED_AS_CORRUPT: Final = (errno.EIO, errno.ENXIO, errno.ERANGE)
 READ_CODES: Final = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_CORRUPTFS, sqlite3.SQLITE_IOERR_DATA)
 _AMBIGUOUS_CODES: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
 
-_errno: Final = ctypes.PyDLL(None)["__errno_location"]  # PyDLL keeps the interpreter lock
-_errno.restype = ctypes.POINTER(ctypes.c_int)
+if sys.platform.startswith("linux"):  # elsewhere only the remote CLI imports this module, and opens no store
+    _errno = ctypes.PyDLL(None)["__errno_location"]  # PyDLL keeps the interpreter lock
+    _errno.restype = ctypes.POINTER(ctypes.c_int)
 
 
 @final

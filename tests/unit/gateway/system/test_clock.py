@@ -121,7 +121,7 @@ def test_where_the_clock_cannot_be_asked_timesyncd_has_the_word(
             ctypes.set_errno(errno.EPERM)
             return -1
 
-    monkeypatch.setattr(clock, "LIBC", Refusing())
+    monkeypatch.setattr("gateway.system.process.LIBC", Refusing())
     monkeypatch.setattr(clock, "SYNCHRONISED", tmp_path / "synchronized")
     assert not clock.ntp_synchronised()
     (tmp_path / "synchronized").touch()

@@ -1,0 +1,103 @@
+"""The root command group. It imports a command's module only when the command is used."""
+
+import importlib
+import sys
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, final
+
+import typer
+from typer.core import TyperGroup
+from typer.main import get_command, get_group
+
+from gateway.cli.help import EXAMPLES, GROUPS
+from gateway.cli.reach import check_remote
+from gateway.manage.errors import UsageError
+
+# Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
+SOURCES: Final = {
+    "run": "run:run", "config": "config.commands", "service": "service", "web": "web:web",
+    "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
+    "status": "status:status", "doctor": "doctor:doctor", "sessions": "sessions", "queue": "queue",
+    "safe-mode": "safe_mode", "logs": "logs:logs", "audit": "logs:audit", "support-bundle": "logs:support_bundle",
+    "pub": "clients.pubsub:pub", "sub": "clients.pubsub:sub", "collect": "clients.collect:collect",
+    "consume": "clients.consume:consume",
+    "collector": "collector", "uplink": "uplink.commands", "sparkplug": "sparkplug.commands",
+    "profile": "sparkplug.profile",
+    "user": "security.user", "acl": "security.acl", "cert": "security.cert", "token": "security.token",
+    "size": "size:size_command", "backup": "backup:backup", "restore": "backup:restore_backup",
+    "image": "image.commands", "update": "update", "board": "board:board_command", "appliance": "appliance",
+    "network": "network", "time": "machine", "reboot": "machine:reboot", "restart": "machine:restart",
+}  # fmt: skip
+LINUX_ONLY: Final = ("run", "web", "service", "appliance", "image", "consume")
+_PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}
+
+
+@final
+class _LazyCommands(Mapping[str, Any]):
+    """The commands in the order of the help."""
+
+    def __init__(self) -> None:
+        self._loaded: dict[str, Any] = {}
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_PANELS)
+
+    def __len__(self) -> int:
+        return len(_PANELS)
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._loaded:
+            self._loaded[name] = _load(name)
+        return self._loaded[name]
+
+
+@final
+class Commands(TyperGroup):
+    """Orders the help by task, and rejects local-only commands for a remote gateway."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self.commands = _LazyCommands()  # type: ignore[assignment]
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        return list(self.commands)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
+            inner = isinstance(self.commands.get(args[0]), TyperGroup)
+            if not inner or (len(args) > 1 and not args[1].startswith("-")):
+                check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))
+        return super().resolve_command(ctx, args)
+
+
+def _load(name: str) -> Any:
+    """Raises KeyError for an unknown command."""
+    module, _, function = SOURCES[name].partition(":")
+    command: Any
+    if name in LINUX_ONLY and not sys.platform.startswith("linux"):
+        command = _single(
+            name, _needs_linux, context_settings={"allow_extra_args": True, "ignore_unknown_options": True}
+        )
+    elif function:
+        command = _single(name, getattr(importlib.import_module(f"gateway.cli.{module}"), function))
+    else:
+        group = importlib.import_module(f"gateway.cli.{module}").app
+        command = get_group(group)
+    command.name, command.rich_help_panel = name, _PANELS[name]
+    for path, arguments in EXAMPLES.items():
+        first, _, rest = path.partition(" ")
+        if first == name and isinstance(command, TyperGroup) == bool(rest):
+            described = command.commands[rest] if rest else command
+            described.help += f"\n\nExample: forebay {path} {arguments}"
+    return command
+
+
+def _single(name: str, function: Any, **options: Any) -> Any:
+    app = typer.Typer(add_completion=False)
+    app.command(name, **options)(function)
+    return get_command(app)
+
+
+def _needs_linux() -> None:
+    """Available on Linux only."""
+    raise UsageError("this command needs Linux")

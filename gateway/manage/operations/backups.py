@@ -1,0 +1,56 @@
+"""Back up and restore the running gateway."""
+
+import os
+import shutil
+import socket
+import tempfile
+import threading
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+from gateway.appliance import privileged
+from gateway.auth.tokens import ADMIN
+from gateway.manage.errors import RefusedError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Download, chunks_of, operation
+
+BACKUP_BYTES_MAX: Final = 1 << 40  # the free disk space is the usual limit
+_PREFIX: Final = "backup-download-"
+_creating: Final = threading.Lock()
+
+
+@operation("GET", "/backup", ADMIN, audited=True, slow=True)
+def download(gateway: Gateway) -> Download:
+    """Download a backup: database, settings, users, keys, and a flashed gateway's host name and network."""
+    from gateway.appliance import backups  # it needs Linux
+
+    if not _creating.acquire(blocking=False):
+        raise RefusedError("another backup is being created: try again when it has finished")
+    try:
+        for leftover in gateway.data_dir.glob(f"{_PREFIX}*"):  # of a crash
+            shutil.rmtree(leftover, ignore_errors=True)
+        with tempfile.TemporaryDirectory(prefix=_PREFIX, dir=gateway.data_dir) as folder:
+            path = Path(folder) / "backup"
+            backups.create(gateway.settings, path, lambda done, total: None, gateway.warn)
+            file = path.open("rb")
+    finally:
+        _creating.release()
+    return Download(f"{socket.gethostname()}.backup", chunks_of(file), os.fstat(file.fileno()).st_size)
+
+
+@operation("PUT", "/restore", ADMIN, slow=True, upload_bytes_max=BACKUP_BYTES_MAX)
+def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace: bool = False) -> dict[str, Any]:
+    """Verify a backup, then stop the gateway, restore it and start it again. Poll GET /restore for the result.
+
+    Afterwards the gateway has the backup's CA, users and tokens. `replace` must allow the loss of queued messages.
+    """
+    queued = gateway.ask("status")["queue"]["messages"]
+    if queued and not replace:
+        raise RefusedError(f"the gateway has {queued} queued messages: collect them first, or use --replace")
+    return privileged.restore(upload.fileno(), data_only=data_only)
+
+
+@operation("GET", "/restore", ADMIN)
+def restore_status(gateway: Gateway) -> dict[str, Any]:
+    """Return the last restore; its `state` is none, running, done or failed."""
+    return privileged.restore_status()

@@ -1,0 +1,90 @@
+"""Logs, the audit log and the support bundle."""
+
+import io
+import json
+import socket
+import zipfile
+from collections.abc import Callable
+from typing import Annotated, Any, Final
+
+from gateway import __version__
+from gateway.appliance import privileged
+from gateway.auth.tokens import ADMIN, OPERATOR
+from gateway.manage import audit
+from gateway.manage.errors import UsageError, failure_of
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Download, Range, operation
+from gateway.manage.operations import acl, broker, certificates, machine, nodes, sessions, updates, users
+from gateway.settings.entry import discreet
+from gateway.settings.table import as_toml
+from gateway.system.clock import read_clocks
+from gateway.util.log import Line
+
+UNITS: Final = ("gateway", "update", "provision", "backup", "network", "kernel", "all")
+LINES_MAX: Final = privileged.LOG_LINES_MAX
+_PRIORITIES: Final = {"error": 3, "warning": 4, "info": 6, "debug": 7}
+_REPORTS: Final = {
+    "status": broker.status, "doctor": broker.doctor, "sessions": sessions.list_, "sparkplug": nodes.list_,
+    "users": users.list_, "acl": acl.list_, "certificates": certificates.list_, "board": machine.board,
+    "time": machine.clock, "network": machine.network, "update": updates.status,
+}  # fmt: skip
+
+Lines = Annotated[int, Range(1, LINES_MAX)]
+
+
+@operation("GET", "/logs", OPERATOR)
+def logs(
+    gateway: Gateway, unit: str = "gateway", lines: Lines = 200, since_s: broker.Seconds | None = None,
+    boot: Annotated[int, Range(-1000, 0)] | None = None, after: str = "",
+) -> list[dict[str, Any]]:  # fmt: skip
+    """Return the last log entries, oldest first, or those that follow the cursor `after`."""
+    if unit not in UNITS:
+        raise UsageError(f"--unit {unit}: expected one of {', '.join(UNITS)}")
+    since_ms = None if since_s is None else max(0, read_clocks().wall_ms - 1000 * since_s)
+    if privileged.available() or unit != "gateway" or boot:
+        return [dict(entry) for entry in privileged.logs(unit, lines=lines, since_ms=since_ms, boot=boot, after=after)]
+    number = int(after) if after.isascii() and after.isdigit() and len(after) < 19 else 0
+    entries = [_entry(row) for row in gateway.ask("report", log_after=number)["log"]]
+    return [entry for entry in entries if entry["time_ms"] >= (since_ms or 0)][0 if after else -lines :]
+
+
+@operation("GET", "/audit", ADMIN)
+def audit_log(gateway: Gateway, lines: Lines = 100) -> list[dict[str, Any]]:
+    """Return the last changes with their authors, oldest first."""
+    return audit.entries(gateway.data_dir, lines)
+
+
+@operation("GET", "/support-bundle", ADMIN, audited=True, slow=True)
+def bundle(gateway: Gateway) -> Download:
+    """Download a ZIP file with status, findings, settings and logs, and without passwords, tokens, keys or payloads."""
+    unit = "all" if privileged.available() else "gateway"
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w", zipfile.ZIP_DEFLATED) as archive:
+
+        def add(name: str, make: Callable[[], Any]) -> None:
+            try:
+                value = make()
+            except Exception as error:  # the other parts are still useful
+                failure = failure_of(error)
+                value = {"error": failure.message if failure else repr(error)}
+            archive.writestr(f"{name}.json", json.dumps(value, indent=1))
+
+        add("version", lambda: {"version": __version__, "hostname": socket.gethostname()})
+        for name, report in _REPORTS.items():
+            add(name, lambda report=report: report.run(gateway, {}))  # type: ignore[misc]
+        add("settings", lambda: list(as_toml(gateway.settings)))
+        add("audit", lambda: audit.entries(gateway.data_dir, 1000))
+        add("logs", lambda: [_masked(entry) for entry in logs.run(gateway, {"unit": unit, "lines": 5000})])
+    return Download(f"{socket.gethostname()}-support.zip", iter([content.getvalue()]), content.tell())
+
+
+def _entry(row: list[Any]) -> dict[str, Any]:
+    line = Line(*row)
+    return {
+        "time_ms": line.at_ms, "unit": "forebay", "priority": _PRIORITIES.get(line.level, 6),
+        "message": line.text, "cursor": str(line.number),
+    }  # fmt: skip
+
+
+def _masked(entry: dict[str, Any]) -> dict[str, Any]:
+    return entry | {"message": discreet(entry["message"])}
