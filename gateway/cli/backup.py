@@ -126,10 +126,11 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
 
     def has_ended(candidate: Remote) -> bool:
         try:
-            outcome.update(candidate.call(operations.restore_status))
+            status = candidate.call(operations.restore_status)
         except RefusedError:  # it has the backup's CA, and so its users
             return candidate.authorization == ""
-        return outcome["id"] == started["id"] and outcome["state"] != "running"
+        outcome.update(status)
+        return bool(status["id"] == started["id"] and status["state"] != "running")
 
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "ca.crt").write_bytes(ca)
