@@ -27,6 +27,7 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
+from gateway.core.queue_edit import EDIT, QueueEditor
 from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
@@ -90,6 +91,7 @@ class Router:
         self.engine = EnginePort(self.core)
         self.streams = StreamPort(self.core)
         self.host = HostPort(self.core)
+        self.queue_editor = QueueEditor(self.core)
         self.dead_letters = dead_letter.DeadLetterPort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
@@ -185,6 +187,8 @@ class Router:
         core.log_lines.append(f"{name}: {text} ({reason_name(reason)}): closed")
         if c.remote is not None:
             c.remote.close_reason = text
+        if c.seen is not None:
+            c.seen.rejected(text, now)
         if not c.connected and c.session is None:
             if reason == UNSUPPORTED_PROTOCOL_VERSION:
                 core.send(c, encode(Connack(False, 1), 4))
@@ -267,12 +271,18 @@ class Router:
         store_events.committed(self.core, number, now)
         if self.core.uplinks.copying:
             dead_letter.settle_copied(self.core, now)
+        if self.queue_editor.running():
+            self.queue_editor.advance(now)
 
     def on_commit_failed(self, number: int, text: str, now: int) -> None:
         write_errors.failed(self.core, text, now)
 
     def on_segments(self, token: int, rows: list[ReadRow], now: int) -> None:
-        store_events.arrived(self.core, token, rows, now)
+        reading = self.core.readings.get(token)
+        if reading is not None and reading.reason == EDIT:
+            self.queue_editor.arrived(self.core.readings.pop(token), rows, now)
+        else:
+            store_events.arrived(self.core, token, rows, now)
 
     def on_store_usage(self, used_bytes: int, now: int) -> None:
         core = self.core

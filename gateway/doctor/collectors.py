@@ -220,12 +220,14 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
     """Check that the collector acknowledges promptly."""
     product, machine = case.product(session.client_id), case.machine(session.client_id)
     if session.unacked_ms > case.ask.unacked_s * 1000:
+        oldest = f"; the oldest is at position {session.stuck_position} on {session.stuck_topic}"
         yield Finding(
             "collector_stuck", WARNING,
             f"{session.client_id} has not acknowledged a message for {span(session.unacked_ms / 1000)}",
             f"{session.inflight} of {session.window} inflight slots are in use, "
             "and these messages are redelivered only "
-            "on reconnect (Telegraf holds a slot for a metric that its output has rejected)",
+            "on reconnect (Telegraf holds a slot for a metric that its output has rejected)"
+            + (oldest if session.stuck_position else ""),
             f"{product.word(WINDOW)}: restart it and check its log", COLLECTOR, machine, collector=session.client_id,
         )  # fmt: skip
     elif (

@@ -3,12 +3,11 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor import engines, store
+from gateway.doctor import engines, progress, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
-    COLLECTOR,
     ERROR,
     GATEWAY,
     NOTE,
@@ -47,7 +46,7 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _queue(case, session)
         yield from _drops(case, session)
     yield from _flush_and_clock(case)
-    yield from _uplinks(case)
+    yield from progress.check(case)
     yield from engines.check(case.snapshot.engine)
 
 
@@ -211,31 +210,6 @@ def _flush_and_clock(case: Case) -> Iterator[Finding]:
             "timestamps may be wrong",
             "an NTP server (systemd-timesyncd or chrony)", GATEWAY, HERE,
         )  # fmt: skip
-
-
-def _uplinks(case: Case) -> Iterator[Finding]:
-    """Report uplinks that are not forwarding."""
-    for uplink in case.snapshot.uplinks:
-        name, error = uplink["name"], uplink.get("error") or uplink.get("last_error") or "no reason was given"
-        machine = f"the broker at {uplink.get('address') or ', '.join(uplink.get('addresses', ()))}"
-        if uplink["state"] == "stalled":
-            yield Finding(
-                "uplink_heartbeat", ERROR, f"the uplink {name} is connected, but its heartbeat does not come back",
-                f"{error}: the remote broker may not be forwarding the messages it receives",
-                "the user's publish and subscribe permissions on the remote broker, and that broker's own bridge",
-                COLLECTOR, machine,
-            )  # fmt: skip
-        elif uplink["state"] == "refused":
-            yield Finding(
-                "uplink_refused", WARNING, f"the uplink {name} is refused", error,
-                f"forebay uplink test {name}", GATEWAY, HERE,
-            )  # fmt: skip
-        for topic, code in (uplink.get("denied") or {}).items():
-            yield Finding(
-                "uplink_denied", ERROR, f"the remote broker denied the uplink {name} a subscription to {topic}",
-                f"SUBACK returned 0x{code:02X}: no messages are received on this topic",
-                "the user's publish and subscribe permissions on the remote broker", COLLECTOR, machine,
-            )  # fmt: skip
 
 
 def _common(session: Session) -> dict[str, Any]:

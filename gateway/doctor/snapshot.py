@@ -27,6 +27,8 @@ class Client:
     quarrels: int = 0
     rival: str = ""
     silences: int = 0
+    rejections: int = 0  # recent disconnects for the same invalid packet
+    rejection: str = ""
     asked: Mapping[str, int] = field(default_factory=dict)  # filters, with the answer of the SUBACK
     asked_more: bool = False  # there are others
     publishes: bool = False
@@ -65,6 +67,9 @@ class Session:
     inflight: int = 0
     window: int = 0
     unacked_ms: int = 0
+    stuck_ends: int = 0  # connections that ended with the same oldest unacknowledged message
+    stuck_position: int = 0
+    stuck_topic: str = ""
     queued: int = 0
     queued_bytes: int = 0
     rate: float | None = None  # messages/s

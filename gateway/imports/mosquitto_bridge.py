@@ -11,7 +11,7 @@ _PLAIN: Final = {  # their keys whose value is ours as it stands
     "remote_clientid": "client_id", "clientid": "client_id", "remote_username": "user", "username": "user",
     "bridge_cafile": "ca", "bridge_certfile": "cert", "bridge_keyfile": "key", "notification_topic": "status_topic",
 }  # fmt: skip
-_SWITCHES: Final = {"bridge_insecure": "insecure", "bridge_outgoing_retain": "retain"}
+_SWITCHES: Final = {"bridge_insecure": "insecure", "bridge_outgoing_retain": "retain", "try_private": "try_private"}
 _WHY: Final = {
     "remote_password": "passwords are not imported: put the password in a file and set password_file",
     "password": "passwords are not imported: put the password in a file and set password_file",
@@ -22,7 +22,6 @@ _WHY: Final = {
     "round_robin": "the first address is the primary, the others are fallbacks",
     "idle_timeout": "an uplink always stays connected",
     "threshold": "an uplink always stays connected",
-    "try_private": "loops are detected by each message's origin and hop count, not by a CONNECT flag",
     "bridge_attempt_unsubscribe": "an uplink leaves no subscriptions to remove",
     "bridge_capath": "put the certificates in one file and set ca",
     "bridge_tls_version": "TLS 1.2 and newer are supported",

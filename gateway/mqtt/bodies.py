@@ -41,10 +41,11 @@ def check_reason(packet_type: int, code: int) -> int:
 
 
 def read_version(reader: Reader) -> int:
-    """The protocol level of a CONNECT; PacketError 0x84 where it is none of 3.1, 3.1.1, 5.0 [MQTT-3.1.2-1]."""
+    """The protocol level of a CONNECT, with its bridge bit; PacketError 0x84 for an unknown one [MQTT-3.1.2-1]."""
     name = reader.binary()
     level = reader.u8()
-    if (name == b"MQTT" and (level == V311 or level == V5)) or (name == b"MQIsdp" and level == V31):
+    plain = level & ~packets.BRIDGE_BIT
+    if (name == b"MQTT" and (plain == V311 or level == V5)) or (name == b"MQIsdp" and plain == V31):
         return level
     raise PacketError(UNSUPPORTED_PROTOCOL_VERSION, f"protocol {name[:16]!r} level {level} is not supported")
 
@@ -111,13 +112,15 @@ def read_connack(reader: Reader, version: int) -> packets.Connack:
     return packets.Connack(flags == 1, reason, properties)
 
 
-def read_ack(reader: Reader, packet_type: int, version: int) -> packets.Ack:
+def read_ack(reader: Reader, packet_type: int, version: int, strict: bool = True) -> packets.Ack:
     """PUBACK, PUBREC, PUBREL or PUBCOMP, the short forms of 5.0 included [MQTT-3.4.2.1]."""
     packet_id = read_packet_id(reader)
     reason = 0
     properties: Properties | None = None
     if version == V5 and reader.pos < reader.end:
-        reason = check_reason(packet_type, reader.u8())
+        reason = reader.u8()
+        if strict or reason < 0x80:  # servers use more failure codes than the standard lists, such as PUBACK 0x95
+            check_reason(packet_type, reason)
         if reader.pos < reader.end:
             properties = read_properties(reader, packet_type)
     reader.finish()
@@ -194,12 +197,14 @@ def read_unsuback(reader: Reader, version: int) -> packets.Unsuback:
     return packets.Unsuback(packet_id, reasons, properties)
 
 
-def read_disconnect(reader: Reader, version: int) -> packets.Disconnect:
+def read_disconnect(reader: Reader, version: int, strict: bool = True) -> packets.Disconnect:
     """DISCONNECT; in 5.0 an absent reason code is 0x00 [MQTT-3.14.2.1]."""
     reason = 0
     properties: Properties | None = None
     if version == V5 and reader.pos < reader.end:
-        reason = check_reason(packets.DISCONNECT, reader.u8())
+        reason = reader.u8()
+        if strict or reason < 0x80:
+            check_reason(packets.DISCONNECT, reason)
         if reader.pos < reader.end:
             properties = read_properties(reader, packets.DISCONNECT)
     reader.finish()

@@ -43,6 +43,7 @@ class Decoder:
         self._later = bytearray()  # received after _data
         self._more: i64 = 0  # its size; len() of a bytearray is slow when compiled
         self.passes_over: bool = False
+        self.any_failure_code: bool = False  # in acknowledgements and DISCONNECT, beyond those of the standard
         self._skip: i64 = 0  # remaining bytes of a skipped payload
         self._need: i64 = 0  # bytes that the packet at _pos takes in all, 0 = not known
 
@@ -261,7 +262,7 @@ class Decoder:
         packet_type: int = first >> 4
         version = self.version
         if packets.PUBACK <= packet_type <= packets.PUBCOMP:
-            return bodies.read_ack(reader, packet_type, version)
+            return bodies.read_ack(reader, packet_type, version, not self.any_failure_code)
         if packet_type == packets.PINGREQ:
             reader.finish()
             return packets.Pingreq()
@@ -275,7 +276,7 @@ class Decoder:
         if packet_type == packets.CONNECT:
             return self._connect(reader)
         if packet_type == packets.DISCONNECT:
-            return bodies.read_disconnect(reader, version)
+            return bodies.read_disconnect(reader, version, not self.any_failure_code)
         if packet_type == packets.AUTH:
             return bodies.read_auth(reader)
         if packet_type == packets.CONNACK:
@@ -285,6 +286,8 @@ class Decoder:
         return bodies.read_unsuback(reader, version)
 
     def _connect(self, reader: Reader) -> packets.Connect:
-        version = bodies.read_version(reader)
-        self.version = version
-        return bodies.read_connect(reader, version)
+        level = bodies.read_version(reader)
+        self.version = level & ~packets.BRIDGE_BIT
+        connect = bodies.read_connect(reader, self.version)
+        connect.bridge = level != self.version
+        return connect

@@ -259,7 +259,8 @@ def _connect(packet: packets.Connect) -> bytes:
         flags |= 0x40
     if packet.username is not None:
         flags |= 0x80
-    out = [fields.text("MQIsdp" if packet.version == V31 else "MQTT"), bytes((packet.version, flags))]
+    level = packet.version | packets.BRIDGE_BIT if packet.bridge else packet.version
+    out = [fields.text("MQIsdp" if packet.version == V31 else "MQTT"), bytes((level, flags))]
     out.append(u16(packet.keep_alive))
     if packet.version == V5:
         out.append(encode_properties(packet.properties, packets.CONNECT))

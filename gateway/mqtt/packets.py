@@ -27,6 +27,7 @@ AUTH: Final = 15
 V31: Final = 3
 V311: Final = 4
 V5: Final = 5
+BRIDGE_BIT: Final = 0x80  # mosquitto's try_private: a bridge adds it to the level of 3.1 or 3.1.1
 
 
 @final
@@ -118,6 +119,7 @@ class Connect(Packet):
         self.password = password
         self.will = will
         self.properties = properties
+        self.bridge: bool = False  # BRIDGE_BIT was set in the protocol level
 
 
 @final

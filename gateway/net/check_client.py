@@ -1,12 +1,13 @@
 """A minimal request-and-response MQTT client for the health check and ``forebay uplink test``."""
 
 import asyncio
+import contextlib
 from typing import TypeVar, cast, final
 
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.errors import PacketError
-from gateway.mqtt.packets import Ack, Disconnect, Filter, Packet, Suback, Subscribe
+from gateway.mqtt.packets import Ack, Connect, Disconnect, Filter, Packet, Suback, Subscribe
 from gateway.mqtt.reasons import reason_name
 
 P = TypeVar("P", bound=Packet)
@@ -27,6 +28,7 @@ class CheckClient(asyncio.Protocol):
         self._version = version
         self._timeout_s = timeout_s
         self._decoder = Decoder(0, version)
+        self._decoder.any_failure_code = True
         self._received: asyncio.Queue[Packet | str] = asyncio.Queue()  # a string is an error
         self._skipped: list[Packet] = []
 
@@ -47,6 +49,15 @@ class CheckClient(asyncio.Protocol):
 
     def send(self, packet: Packet) -> None:
         self._transport.write(encode(packet, self._version))
+
+    def write(self, frame: bytes) -> None:
+        self._transport.write(frame)
+
+    async def outlasts(self, step: str, seconds: float) -> None:
+        """Wait, and raise CheckError if the connection ends meanwhile."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.closed.wait(), seconds)
+            await self.expect(step, Connect)  # never comes: this raises with the reason
 
     async def subscribe(self, topic: str, qos: int) -> int:
         """Return the granted QoS."""

@@ -78,7 +78,7 @@ class Commands:
             return self._doctor(now)
         if name in ("sparkplug_nodes", "sparkplug_rebirth", "sparkplug_values", "sparkplug_write"):
             return self._on_sparkplug(str(name), command, now)
-        if name in ("session", "remove", "discard", "unban", "reassign"):
+        if name in ("session", "remove", "discard", "unban", "reassign", "queue_drop", "queue_requeue", "queue_edit"):
             return self._on_session(str(name), command, now)
         raise CommandError(f"no such command: {name}")
 
@@ -94,6 +94,8 @@ class Commands:
             return self._access.lift(client_id, now)
         elif name == "reassign":
             return self._reassign(client_id, command.get("user"), now)
+        elif name.startswith("queue_"):
+            return self._edit_queue(name, client_id, command.get("positions"), now)
         elif name == "discard":
             return self._discard(client_id, now)
         elif self._router.remove_session(client_id, now):
@@ -119,6 +121,23 @@ class Commands:
         self._log.warning(f"the queue of {client_id} was dropped: {dropped} messages")
         self._turn.touch()
         return dropped
+
+    def _edit_queue(self, name: str, client_id: str, positions: Any, now: int) -> dict[str, Any]:
+        """Start ``queue_drop`` or ``queue_requeue``; ``queue_edit`` reports how far it is."""
+        editor = self._router.queue_editor
+        if name != "queue_edit":
+            valid = isinstance(positions, list) and all(type(one) is int and 0 < one < 2**62 for one in positions)
+            if not valid and (positions is not None or name == "queue_drop"):
+                raise CommandError(f"{name} needs positions: a list of positive whole numbers")
+            if refusal := (editor.drop if name == "queue_drop" else editor.requeue)(client_id, positions, now):
+                raise CommandError(refusal)
+            what = "all messages" if positions is None else f"{len(positions)} positions"
+            self._log.warning(f"{name.replace('_', ' ')} on {client_id}: {what}")
+            self._turn.touch()
+        edit = editor.edit
+        if edit is None or edit.session.client_id != client_id:
+            raise CommandError(f"the queue of {client_id} is not being changed")
+        return {"done": edit.is_done(), "messages": edit.count, "error": edit.error or None}
 
     def _report(self, command: dict[str, Any], now: int) -> Any:
         numbers = command.get("sessions", 0), command.get("log_after", 0)

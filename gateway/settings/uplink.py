@@ -14,7 +14,19 @@ from gateway.core.base.uplink_config import Rule, looping
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
 from gateway.settings.replay import ReplaySettings, SparkplugRow, SparkplugTable
-from gateway.settings.uplink_kinds import VERSIONS, DeadLetters, Names, Remote, Remotes, Rules, Text, Version, checked
+from gateway.settings.uplink_kinds import (
+    VERSIONS,
+    DeadLetters,
+    Names,
+    Proxy,
+    Remote,
+    Remotes,
+    Rules,
+    Text,
+    Version,
+    checked,
+)
+from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _UNLIMITED: Final = {"unlimited": 0}
@@ -58,6 +70,17 @@ class UplinkRow:
     status_topic: str
     hold_off_ms: int
     sparkplug: SparkplugRow | None = None
+    preset: str = ""
+    ack_timeout_ms: int = 0
+    max_qos: int = 2
+    max_payload: int = 0
+    max_topic_levels: int = 0
+    max_topic_size: int = 0
+    origin_property: bool = True
+    try_private: bool = True
+    proxy: str = ""
+    proxy_user: str = ""
+    proxy_password_file: Path | None = None
 
 
 class Field(NamedTuple):
@@ -75,6 +98,12 @@ FIELDS: Final[dict[str, Field]] = {
         "addresses", Remotes(), None, "Broker addresses in failover order. The uplink fails back to the first."
     ),
     "rules": Field("rules", Rules(), None, "Topics to forward, and their direction."),
+    "preset": Field(
+        "preset",
+        Text(f"one of {', '.join(PRESETS)}, or empty", re.compile("|".join([*PRESETS, ""]))),
+        "",
+        "Kind of remote broker. Its limits replace the defaults of the keys that are not set.",
+    ),
     "version": Field("version", Version(), "5", "MQTT protocol version."),
     "client_id": Field(
         "client_id",
@@ -98,6 +127,34 @@ FIELDS: Final[dict[str, Field]] = {
     ),
     "alpn": Field("alpn", Names(), [], "Protocols offered in the TLS handshake."),
     "insecure": Field("insecure", Boolean(), False, "Skip certificate verification. For tests only."),
+    "proxy": Field("proxy", Proxy(), "", "HTTP proxy that is asked to CONNECT to the broker; empty = none."),
+    "proxy_user": Field("proxy_user", Text("a user name", re.compile("[^:]*")), "", "User name at the proxy."),
+    "proxy_password_file": Field("proxy_password_file", FilePath(), "", "File with that user's password."),
+    "origin_property": Field(
+        "origin_property", Boolean(), True, "Identify this gateway with a user property in CONNECT. MQTT 5 only."
+    ),
+    "try_private": Field(
+        "try_private",
+        Boolean(),
+        True,
+        "With in rules on 3.1.1, connect as a mosquitto bridge if the broker allows it, to receive retain flags.",
+    ),
+    "ack_timeout": Field(
+        "ack_timeout_ms",
+        Duration(1, 86400, ms=True, words={"never": 0}),
+        "10s",
+        "Reconnect when the remote broker has read a message but not acknowledged it for this long.",
+    ),
+    "max_qos": Field("max_qos", Integer(1, 2), 2, "Highest QoS that the remote broker supports."),
+    "max_payload": Field(
+        "max_payload", Size(words=_UNLIMITED), "unlimited", "Larger payloads are dead-lettered without being sent."
+    ),
+    "max_topic_levels": Field(
+        "max_topic_levels", Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more levels."
+    ),
+    "max_topic_size": Field(
+        "max_topic_size", Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more bytes."
+    ),
     "keep_alive": Field("keep_alive_s", Duration(1, 65535), "30s", "MQTT keep alive of the uplink connection."),
     "session_expiry": Field(
         "session_expiry_s",
@@ -210,15 +267,18 @@ def parsed(row: object, at: str) -> UplinkRow:
         if key not in FIELDS:
             raise RowError(f"{at}.{key}", "***", f"one of the keys {', '.join(FIELDS)}")
     values: dict[str, object] = {}
+    defaults = PRESETS.get(str(row.get("preset")), NO_PRESET).defaults()
     for key, field in FIELDS.items():
         if key == "rules" and row.get("sparkplug", False) is not False and row.get(key, []) == []:
             values[field.name] = ()
             continue
-        given = row.get(key, field.default)
+        given = row.get(key, defaults.get(key, field.default))
         try:
             values[field.name] = checked(f"{at}.{key}", field.kind, given)
         except RowError as error:
-            raise (RowError(f"{at}.{key}", "***", field.kind.allowed) if key == "password" else error) from None
+            raise (
+                RowError(f"{at}.{key}", "***", field.kind.allowed) if key in ("password", "proxy") else error
+            ) from None
     uplink = UplinkRow(**values)  # type: ignore[arg-type] # as the kinds make them
     _check_together(uplink, at)
     return uplink
@@ -230,6 +290,10 @@ def _check_together(uplink: UplinkRow, at: str) -> None:
         raise RowError(f"{at}.password_file", str(uplink.password_file), "either password or password_file, not both")
     if (uplink.password or uplink.password_file is not None) and not uplink.user:
         raise RowError(f"{at}.user", uplink.user, "a user name, since there is a password")
+    if uplink.proxy_password_file is not None and not uplink.proxy_user:
+        raise RowError(f"{at}.proxy_user", "", "a user name, since there is a proxy_password_file")
+    if uplink.proxy_user and (not uplink.proxy or uplink.proxy_password_file is None):
+        raise RowError(f"{at}.proxy_user", uplink.proxy_user, "proxy and proxy_password_file as well")
     for key, there, path in (("cert", uplink.key, uplink.cert), ("key", uplink.cert, uplink.key)):
         if there is not None and path is None:
             raise RowError(f"{at}.{key}", "", "a PEM file, since cert and key belong together")
@@ -262,9 +326,10 @@ def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
 def pairs(uplink: UplinkRow) -> list[str]:
     """``key = value`` of all that differs from its default, without the password."""
     found: list[str] = []
+    defaults = PRESETS.get(uplink.preset, NO_PRESET).defaults()
     for key, field in FIELDS.items():
         value = getattr(uplink, field.name)
-        if field.default is None or value != field.kind.parse(field.default):
+        if field.default is None or value != field.kind.parse(defaults.get(key, field.default)):
             found.append(f"{key} = " + ('"***"' if key == "password" else field.kind.show(value)))
     return found
 

@@ -136,6 +136,29 @@ class Remotes:
 
 
 @final
+class Proxy:
+    allowed = 'an address such as "http://proxy.example:3128", without user and password, or empty'
+
+    def parse(self, value: object) -> str:
+        if not isinstance(value, str) or not value.isprintable():
+            raise ValueError
+        if not value:
+            return ""
+        found = urlsplit(value)
+        if found.scheme != "http" or not is_host(found.hostname or "") or found.port == 0 or "@" in found.netloc:
+            raise ValueError
+        if found.path not in ("", "/") or found.query or found.fragment:
+            raise ValueError
+        return value
+
+    def from_text(self, text: str) -> object:
+        return text
+
+    def show(self, value: object) -> str:
+        return quoted(str(value))
+
+
+@final
 class Names:
     allowed = 'a list of protocol names such as ["mqtt"], each of 1 to 255 characters of ASCII'
 

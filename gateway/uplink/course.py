@@ -117,6 +117,10 @@ class UplinkStateMachine:
         if self.state != FORWARDING:
             self._enter(FORWARDING, now)
 
+    def beat_withheld(self) -> None:
+        """Do not count the last heartbeat as missing, since it was not sent yet."""
+        self._beat_out = False
+
     def beat_refused(self, error: str) -> None:
         """Handle a refused heartbeat, which leaves forwarding unverified."""
         self.error = error
@@ -124,13 +128,13 @@ class UplinkStateMachine:
         self._beat_out = False
         self._plan()
 
-    def connected(self, now: int) -> None:
+    def connected(self, now: int, heartbeat: bool = True) -> None:
         """Handle a successful CONNACK."""
         self._enter(CONNECTED, now)
         self.error = ""
         self._connected_at = now
         self._beat_out = False
-        self._beat_at = now if self._heartbeat_ms else FAR
+        self._beat_at = now if self._heartbeat_ms and heartbeat else FAR
         self._return_at = now + self._hold_off_ms * self._hold_off if self.address else FAR
         self._refusals = 0
         self._plan()
@@ -159,7 +163,16 @@ class UplinkStateMachine:
             self._enter(WAITING, now)
             self.due = now + pause_ms(self._failures // self._addresses, chance)
 
-    def lost(self, error: str, now: int, chance: float) -> None:
+    def retry(self, error: str, now: int, chance: float) -> None:
+        """Reconnect to the same address without backoff, to try something else there."""
+        self.error = error
+        self._enter(WAITING, now)
+        self.due = now + pause_ms(1, chance)
+
+    def lost(self, error: str, now: int, chance: float, moved: bool = False) -> None:
+        """Handle a lost connection. ``moved``: messages were accepted on it, which resets the backoff."""
+        if moved:
+            self._failures = 0
         if not self.linked:
             return self.failed(error, now, chance)
         lasted = now - self._connected_at

@@ -1,15 +1,18 @@
-"""Open an outbound connection: DNS, TCP, TLS and WebSocket."""
+"""Open an outbound connection: DNS, TCP, HTTP proxy, TLS and WebSocket."""
 
 import asyncio
 import os
 import socket
 import ssl
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Final, cast, final
+from urllib.parse import urlsplit
 
 from gateway.net.tls import TlsError, client_context
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
+from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 
 STEP_TIMEOUT_S: Final = 10.0
 
@@ -92,8 +95,8 @@ def why(error: BaseException) -> str:
 
 async def dial(uplink: UplinkRow, remote: Remote, told: StepReporter = lambda step, what: None) -> OpenConnection:
     """Connect to one address. Raises DialError; the socket is closed then."""
-    context = tls_context(uplink) if remote.tls else None
-    sock = await _connected(uplink, remote, told)
+    context = tls_context(uplink, remote) if remote.tls else None
+    sock = await (_tunnelled if uplink.proxy else _connected)(uplink, remote, told)
     held = OpenConnection()
     protocol: asyncio.Protocol = held
     if remote.websocket:
@@ -164,16 +167,50 @@ async def _connected(uplink: UplinkRow, remote: Remote, told: StepReporter) -> s
     raise last
 
 
+async def _tunnelled(uplink: UplinkRow, remote: Remote, told: StepReporter) -> socket.socket:
+    """Return a socket that the proxy has connected to the broker. The proxy resolves the broker's name."""
+    from python_socks import ProxyError, ProxyType  # imported on demand
+    from python_socks.async_.asyncio import Proxy
+
+    address = urlsplit(uplink.proxy)
+    file = uplink.proxy_password_file
+    try:
+        password = read_password(file).decode() if file is not None else None
+        proxy = Proxy(ProxyType.HTTP, address.hostname or "", address.port or 80, uplink.proxy_user or None, password)
+        sock: socket.socket = await proxy.connect(remote.host, remote.port, STEP_TIMEOUT_S)
+    except ProxyError as e:
+        raise DialError("proxy", f"{uplink.proxy}: {why(e)}", e.error_code in (401, 403, 405, 407)) from None
+    except UnicodeError:
+        raise DialError("proxy", "its user name or password has characters that cannot be sent", True) from None
+    except (OSError, ValueError) as e:
+        raise DialError("proxy", f"{uplink.proxy}: {why(e)}") from None
+    _tune(sock, uplink.keep_alive_s)
+    told("proxy", f"{uplink.proxy} to {remote.host} port {remote.port}")
+    return sock
+
+
+def read_password(file: Path) -> bytes:
+    """Return the first line of a file. Raises DialError."""
+    try:
+        data = file.read_bytes()
+    except OSError as e:
+        raise DialError("password", f"{file}: {e.strerror}", True) from None
+    return data.removeprefix(b"\xef\xbb\xbf").split(b"\n", 1)[0].rstrip(b"\r")
+
+
 def _tune(sock: socket.socket, keep_alive_s: int) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux: drop the connection if sent data stays unacknowledged
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, keep_alive_s * 1500)
 
 
-def tls_context(uplink: UplinkRow) -> ssl.SSLContext:
+def tls_context(uplink: UplinkRow, remote: Remote | None = None) -> ssl.SSLContext:
     """Build a TLS context from the current files. Raises DialError."""
+    alpn = uplink.alpn
+    if not alpn and remote is not None and remote.port == 443 and not remote.websocket:
+        alpn = PRESETS.get(uplink.preset, NO_PRESET).alpn_443
     try:
-        return client_context(uplink.ca, uplink.cert, uplink.key, insecure=uplink.insecure, alpn=uplink.alpn)
+        return client_context(uplink.ca, uplink.cert, uplink.key, insecure=uplink.insecure, alpn=alpn)
     except TlsError as e:
         raise DialError("TLS", str(e), True) from None
 

@@ -2,16 +2,19 @@
 
 from typing import Final
 
-from gateway.core.base.uplink_config import Login, Uplink
+from gateway.core.base.uplink_config import IN, OUT, Login, TopicLimits, Uplink
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import reason_name
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
-from gateway.uplink.dial import DialError
+from gateway.settings.uplink_presets import NO_PRESET, PRESETS, publish_prefix
+from gateway.uplink.dial import read_password
 
 # CONNACK codes that need a configuration change, so that an early retry is pointless
 FOR_GOOD: Final = frozenset((0x81, 0x82, 0x84, 0x85, 0x86, 0x87, 0x8A, 0x8C, 0x90, 0x95, 0x99, 0x9A, 0x9B, 0x9C, 0x9D))
 FOR_GOOD_V3: Final = frozenset((1, 2, 4, 5))
+NO_STATUS: Final = 'set status_topics = "local", or another status_topic'
+NO_HEARTBEAT: Final = "allow the heartbeat topic there, or set heartbeat_topic or heartbeat = 0"
 _WORDS_V3: Final = {
     1: "protocol version not accepted",
     2: "client identifier rejected",
@@ -39,7 +42,31 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.dead_topic = row.dead_letter if isinstance(row.dead_letter, str) else ""
     uplink.dead_queue = row.dead_letter is True
     uplink.retain = row.retain
+    uplink.ack_timeout_ms = row.ack_timeout_ms
+    uplink.max_qos = row.max_qos
+    uplink.max_payload = row.max_payload
+    preset = PRESETS.get(row.preset, NO_PRESET)
+    uplink.paces_live = "max_rate" in preset.defaults()
+    if row.max_topic_levels or row.max_topic_size or preset.reserved:
+        limits = (row.max_topic_levels, row.max_topic_size, preset.reserved, preset.open, preset.uncounted)
+        uplink.topic_limits = TopicLimits(*limits)
     return uplink
+
+
+def rule_problem(row: UplinkRow) -> str:
+    """Return why the remote broker is known to reject all messages of a rule, "" if it is not."""
+    limits = uplink_of(row).topic_limits
+    prefix = publish_prefix(row.preset, row.client_id)
+    if prefix and not row.client_id:
+        return f"{row.preset} needs the device id as client_id"
+    for rule in row.rules:
+        if rule.direction == IN:
+            continue
+        if limits is not None and (why := limits.violation(rule.there.removesuffix("/#"))):
+            return f"{rule.there}: {why}"
+        if not rule.there.startswith((prefix, *PRESETS.get(row.preset, NO_PRESET).open)):
+            return f'{rule.there}: {row.preset} takes messages only with remote_prefix = "{prefix}"'
+    return ""
 
 
 def client_id_of(row: UplinkRow, gateway_id: str) -> str:
@@ -56,6 +83,8 @@ def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
     login.version = row.version
     login.keep_alive_s = row.keep_alive_s
     login.session_expiry_s = row.session_expiry_s if row.version == V5 else 0
+    login.announces = row.origin_property
+    login.bridge = row.try_private and row.version != V5 and any(rule.direction != OUT for rule in row.rules)
     if row.user:
         login.username = row.user
         login.password = password_of(row)
@@ -70,8 +99,4 @@ def password_of(row: UplinkRow) -> bytes | None:
     """Return the configured password, or the first line of the password file. Raises DialError."""
     if row.password_file is None:
         return row.password.encode() if row.password else None
-    try:
-        data = row.password_file.read_bytes()
-    except OSError as e:
-        raise DialError("password", f"{row.password_file}: {e.strerror}", True) from None
-    return data.split(b"\n", 1)[0].rstrip(b"\r")
+    return read_password(row.password_file)

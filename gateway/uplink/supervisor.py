@@ -5,7 +5,19 @@ import random
 import secrets
 from typing import Any, Final, NamedTuple, cast, final
 
-from gateway.core.base.uplink_config import BEAT, CONNECTED, DENIED, FORGOTTEN, LOST, OUT, REFUSED, Event, Login
+from gateway.core.base.uplink_config import (
+    BEAT,
+    CONNECTED,
+    DENIED,
+    FORGOTTEN,
+    LOST,
+    OUT,
+    REFUSED,
+    STATUS,
+    UNWELCOME,
+    Event,
+    Login,
+)
 from gateway.mqtt.reasons import reason_name
 from gateway.net.connection import Turn
 from gateway.settings.uplink import UplinkRow
@@ -13,12 +25,14 @@ from gateway.settings.uplink_kinds import Remote
 from gateway.uplink import course
 from gateway.uplink.course import UplinkStateMachine
 from gateway.uplink.dial import DialError, OpenConnection, dial, why
+from gateway.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.uplink.files import Files
 from gateway.uplink.link import attach
-from gateway.uplink.login import client_id_of, login_of, refusal, status_topic_of
+from gateway.uplink.login import client_id_of, login_of, refusal, rule_problem, status_topic_of
 from gateway.uplink.remembered import SavedState
 from gateway.util.log import Log
 
+UNKNOWN_PROTOCOL_V3: Final = 1  # CONNACK return code
 LOOK_MS: Final = 5_000  # poll interval for files and counters
 
 
@@ -47,8 +61,9 @@ class Supervisor:
         self._timer: asyncio.TimerHandle | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._held: OpenConnection | None = None  # the current connection
-        self._beat_topic = ""  # of this link
-        self._remote = ""  # likewise: the broker's name
+        self._login = Login(row.name, "", self.client_id)  # of this link
+        self._fallbacks = Fallbacks()
+        self._expiry_s = -1  # the session expiry that the remote has imposed, -1 = none
         self._wanted: set[str] = set()  # filters that it subscribes to
         self._own_disconnects = 0  # local disconnects whose events are still to come and will be ignored
         self._nonce = secrets.token_hex(4)  # distinguishes our heartbeats from a previous process's
@@ -61,6 +76,8 @@ class Supervisor:
             self._course.pause(now)
 
     def start(self) -> None:
+        if problem := rule_problem(self.row):
+            self._site.log.warning(f"uplink {self.row.name}: {problem}")
         self._settle(self._site.turn.now())
 
     def stop(self) -> None:
@@ -80,6 +97,7 @@ class Supervisor:
 
     def resume(self) -> None:
         now = self._site.turn.now()
+        self._fallbacks = Fallbacks()
         self._course.resume(now)
         self._settle(now)
 
@@ -90,14 +108,23 @@ class Supervisor:
     def view(self, now: int) -> dict[str, Any]:
         """For ``forebay uplink list``."""
         row = self._port.row(self.row.name, now) or {}
+        state, since = self._course.state, self._course.since
+        if state == course.PAUSED:
+            row["blocked"] = None
+        blocked, blocked_ms = row.get("blocked"), row.pop("blocked_ms", 0)
+        if blocked and self._course.linked and isinstance(blocked_ms, int):
+            state, since = course.STALLED, now - blocked_ms
+        notes = self._fallbacks.notes()
         return {
             "name": self.row.name,
-            "state": self._course.state,
-            "since_s": max(now - self._course.since, 0) // 1000,
+            "state": state,
+            "since_s": max(now - since, 0) // 1000,
             "address": str(self.address) if self._course.linked else None,
             "addresses": [str(remote) for remote in self.row.addresses],
-            "error": self._course.error or None,
+            "error": (blocked if self._course.linked or row.get("rejecting") else None) or self._course.error or None,
             "last_error": self._last_error or None,
+            "warnings": notes,
+            "remote_session_expiry_s": self._expiry_s if self._expiry_s >= 0 else None,
             "remote_client_id": self.client_id,
             "denied": dict(self.denied),
             "rate_s": round(self._rate[2], 1) if self._course.linked else 0,
@@ -113,10 +140,13 @@ class Supervisor:
         if event.kind == CONNECTED:
             self.denied.clear()
             self._last_logged = ""
-            self._course.connected(now)
+            self._course.connected(now, bool(self._login.beat_topic))
             kept = "" if event.present else ", new session (session present = 0)"
             self._site.log.info(f"uplink {self.row.name}: connected to {self.address}{kept}")
             self._forget(event.present, now)
+            self._note_expiry(event.expiry_s)
+        elif event.kind == UNWELCOME:
+            self._do_without(event.text, now)
         elif event.kind == FORGOTTEN:
             self._ask(self._wanted)
         elif event.kind == REFUSED:
@@ -124,8 +154,7 @@ class Supervisor:
                 self._own_disconnects = max(self._own_disconnects - 1, 0)
                 return
             self._held = None
-            text, lasting = refusal(event.code, self.row.version)
-            self._failed(f"CONNECT: {text}", now, lasting)
+            self._on_refused(event.code, now)
         elif event.kind == LOST:
             self._on_lost(event, now)
         elif event.kind == BEAT:
@@ -135,13 +164,36 @@ class Supervisor:
             self._site.log.warning(
                 f"uplink {self.row.name}: {self.address} refuses the subscription to {event.text} (0x{event.code:02x})"
             )
-            if self._beat_topic and event.text == self._beat_topic:
+            if event.text == self._login.beat_topic:
                 self._course.beat_refused(f"no heartbeat: the subscription to {event.text} is refused")
         self._settle(now)
 
+    def _on_refused(self, code: int, now: int) -> None:
+        text, lasting = refusal(code, self.row.version)
+        if self._login.bridge and code == UNKNOWN_PROTOCOL_V3:
+            self._fallbacks.drop_bridge_bit(self._login, True, now)
+            self._course.retry("", now, random.random())
+        elif self._login.status_topic and code in WILL_CODES:
+            self._do_without(STATUS, now)
+            self._course.retry("", now, random.random())
+        else:
+            self._failed(f"CONNECT: {text}", now, lasting)
+
+    def _do_without(self, feature: str, now: int) -> None:
+        self._site.log.warning(f"uplink {self.row.name}: {self._fallbacks.reject(self._login, feature, now)}")
+
+    def _note_expiry(self, granted_s: int) -> None:
+        granted_s = granted_s if granted_s < self.row.session_expiry_s else -1
+        if granted_s >= 0 and granted_s != self._expiry_s:
+            self._site.log.warning(
+                f"uplink {self.row.name}: {self.address} lowers the session expiry to {granted_s} s: "
+                "incoming messages are lost in a longer outage"
+            )
+        self._expiry_s = granted_s
+
     def _forget(self, present: bool, now: int) -> None:
         """Unsubscribe from the filters of removed rules, or the remote would send and queue their messages forever."""
-        gone = self._site.remembered.asked(self.row.name, self._remote) - self._wanted if present else set()
+        gone = self._site.remembered.asked(self.row.name, self._login.remote) - self._wanted if present else set()
         if gone:
             self._port.unsubscribe(self.row.name, sorted(gone), now)
             self._site.log.info(f"uplink {self.row.name}: no longer subscribed to {', '.join(sorted(gone))}")
@@ -150,7 +202,7 @@ class Supervisor:
 
     def _ask(self, filters: set[str]) -> None:
         try:
-            self._site.remembered.ask(self.row.name, self._remote, filters)
+            self._site.remembered.ask(self.row.name, self._login.remote, filters)
         except OSError as e:
             self._log_once(f"cannot save its subscriptions: {e.strerror}", True)
 
@@ -166,11 +218,18 @@ class Supervisor:
             text = f"disconnected by the broker: {reason_name(event.code)} (0x{event.code:02x})"
         elif held is not None and held.error is not None:
             text = why(held.error)
-        if self._course.linked:
-            self._log_once(f"{self.address}: {text}")
-            self._course.lost(self._last_error, now, random.random())
-        else:
+        if event.unanswered and not event.moved:
+            text += f", before it answered the SUBSCRIBE to {', '.join(event.unanswered[:3])}"
+        if not self._course.linked:
+            if self._login.bridge:
+                self._fallbacks.drop_bridge_bit(self._login, False, now)
             self._failed(text, now, False)
+            return
+        self._log_once(f"{self.address}: {text}")
+        if event.blamed:
+            self._course.retry(self._last_error, now, random.random())
+        else:
+            self._course.lost(self._last_error, now, random.random(), event.moved)
 
     def _on_beat(self, data: bytes, now: int) -> None:
         nonce, _, number = data.decode("ascii", "replace").partition(" ")
@@ -209,7 +268,8 @@ class Supervisor:
             self._disconnect(now)
             self._failed(f"CONNECT: no answer within {course.HANDSHAKE_MS // 1000} s", now, False)
         elif action == course.BEAT:
-            self._port.beat(self.row.name, f"{self._nonce} {self._course.beat}".encode(), now)
+            if not self._port.beat(self.row.name, f"{self._nonce} {self._course.beat}".encode(), now):
+                self._course.beat_withheld()
         if self._course.linked and now >= self._look_at:
             self._poll(now)
 
@@ -255,6 +315,7 @@ class Supervisor:
         remote = self.row.addresses[address]
         try:
             login = login_of(self.row, remote, self.client_id)
+            self._fallbacks.apply(login, self._site.turn.now())
             self._files.changed()  # record the files that this connection uses
             held = await dial(self.row, remote)
         except DialError as e:
@@ -281,10 +342,9 @@ class Supervisor:
         self._disconnect(now)
         self._course.switched(address, now)
         self._held = held
-        self._beat_topic = login.beat_topic
-        self._remote = login.remote
+        self._login = login
         self._wanted = {rule.there for rule in self.row.rules if rule.direction != OUT} | {login.beat_topic} - {""}
-        self._ask(self._site.remembered.asked(self.row.name, self._remote) | self._wanted)
+        self._ask(self._site.remembered.asked(self.row.name, self._login.remote) | self._wanted)
         remote = self.row.addresses[address]
         # a compiled class cannot inherit from asyncio.Protocol
         held.take(cast(asyncio.Protocol, attach(self._site.turn, login, f"{remote.host}:{remote.port}")))

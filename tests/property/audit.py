@@ -116,6 +116,9 @@ def audit_sessions(core: Core) -> None:
         assert s.queue.bytes == sum(int(d.message.size) for d in waiting), s.client_id
         here = len(s.inflight) + len(waiting)
         dying = [one for one in [*core.uplinks.dead, *core.uplinks.copying] if one.session is s]
+        progress = core.uplinks.progress.get(s.client_id)
+        suspects = [x.delivery for x in progress.suspects.values()] if progress else []
+        here += len([d for d in suspects if d.held and s.inflight.by_id.get(d.packet_id) is not d])
         for b in s.backlogs():
             here += int(b.count) - len(b.held)
             here += len([one for one in dying if one.delivery.backlog is b and one.delivery.held])

@@ -476,7 +476,7 @@ class Walk(Witness):
                     self.release_all(link)
                     busy = True
             self.pump()
-            paused = [c for c in self.router.core.uplinks.calls.values() if c.remote is not None and c.remote.until]
+            paused = [c for c in self.router.core.uplinks.calls.values() if c.remote and c.remote.progress.isolating]
             self._pass(1200)
             if not busy and not paused:
                 break

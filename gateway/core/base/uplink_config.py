@@ -14,12 +14,17 @@ OUT: Final = "out"
 IN: Final = "in"
 BOTH: Final = "both"
 
+# an uplink's own publications
+STATUS: Final = "status"
+HEARTBEAT: Final = "heartbeat"
+
 # kinds of events
 CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag
 REFUSED: Final = "refused"  # by CONNACK, with ``code``: its reason code (3.1.1: return code 1 to 5)
 LOST: Final = "lost"  # a connection or attempt ended; ``code`` is from the remote's DISCONNECT, or 0
 BEAT: Final = "beat"  # a heartbeat came back: ``data``
 FORGOTTEN: Final = "forgotten"  # the remote has acknowledged all UNSUBSCRIBEs
+UNWELCOME: Final = "unwelcome"  # the remote disconnects for ``text``: STATUS or HEARTBEAT
 DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``text``, with ``code``
 
 
@@ -47,6 +52,30 @@ class Rule(NamedTuple):
 
 
 @final
+class TopicLimits(NamedTuple):
+    """The topics that a remote broker accepts; 0 = no limit."""
+
+    levels: int = 0
+    size: int = 0  # bytes
+    reserved: str = ""  # topics with this prefix are rejected
+    open: tuple[str, ...] = ()  # except those with one of these
+    uncounted: tuple[str, ...] = ()  # prefixes that, with the level behind them, do not count against the limits
+
+    def violation(self, topic: str) -> str:
+        """Return why the remote rejects a topic, "" if it does not."""
+        if self.reserved and topic.startswith(self.reserved) and not any(topic.startswith(p) for p in self.open):
+            return f"topics that start with {self.reserved} are reserved"
+        for prefix in self.uncounted:
+            if topic.startswith(prefix):
+                topic = topic[len(prefix) :].partition("/")[2]
+        if self.levels and topic.count("/") >= self.levels:
+            return f"the topic has more than {self.levels} levels"
+        if self.size and len(topic.encode()) > self.size:
+            return f"the topic is longer than {self.size} bytes"
+        return ""
+
+
+@final
 class Uplink:
     """One uplink; 0 = no limit. Where several rules match a topic the first one gives the remote topic."""
 
@@ -59,6 +88,11 @@ class Uplink:
         self.max_rate: int = 0  # messages/s from the queue
         self.max_bytes_s: int = 0  # bytes/s from the queue
         self.window: int = 0  # in flight at most, within the remote's Receive Maximum; 0 = as for clients
+        self.paces_live: bool = False  # the rates also limit messages that find the queue empty
+        self.max_qos: int = 2  # of the remote, like the next two; for limits that its CONNACK does not announce
+        self.max_payload: int = 0
+        self.topic_limits: TopicLimits | None = None
+        self.ack_timeout_ms: int = 0
         self.retain: bool = True  # forward the RETAIN flag
         self.dead_topic: str = ""  # topic prefix for dead letters, which subscribers can read; "" = none
         self.dead_queue: bool = True  # without that prefix: keep them in a private queue; False = drop them
@@ -69,7 +103,7 @@ class Uplink:
 
     def key(self) -> str:
         """Return the settings whose change requires a reconnect."""
-        return f"{self.rules} {self.window} {self.retain}"
+        return f"{self.rules} {self.window} {self.retain} {self.max_qos} {self.max_payload} {self.topic_limits}"
 
     def out_rules(self) -> list[Rule]:
         return [rule for rule in self.rules if rule.direction != IN]
@@ -94,6 +128,8 @@ class Login:
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
         self.session_expiry_s: int = NEVER  # 5.0: how long the remote queues messages for "in" rules
+        self.announces: bool = True  # 5.0: send the gateway's id as a user property of CONNECT
+        self.bridge: bool = False  # 3.1.1: set mosquitto's bridge bit in the protocol level
         self.status_topic: str = ""  # remote, retained: "1" while connected, "0" as the will; "" = none
         self.beat_topic: str = ""  # remote heartbeat topic, published and subscribed to; "" = none
 
@@ -106,7 +142,11 @@ class Event:
         self.code = code
         self.text = text
         self.present: bool = False
+        self.expiry_s: int = -1  # CONNECTED: the session expiry that the remote imposes, -1 = as requested
         self.data: bytes = b""
+        self.blamed: bool = False  # LOST: the core is looking for the cause, and paces the attempts itself
+        self.moved: bool = False  # LOST: the remote accepted messages on that connection
+        self.unanswered: list[str] = []  # LOST: filters without a SUBACK
 
 
 def dead_queue_of(client_id: str) -> str:

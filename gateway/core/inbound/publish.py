@@ -17,6 +17,7 @@ from gateway.core.model.sparkplug_nodes import COMMAND, DBIRTH, Source
 from gateway.core.outbound.flush_policy import delay_flush
 from gateway.core.outbound.memory_queue import queue_full
 from gateway.core.outbound.send import congest
+from gateway.core.routing.authorize import is_bridge_state
 from gateway.core.routing.fanout import (
     deliver_all,
     deliver_durable,
@@ -26,7 +27,7 @@ from gateway.core.routing.fanout import (
     lose,
     retain,
 )
-from gateway.core.routing.route_cache import resolve
+from gateway.core.routing.route_cache import local_route, resolve
 from gateway.core.sparkplug.births import store_birth
 from gateway.core.sparkplug.ingest import LIVE, REPEATED, classify, command_deadline, for_collectors, note_request
 from gateway.mqtt.encode import encode_ack
@@ -54,7 +55,10 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         return
     route = c.routes.get(topic)
     if route is None or route.generation != core.trie.generation:
-        route = resolve(core, c, topic)
+        if s.rights is not None and topic[0] == 0x24 and is_bridge_state(core, s.client_id, topic, p.payload, p.props):
+            route = local_route(core, topic)  # not cached, since the payload decides
+        else:
+            route = resolve(core, c, topic)
         if c.seen is not None:
             c.seen.published(route.name, p, names_each(core.seen))
     c.routed += len(route.targets)

@@ -330,19 +330,33 @@ def in_window(b: Backlog, seq: i64) -> Delivery | None:
     return None
 
 
-def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> None:
+def is_queued(b: Backlog, m: Message) -> bool:
+    """Tell whether a message that was read from the log waits in this queue and was not sent."""
     seq: int = m.seq
     if b.ended or seq <= b.cursor or seq in b.ahead or seq in b.restored or b.held.has(seq):
-        return
+        return False
+    if seq > b.loaded:
+        return True
+    d = in_window(b, m.seq)
+    return d is not None and not d.packet_id
+
+
+def take_entry(core: Core, b: Backlog, m: Message, now: i64) -> bool:
+    """Settle such a message; the caller accounts for it. Return False if it is not queued."""
+    if not is_queued(b, m):
+        return False
+    d = in_window(b, m.seq) if m.seq <= b.loaded else None
+    if d is not None:
+        take(b, d)
+    settle_offset(core, b, m, False, now)
+    return True
+
+
+def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> None:
     if reason == "expired" and (m.deadline == 0 or m.deadline > now):
         return
-    if seq <= b.loaded:
-        d = in_window(b, m.seq)
-        if d is None or d.packet_id:
-            return
-        take(b, d)
-    core.ledger.drop(b.sid, reason, 1)
-    settle_offset(core, b, m, False, now)
+    if take_entry(core, b, m, now):
+        core.ledger.drop(b.sid, reason, 1)
 
 
 def end(core: Core, b: Backlog, reason: str, now: i64) -> int:

@@ -16,6 +16,7 @@ NAMES_MIN: Final = 5  # per client, however many there are
 NAMES_ALL: Final = 20_000  # shared by all; names already recorded stay
 NAME_CHARS_MAX: Final = 256
 TAKEOVER_MS: Final = 60_000
+REJECTION_MS: Final = 300_000  # for so long a rejected packet is remembered
 
 # bits of a topic: the QoS at which it was published
 AT_QOS: Final = (1, 2, 4)
@@ -42,6 +43,11 @@ class ClientHistory:
         self.takeovers: int = 0  # takeovers of a connection younger than TAKEOVER_MS
         self.rival: str = ""  # address of the last such connection
         self.timeouts: int = 0  # keep-alive timeouts
+        self.rejections: int = 0  # connections in a row that were closed for this reason:
+        self.rejection: str = ""
+        self.rejected_at: i64 = 0
+        self.stuck_offset: i64 = 0  # the oldest unacknowledged message at the last disconnect
+        self.stuck_ends: int = 0  # disconnects in a row at which it was that
         self.asked: dict[str, int] | None = None  # filter -> SUBACK code, for this connection
         self.asked_more: bool = False  # ``asked`` is truncated
         self.topics: dict[str, int] | None = None  # published, with the bits of their QoS
@@ -69,6 +75,20 @@ class ClientHistory:
     def left(self, matched: i64, now: i64) -> None:
         self.left_at = now
         self.matched = matched
+
+    def left_unacknowledged(self, offset: i64) -> None:
+        self.stuck_ends = self.stuck_ends + 1 if offset == self.stuck_offset else 1
+        self.stuck_offset = offset
+
+    def rejected(self, why: str, now: i64) -> None:
+        """Record a disconnect for an invalid or oversized packet."""
+        why = why[:NAME_CHARS_MAX]
+        self.rejections = self.recent_rejections(now) + 1 if why == self.rejection else 1
+        self.rejection = why
+        self.rejected_at = now
+
+    def recent_rejections(self, now: i64) -> int:
+        return self.rejections if now - self.rejected_at < REJECTION_MS else 0
 
     def taken(self, rival: str, now: i64) -> None:
         """Record a takeover of the connection from ``rival``; an old one is assumed to have been dead."""

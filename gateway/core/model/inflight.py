@@ -55,6 +55,12 @@ class Inflight:
         if d.state == STAGED:
             self.staged -= 1
 
+    def oldest_sent(self) -> "Delivery | None":
+        for d in self.by_id.values():
+            if d.state == SENT:
+                return d
+        return None
+
     def stage(self, d: "Delivery") -> None:
         d.state = STAGED
         self.staged += 1

@@ -240,8 +240,9 @@ class PriorityQueue:
 class RetainedCursor:
     """A cursor over the retained messages that a new subscription has yet to receive."""
 
-    def __init__(self, subscription: Subscription, scan: Scan) -> None:
+    def __init__(self, subscription: Subscription, scan: Scan, resend: bool = False) -> None:
         self.subscription = subscription
+        self.resend = resend  # for an uplink's remote that has lost them
         self.scan = scan
         self.stored: bool = False  # the subscription's row says that retained messages are to come
 

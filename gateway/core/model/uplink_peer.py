@@ -5,7 +5,8 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import first_mark
-from gateway.core.base.uplink_config import Login, Rule, renamed, rule_for
+from gateway.core.base.uplink_config import Login, Rule, TopicLimits, renamed, rule_for
+from gateway.core.model.uplink_progress import Progress
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import V5
 
@@ -35,29 +36,56 @@ class Remote:
         self.pinged: i64 = 0  # monotonic ms
         self.asked: dict[int, list[str]] = {}  # filters of pending SUBSCRIBEs, by packet id
         self.unsubscribing: dict[int, bool] = {}  # packet ids of pending UNSUBSCRIBEs
-        self.until: i64 = 0  # end of the pause after a temporary refusal, 0 = not paused
-        self.pause_ms: i64 = 0
-        self.progress: i64 = 0  # ``Session.settled`` at the last pause
+        self.pings: int = 0
+        self.pongs: int = 0
+        self.progress = Progress()  # the uplink's, which outlasts the connection
+        self.accepted_before: int = 0  # ``Progress.accepted`` at the CONNACK
+        self.paced: bool = False  # the rate limit applies to every message
+        self.max_payload: i64 = 0  # bytes, 0 = no limit
+        self.topic_limits: TopicLimits | None = None
+        # acknowledgement timeout
+        self.ack_timeout_ms: i64 = 0
+        self.oldest_id: i64 = 0  # the oldest unacknowledged packet, 0 = none
+        self.oldest_since: i64 = 0
+        self.marker: int = 0  # number of the PINGREQ that was sent behind it
+        self.marker_at: i64 = 0  # when its PINGRESP was seen
+        # status message and heartbeat
+        self.withheld: list[str] = []
+        self.withheld_beat: bytes = b""
+        self.on_trial: str = ""
+        self.sent_own_at: i64 = 0
+        self.unconfirmed: bool = False  # they were sent lately, and no heartbeat has returned
+        # how the connection ended
+        self.failure: int = 0  # its kind; 0 = this gateway closed it for reasons of its own
+        self.blamed: bool = False
         self.close_reason: str = ""
         self.code: int = 0  # of the remote's DISCONNECT
         self.refused: bool = False  # by CONNACK
         self._names: dict[bytes, bytes] = {}
 
     def name(self, topic: bytes) -> bytes:
-        """Map a local topic to the remote one; b"" if no rule covers it."""
+        """Map a local topic to the remote one; b"" if no rule covers it or the remote rejects it."""
         known = self._names.get(topic)
         if known is not None:
             return known
         text = topic.decode()
         rule = rule_for(self.rules, text, True)
         there = b"" if rule is None else renamed(text, rule.local, rule.remote).encode()
-        if len(there) > 65_535:
+        limits = self.topic_limits
+        if len(there) > 65_535 or (limits is not None and limits.violation(there.decode())):
             there = b""
         if len(topic) <= CACHED_TOPIC_BYTES_MAX:
             if len(self._names) >= NAMES_MAX:
                 self._names = {}
             self._names[topic] = there
         return there
+
+    def violation(self, topic: bytes) -> str:
+        """Return which of the remote's topic limits a local topic exceeds, "" if none."""
+        text = topic.decode()
+        rule = rule_for(self.rules, text, True)
+        limits = self.topic_limits
+        return "" if rule is None or limits is None else limits.violation(renamed(text, rule.local, rule.remote))
 
     def local(self, topic: str) -> str:
         """Map a remote topic to the local one; "" if no rule covers it or the result is too long."""

@@ -5,6 +5,7 @@ from typing import final
 from gateway.core.base.uplink_config import BEAT, Event
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.uplink_progress import Progress
 
 
 @final
@@ -32,8 +33,14 @@ class Uplinks:
         self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
 
         self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
-        # by client id: send singly up to this settled count, to find a poison message
-        self.isolating: dict[str, int] = {}
+        self.progress: dict[str, Progress] = {}  # by client id of the session
+
+    def progress_of(self, s: Session) -> Progress:
+        found = self.progress.get(s.client_id)
+        if found is None:
+            found = Progress()
+            self.progress[s.client_id] = found
+        return found
 
     def heartbeat_returned(self, name: str, data: bytes) -> None:
         event = Event(name, BEAT)

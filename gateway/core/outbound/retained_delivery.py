@@ -11,6 +11,7 @@ from mypy_extensions import i64
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.store_batch import SubscriptionRow
 from gateway.core.base.topics import Subscription
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.core.log.deferred_write import append_copy, may_defer
 from gateway.core.log.durable_queue import delivery
 from gateway.core.log.priority_queues import backlog_for
@@ -21,6 +22,7 @@ from gateway.core.model.session import RetainedCursor, Session, Target
 from gateway.core.outbound.client_policy import withholds
 from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, waiting
 from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.uplink_send import may_resend
 
 PENDING: Final = 0x40  # that flag, in a reserved bit of the options
 BATCH_MESSAGES: Final = 256
@@ -28,11 +30,11 @@ BATCH_BYTES: Final = 65_536
 QUEUE_MESSAGES: Final = 500  # limit for an in-memory queue of unlimited length
 
 
-def add(core: Core, s: Session, subs: list[Subscription], now: i64) -> None:
+def add(core: Core, s: Session, subs: list[Subscription], now: i64, resend: bool = False) -> None:
     """Start on new subscriptions; each takes the place of what the same filter still had to get."""
     filters = {sub.filter for sub in subs}
     old = [f for f in s.feeds if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters]
-    s.feeds = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter)) for sub in subs])
+    s.feeds = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter), resend) for sub in subs])
     pump_retained(core, s, now)
     if s.feeds and s.durable:
         core.feeding[s] = True
@@ -48,7 +50,9 @@ def resume(core: Core, rows: list[SubscriptionRow]) -> None:
     for sid, filter, options, _ in rows:
         s = core.by_sid.get(sid)
         if options & PENDING and s is not None and filter in s.subscriptions:
-            f = RetainedCursor(s.subscriptions[filter], core.retained.scan(filter))
+            f = RetainedCursor(
+                s.subscriptions[filter], core.retained.scan(filter), s.client_id.startswith(SESSION_PREFIX)
+            )
             f.stored = True
             s.feeds.append(f)
             core.feeding[s] = True
@@ -89,6 +93,8 @@ def pump_retained(core: Core, s: Session, now: i64) -> None:
         # A replacement has gone out live, unless it was QoS 0 and the session was offline.
         replaced = entry.version > f.scan.version and (logged or not s.durable)
         if replaced or (m.deadline and m.deadline <= now) or withholds(core, s, entry.topic):
+            pass
+        elif f.resend and not may_resend(core, s, entry.topic, m):
             pass
         elif logged and budget > 0:
             budget -= max(m.size, BATCH_BYTES // BATCH_MESSAGES)

@@ -231,6 +231,8 @@ def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now
         return False
     if s.ranks is not None and not idle(s):
         return False
+    if s.drain_limit is not None and c.remote is not None and c.remote.paced:
+        return False
     add_direct(b, m)
     d = Delivery(m, 1, m.retain and t.retain_as_published, t.identifiers, b)
     if not start(core, s, c, d, now):

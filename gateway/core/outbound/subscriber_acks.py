@@ -9,6 +9,7 @@ from gateway.core.log.durable_queue import settle
 from gateway.core.model.broker_state import RELEASE, Core
 from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
 from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.outbound import uplink_isolation
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import has_queued, pump
 from gateway.core.outbound.send import drop
@@ -52,8 +53,9 @@ def settled(core: Core, d: Delivery, now: i64) -> None:
 
 def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
     """Handle a failing PUBACK or PUBREC. A subscriber does not get the message again [MQTT-4.4.0-2]."""
-    if s.uplink is not None:
-        refused(core, s, d, reason, now)
+    c = s.client
+    if c is not None and c.remote is not None:
+        refused(core, s, c, c.remote, d, reason, now)
         return
     topic = quoted(d.message.topic.decode())
     core.log_lines.append(
@@ -81,7 +83,24 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
     if d.backlog is not None:
         record_ack(core, s, d, now)
     settled(core, d, now)
+    if s.uplink is None:
+        complete(core, s, d, now)
+    else:
+        note_accepted(core, s, d)
+        complete_on_uplink(core, s, d, now)
+
+
+def note_accepted(core: Core, s: Session, d: Delivery) -> None:
+    c = s.client
+    if c is not None and c.remote is not None:
+        uplink_isolation.accepted(core, s, c, c.remote.progress, d)
+
+
+def complete_on_uplink(core: Core, s: Session, d: Delivery, now: i64) -> None:
     complete(core, s, d, now)
+    c = s.client
+    if c is not None and c.remote is not None:
+        uplink_isolation.advance(core, s, c, c.remote, now)
 
 
 def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
@@ -101,6 +120,7 @@ def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
             on_refusal(core, s, d, p.reason, now)
             return
         settled(core, d, now)
+        note_accepted(core, s, d)
         if s.backlog is not None or d.backlog is not None:
             d.state = RELEASING
             core.dirty_session(s)
@@ -133,5 +153,7 @@ def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
         return
     if d.qos != 2:
         raise ProtocolError("PUBCOMP for a QoS 1 message")
-    if d.state == RELEASED:
+    if d.state == RELEASED and s.uplink is None:
         complete(core, s, d, now)
+    elif d.state == RELEASED:
+        complete_on_uplink(core, s, d, now)

@@ -1,76 +1,84 @@
-"""Refusals on an uplink: MQTT 5 error codes from the remote, and oversized messages from it.
-
-After a temporary error, the message is retried first, following a pause. All other errors are permanent.
-"""
-
-from typing import Final
+"""The failures of an uplink: error codes, lost connections, and oversized messages from the remote."""
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import REFUSED, TOO_LARGE
+from gateway.core.base.counters import TOO_LARGE
 from gateway.core.log.durable_queue import requeue
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, THROTTLED
+from gateway.core.outbound import uplink_isolation, uplink_rate
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.uplink_send import dead_letter
+from gateway.core.outbound.uplink_isolation import PAUSE_MS
+from gateway.core.outbound.uplink_verdict import WHY_CLOSED, WHY_SILENT, describe, kind_of_ack, why_of
 from gateway.mqtt.packets import Publish
-from gateway.mqtt.reasons import (
-    IMPLEMENTATION_SPECIFIC_ERROR,
-    PACKET_IDENTIFIER_IN_USE,
-    PACKET_TOO_LARGE,
-    PAYLOAD_FORMAT_INVALID,
-    QUOTA_EXCEEDED,
-    RETAIN_NOT_SUPPORTED,
-    TOPIC_NAME_INVALID,
-    UNSPECIFIED_ERROR,
-    reason_name,
-)
-
-NOT_NOW: Final = frozenset({UNSPECIFIED_ERROR, IMPLEMENTATION_SPECIFIC_ERROR, PACKET_IDENTIFIER_IN_USE, QUOTA_EXCEEDED})
-# DISCONNECT codes that blame a message
-BAD_MESSAGE: Final = frozenset({TOPIC_NAME_INVALID, PACKET_TOO_LARGE, PAYLOAD_FORMAT_INVALID, RETAIN_NOT_SUPPORTED})
-PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
-PAUSE_MS_MAX: Final = 60_000
 
 
-def refused(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
-    """Retry or dead-letter an inflight delivery that the remote refused."""
-    c = s.client
+def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reason: int, now: i64) -> None:
+    """Handle a failing PUBACK or PUBREC."""
+    p = remote.progress
     b = d.backlog
     assert b is not None  # an uplink has no queue in memory
     remove_inflight(core, s, d)
     core.uplinks.count(s, reason)
-    remote = c.remote if c is not None else None
-    if reason in NOT_NOW:
+    kind = kind_of_ack(reason)
+    if kind == THROTTLED:
+        uplink_rate.lower(s, p.rate, now)
+    if not d.held:  # evicted while inflight
+        if b.sid == 0:
+            s.matched -= 1
+    elif kind == PERMANENT or p.single:
+        uplink_isolation.failed(core, s, p, d, kind, why_of(reason), now)
+    else:
         requeue(core, b, d)
-        if c is not None and remote is not None:
-            pause(core, s, c, remote, reason, now)
+        uplink_isolation.note_failure(p, why_of(reason), now)
+        p.isolating = True
+        p.unchecked = 1
+        if not p.until:
+            p.until = now + PAUSE_MS
+            core.log_lines.append(f"{s.client_id}: temporarily refused ({describe(p.why)}): retry in {PAUSE_MS} ms")
+    if core.uplinks.dead and disk_behind(core):  # dead letters wait in RAM for the disk
+        p.isolating = True
+        p.until = max(p.until, now + PAUSE_MS)
+    if p.suspects and not uplink_isolation.has_probe(s, p):
+        p.isolating = True
+    if p.isolating:
+        uplink_isolation.advance(core, s, c, remote, now)
+    else:
+        pump(core, s, now)
+
+
+def connection_ended(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+    """Draw conclusions from the messages that were inflight; call before the window is cleared."""
+    p = remote.progress
+    kind = remote.failure or (CLOSED if c.closed else 0)
+    remote.failure = kind
+    single = p.single
+    p.single = False
+    sent = [d for d in s.inflight.by_id.values() if d.counted and d.state == SENT and d.held]
+    if not kind or not sent or remote.on_trial:
+        p.until = 0
         return
-    dead_letter(core, s, d, REFUSED, f"0x{reason:02X}")
-    if c is not None and remote is not None and disk_behind(core):
-        pause(core, s, c, remote, reason, now)
-    pump(core, s, now)
-
-
-def isolate_poison(core: Core, s: Session, code: int) -> None:
-    """Isolate a poison message after the remote disconnected because of one.
-
-    The next connection sends one message at a time, without status or heartbeats. A message that causes another
-    disconnect there is dead-lettered.
-    """
-    if code not in BAD_MESSAGE:
+    why = why_of(remote.code) if remote.code else (WHY_SILENT if kind == SILENT else WHY_CLOSED)
+    if kind == THROTTLED or (kind == SILENT and len(sent) > 1):
+        uplink_rate.lower(s, p.rate, now)
+    if single and len(sent) == 1:
+        if remote.code:
+            core.uplinks.count(s, remote.code)
+        s.inflight.disconnected()
+        uplink_isolation.failed(core, s, p, sent[0], kind, why, now)
+        remote.blamed = not (p.until and p.rejecting)
         return
-    inflight = [d for d in s.inflight.by_id.values() if d.counted and d.state == SENT]
-    alone = core.uplinks.isolating.pop(s.client_id, None) is not None and len(inflight) == 1
-    if inflight and not alone:
-        core.uplinks.isolating[s.client_id] = s.settled + len(inflight)
-    elif inflight:
-        core.uplinks.count(s, code)
-        remove_inflight(core, s, inflight[0])
-        dead_letter(core, s, inflight[0], REFUSED, f"0x{code:02X}")
+    oldest = sent[0].message.seq
+    if kind != CLOSED or p.isolating or (p.end_offset and oldest <= p.end_offset):  # one lost connection proves nothing
+        p.isolating = True
+        p.unchecked = max(p.unchecked, 1 if kind == THROTTLED else len(sent))
+        uplink_isolation.note_failure(p, why, now)
+        remote.blamed = kind != THROTTLED
+    p.end_offset = oldest
 
 
 def too_large(core: Core, remote: Remote, p: Publish) -> None:
@@ -92,23 +100,3 @@ def remove_inflight(core: Core, s: Session, d: Delivery) -> None:
     if d.qos == 2:
         core.dirty_session(s)
         core.commit.urgent = True
-
-
-def pause(core: Core, s: Session, c: Client, remote: Remote, reason: int, now: i64) -> None:
-    """Stop sending, with exponential backoff; inflight messages stay inflight."""
-    if remote.until:
-        return
-    if s.settled == remote.progress and remote.pause_ms:
-        remote.pause_ms = min(2 * remote.pause_ms, PAUSE_MS_MAX)
-    else:
-        remote.pause_ms = PAUSE_MS
-    remote.progress = s.settled
-    remote.until = now + remote.pause_ms
-    c.window = 0
-    core.log_lines.append(f"{s.client_id}: temporarily refused ({reason_name(reason)}): retry in {remote.pause_ms} ms")
-
-
-def resume(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
-    remote.until = 0
-    c.window = remote.window
-    pump(core, s, now)

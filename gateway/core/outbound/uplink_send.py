@@ -1,20 +1,26 @@
 """What differs when sending on an uplink: remote topic, loop prevention, the remote's limits and dead letters."""
 
+from typing import Final
+
 from mypy_extensions import i64
 
-from gateway.core.base.counters import LOOP, NO_RULE, TOO_LARGE
+from gateway.core.base.counters import LOOP, NO_RULE, REFUSED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop, hops
+from gateway.core.base.topics import matches
 from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
 
+COMMANDS: Final = ("spBv1.0/+/NCMD/#", "spBv1.0/+/DCMD/#")
+
 
 def accepts(c: Client, remote: Remote, d: Delivery, now: i64) -> bool:
     remote.there = remote.name(d.message.topic)
-    if remote.there and c.max_packet == 0 and bare(d):
+    if remote.there and c.max_packet == 0 and remote.max_payload == 0 and bare(d):
         return True
     return not drop_reason(c, remote, d, now)
 
@@ -32,7 +38,9 @@ def write(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
         c.out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
         return True
     topic = remote.name(m.topic)
-    if not topic or (m.props and c.version == V5 and hops(m.props) >= remote.hops_max):
+    if not topic or 0 < remote.max_payload < len(m.payload):
+        return False
+    if m.props and c.version == V5 and hops(m.props) >= remote.hops_max:
         return False
     props = add_hop(m.forwarded(), remote.mark) if c.version == V5 and not bare(d) else remote.mark
     retain = d.retain and remote.retains
@@ -51,7 +59,8 @@ def reject(core: Core, s: Session, d: Delivery, now: i64) -> str:
         reason = drop_reason(c, c.remote, d, now) or TOO_LARGE
     if d.backlog is None or reason == LOOP:
         return reason
-    dead_letter(core, s, d, reason, reason)
+    why = c.remote.violation(d.message.topic) if c is not None and c.remote is not None else ""
+    dead_letter(core, s, d, REFUSED if why else reason, why or reason)
     return ""
 
 
@@ -63,6 +72,16 @@ def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> N
         b.held.add(d)
     core.uplinks.dead.append(DeadLetter(s, d, reason, why))
     core.commit.urgent = True
+
+
+def may_resend(core: Core, s: Session, topic: str, m: Message) -> bool:
+    """Tell whether a retained message is outbound state that the remote had, and no command."""
+    uplink = s.uplink
+    if uplink is None or any(matches(rule.here, topic) for rule in uplink.in_rules()):
+        return False
+    if any(matches(filter, topic) for filter in COMMANDS) or m.topic in core.uplinks.progress_of(s).rejected_retained:
+        return False
+    return m.seq == 0 or all(b.count == 0 or m.seq < b.lowest(core.log.next_seq) for b in s.backlogs())
 
 
 def bare(d: Delivery) -> bool:
@@ -79,6 +98,8 @@ def drop_reason(c: Client, remote: Remote, d: Delivery, now: i64) -> str:
         return NO_RULE
     if m.props and c.version == V5 and hops(m.props) >= remote.hops_max:
         return LOOP
+    if 0 < remote.max_payload < len(m.payload):
+        return TOO_LARGE
     if c.max_packet:
         size: i64 = 2 + len(topic) + len(m.payload) + (2 if d.qos else 0)
         if c.version == V5:

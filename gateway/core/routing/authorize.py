@@ -17,8 +17,10 @@ def connect_refusal(core: Core, p: Connect, proof: int) -> str:
     if users.is_removed(user, proof):
         return "the user was removed"
     rights = rights_for(core, p.client_id, user, proof)
-    if rights is not None and p.will is not None and not rights.may_write(p.will.topic.decode()):
-        return f"its will may not be published on {quoted(p.will.topic.decode())}"
+    w = p.will
+    if rights is not None and w is not None and not rights.may_write(w.topic.decode()):
+        if not is_bridge_state(core, p.client_id, w.topic, w.payload, w.props):
+            return f"its will may not be published on {quoted(w.topic.decode())}"
     if p.client_id.startswith(DEAD_PREFIX) and is_private(core, p.client_id):
         return "this dead-letter queue is private (see forebay queue peek)"
     if p.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, p.client_id, rights):
@@ -109,6 +111,13 @@ def is_uplink_status(core: Core, topic: str) -> bool:
     if not topic.startswith("$SYS/"):
         return False
     return any(topic == own.replace(GATEWAY_ID, core.uplinks.origin) for own in core.limits.uplink_status_topics)
+
+
+def is_bridge_state(core: Core, client_id: str, topic: bytes, payload: bytes, props: bytes) -> bool:
+    """Tell whether a client reports its own state as bridges do by default, which needs no permission."""
+    if props or payload not in (b"0", b"1") or topic != f"$SYS/broker/connection/{client_id}/state".encode():
+        return False
+    return "+" not in client_id and "#" not in client_id and not is_uplink_status(core, topic.decode())
 
 
 def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topic: str) -> bool:

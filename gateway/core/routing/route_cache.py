@@ -5,6 +5,7 @@ Optional features attach here, once per route: the Sparkplug source, an uplink's
 
 from typing import Final
 
+from gateway.core.base.identity import quoted
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription, check_name_levels
 from gateway.core.log.group_commit import pack_targets, sid_of
@@ -77,7 +78,11 @@ def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
     """
     name = check_topic_name(topic)
     local = remote.local(name)
-    if not check_name_levels(local, core.limits.max_topic_levels) or not local or name == remote.login.beat_topic:
+    deep = not check_name_levels(local, core.limits.max_topic_levels)
+    if deep:
+        uplink = remote.login.uplink
+        core.alarm_once(f"deep {uplink}", f"uplink {uplink}: {quoted(local)} exceeds mqtt.max_topic_levels: dropped")
+    if deep or not local or name == remote.login.beat_topic:
         route = Route(topic, name, core.trie.generation)
         route.closed = True
         route.special = True

@@ -21,6 +21,7 @@ from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
+from gateway.core.outbound import uplink_nack
 from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay
 from gateway.core.outbound.flush_policy import choose
 from gateway.core.outbound.retained_delivery import pump_retained
@@ -385,8 +386,13 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = 
         set_live_first(core, s, False)
     if c.seen is not None:
         c.seen.left(s.matched, now)
+        oldest = s.inflight.oldest_sent()
+        if oldest is not None and oldest.counted:
+            c.seen.left_unacknowledged(oldest.message.seq)
     if c.nodes:
         nodes_left(core, c, clean, now)
+    if c.remote is not None:
+        uplink_nack.connection_ended(core, s, c, c.remote, now)
     s.inflight.disconnected()
     if s.external is not None:
         engine_reader.disconnected(core, s)

@@ -6,7 +6,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.acl import Rights
 from gateway.core.base.counters import SESSION_END
-from gateway.core.base.topics import Subscription, check_filter, split_share
+from gateway.core.base.topics import SHARE, Subscription, check_filter, split_share
 from gateway.core.log.durable_queue import end
 from gateway.core.log.quota_shares import admits_subscription
 from gateway.core.log.replay import begin
@@ -48,7 +48,10 @@ def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> N
     if properties is not None and properties.subscription_identifiers:
         identifier = properties.subscription_identifiers[0]
     known = len(s.groups)
-    reasons = [subscribe(core, c.version, s, f, identifier) for f in p.filters]
+    filters = p.filters
+    if c.connect is not None and c.connect.bridge:  # no echo of its own messages, and RETAIN as published
+        filters = [Filter(f.filter, f.qos, not f.filter.startswith(SHARE), True, 0) for f in filters]
+    reasons = [subscribe(core, c.version, s, f, identifier) for f in filters]
     if c.seen is not None:
         most = names_each(core.seen)
         for f, reason in zip(p.filters, reasons, strict=True):

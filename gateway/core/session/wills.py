@@ -10,7 +10,7 @@ from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_will
 from gateway.core.model.session import Session
 from gateway.core.model.sparkplug_nodes import COMMAND, NDEATH
-from gateway.core.routing.authorize import may_publish_now
+from gateway.core.routing.authorize import is_bridge_state, may_publish_now
 from gateway.core.routing.fanout import deliver_own, retain
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import command_deadline
@@ -62,7 +62,8 @@ def publish_will(
 ) -> None:
     """Publication and removal of the pending will are one transaction. ``publisher`` defaults to the session's user."""
     route = route_of(core, w.topic.decode())
-    if route.closed or not may_publish_now(core, client_id, publisher, route.name):
+    exempt = is_bridge_state(core, client_id, w.topic, w.payload, w.props)
+    if route.closed or not (exempt or may_publish_now(core, client_id, publisher, route.name)):
         core.log_lines.append(f"{client_id}: its will may no longer be published on {route.name}")
         core.ledger.drop(0, ACL, 1)
         core.will_row(client_id, None)

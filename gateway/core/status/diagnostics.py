@@ -7,7 +7,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
 from gateway.core.model.broker_state import Core
-from gateway.core.model.client_history import ClientHistory
+from gateway.core.model.client_history import NAME_CHARS_MAX, ClientHistory
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.session import Group, Route, Session, Target
 from gateway.core.outbound.client_policy import is_internal, of_session
@@ -75,6 +75,8 @@ def client_row(core: Core, seen: ClientHistory, now: i64) -> Row:
         "quarrels": seen.takeovers,
         "rival": seen.rival,
         "silences": seen.timeouts,
+        "rejections": seen.recent_rejections(now),
+        "rejection": seen.rejection,
         "asked": dict(seen.asked) if seen.asked is not None else {},
         "asked_more": seen.asked_more,
         "publishes": seen.topics is not None,
@@ -98,9 +100,20 @@ def keeper_row(core: Core, s: Session, now: i64) -> Row:
         "subscriptions": {filter: sub.qos for filter, sub in s.subscriptions.items()},
         "members": [],
         "unacked_ms": unacked,
+        **stuck_fields(s, seen),
         "rate": rate_of(s, seen, now),
         "drops": core.ledger.drops(s.sid),
     }
+
+
+def stuck_fields(s: Session, seen: ClientHistory | None) -> Row:
+    """Describe the oldest unacknowledged message on disk, and count the connections that ended on it."""
+    d = s.inflight.oldest_sent()
+    if d is None or not d.message.seq:
+        return {}
+    m = d.message
+    ends = seen.stuck_ends if seen is not None and seen.stuck_offset == m.seq else 0
+    return {"stuck_ends": ends, "stuck_position": m.seq, "stuck_topic": m.topic.decode()[:NAME_CHARS_MAX]}
 
 
 def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:

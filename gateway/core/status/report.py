@@ -286,7 +286,7 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
         "messages/sent": str(n["packets_sent"]),
         "messages/stored": str(stored + len(core.retained)),
         "messages/inflight": str(sum([len(s.inflight) for s in core.by_sid.values()])),
-        "store/messages/count": str(stored),
+        "store/messages/count": str(stored + len(core.retained)),
         "store/messages/bytes": str(stored_bytes),
         "publish/messages/received": str(received),
         "publish/messages/sent": str(sent),

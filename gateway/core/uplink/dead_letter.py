@@ -17,7 +17,7 @@ from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Target
+from gateway.core.model.session import Session, Target
 from gateway.core.model.uplink_state import DeadLetter
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_nack import remove_inflight
@@ -110,6 +110,19 @@ def copy_to_topic(core: Core, uplink: Uplink, m: Message, why: str, now: i64) ->
     made.promised = True
     deliver_all(core, route, made, None, False, now)
     return made if made.seq else None
+
+
+def original_of(source: Session, copy: Message) -> Message | None:
+    """Undo what made a message a dead letter of this session; None if it is none."""
+    uplink = source.uplink
+    topic = copy.topic
+    at = copy.props.rfind(encode_pair(WHY, b"")[:-2])
+    if uplink is not None and uplink.dead_topic and topic.startswith(uplink.dead_topic.encode() + b"/"):
+        marked = copy.props.rfind(encode_pair(b"uplink", uplink.name.encode()))
+        if marked > at:
+            at = marked
+            topic = topic[len(uplink.dead_topic.encode()) + 1 :]
+    return Message(topic, copy.payload, copy.qos, copy.retain, copy.props[:at], copy.deadline) if at >= 0 else None
 
 
 def settle_copied(core: Core, now: i64) -> None:

@@ -1,4 +1,4 @@
-"""The client side of an uplink connection: handshake, subscriptions and keep alive.
+"""The client side of an uplink connection: handshake, keep alive and periodic checks.
 
 After the CONNACK, the connection carries the uplink's session like any client connection.
 """
@@ -7,6 +7,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.limits import Limits
 from gateway.core.base.loop_prevention import ORIGIN
 from gateway.core.base.uplink_config import (
     CONNECTED,
@@ -25,13 +26,15 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import APPLICATION, Client, Session
 from gateway.core.model.uplink_peer import Remote
-from gateway.core.outbound import flush_policy
+from gateway.core.model.uplink_progress import SILENT, Progress
+from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
 from gateway.core.outbound.send import reserve_ids
-from gateway.core.outbound.uplink_nack import isolate_poison, resume
+from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import detach, disconnect, resume_session
+from gateway.core.uplink import ack_timeout, side_traffic
 from gateway.mqtt.decode import Decoder
-from gateway.mqtt.encode import encode, encode_publish
+from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
 from gateway.mqtt.packets import (
     CONNACK,
@@ -43,18 +46,14 @@ from gateway.mqtt.packets import (
     Connack,
     Connect,
     Disconnect,
-    Filter,
     Packet,
     Properties,
     Suback,
-    Subscribe,
     Unsuback,
-    Unsubscribe,
     Will,
 )
 from gateway.mqtt.reasons import (
     KEEP_ALIVE_TIMEOUT,
-    PACKET_TOO_LARGE,
     QOS_NOT_SUPPORTED,
     SESSION_TAKEN_OVER,
     reason_name,
@@ -85,8 +84,11 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     c = Client(link, peer, core.limits.max_packet_bytes, opened)
     c.decoder = Decoder(core.limits.max_packet_bytes, login.version)
     c.decoder.passes_over = login.version != V5  # 3.1.1 cannot learn the limit and would retransmit
+    c.decoder.any_failure_code = True
     c.version = login.version
     c.remote = Remote(login, uplink.rules, uplinks.origin, uplinks.hops_max)
+    c.remote.progress = uplinks.progress_of(s)
+    c.remote.topic_limits = uplink.topic_limits
     c.simple = False
     c.connect = connect(core, s, uplink, login)
     core.clients[c] = True
@@ -97,19 +99,27 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
 
 def connect(core: Core, s: Session, uplink: Uplink, login: Login) -> Connect:
     """Build the CONNECT. With QoS 2, start clean after a failover: the old session may hold reused packet ids."""
-    clean = s.user not in ("", login.remote) and bool([rule for rule in uplink.out_rules() if rule.qos == 2])
+    qos2 = uplink.max_qos == 2 and bool([rule for rule in uplink.out_rules() if rule.qos == 2])
+    clean = qos2 and s.user not in ("", login.remote)
+    return connect_packet(uplink, login, core.limits, core.uplinks.origin, clean)
+
+
+def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, clean: bool) -> Connect:
     properties: Properties | None = None
     if login.version == V5:
         properties = Properties()
         properties.session_expiry_interval = login.session_expiry_s
-        properties.receive_maximum = core.limits.receive_maximum
-        properties.maximum_packet_size = core.limits.max_packet_bytes
-        properties.topic_alias_maximum = core.limits.max_topic_alias
-        properties.user_properties = [(ORIGIN, core.uplinks.origin)]
-    will = Will(login.status_topic.encode(), b"0", 1, True) if login.status_topic else None
-    return Connect(
+        properties.receive_maximum = limits.receive_maximum
+        properties.maximum_packet_size = limits.max_packet_bytes
+        properties.topic_alias_maximum = limits.max_topic_alias
+        if login.announces:
+            properties.user_properties = [(ORIGIN, origin)]
+    will = Will(login.status_topic.encode(), b"0", 1, uplink.retain) if login.status_topic else None
+    made = Connect(
         login.version, login.client_id, clean, login.keep_alive_s, login.username, login.password, will, properties
     )
+    made.bridge = login.bridge
+    return made
 
 
 def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
@@ -132,11 +142,13 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
     attach(core, c, s, remote, p.session_present, now)
     event = Event(name, CONNECTED)
     event.present = p.session_present
+    event.expiry_s = p.properties.session_expiry_interval if p.properties is not None else -1
     core.uplinks.events.append(event)
-    subscribe_rules(core, c, s, remote)
-    if s.client_id not in core.uplinks.isolating:
-        publish_status(core, c, remote)
+    side_traffic.begin(core, c, s, remote, now)
     resume_session(core, c, s, now)
+    uplink_isolation.attached(s, remote.progress)
+    uplink_isolation.advance(core, s, c, remote, now)
+    resend_retained(core, s, remote, now)
 
 
 def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) -> bool:
@@ -145,13 +157,15 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
     assert uplink is not None
     properties = p.properties if p.properties is not None else Properties()
     most = properties.receive_maximum if properties.receive_maximum > 0 else 65_535
-    if not [rule for rule in uplink.out_rules() if rule.qos == 2]:
+    if uplink.max_qos < 2 or not [rule for rule in uplink.out_rules() if rule.qos == 2]:
         remote.qos_max = 1  # also for messages that were queued under an earlier rule
     elif c.version != V5:
         most = QOS2_WINDOW_V3
     remote.window = min(most, uplink.window or core.limits.max_inflight)
     c.window = remote.window
     c.max_packet = max(properties.maximum_packet_size, 0)
+    remote.max_payload = uplink.max_payload
+    remote.ack_timeout_ms = uplink.ack_timeout_ms
     remote.retains = uplink.retain and properties.retain_available != 0
     if properties.maximum_qos >= 0:
         remote.qos_max = min(remote.qos_max, properties.maximum_qos)
@@ -167,7 +181,8 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     """Attach the session to this connection; reset its protocol state if the remote has none."""
     remote.present = present and s.user == remote.login.remote
     if not remote.present:
-        reset_session(core, s)
+        reset_session(core, s, remote.progress)
+        remote.progress.resend_retained = s.user != ""  # the first connection finds them queued
     if s.user != remote.login.remote:
         s.user = remote.login.remote
         core.dirty_session(s)
@@ -175,8 +190,10 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     s.client = c
     stored_state.connecting(core, s, c.version)
     c.session = s
-    if s.client_id in core.uplinks.isolating:
-        c.window = 1
+    if remote.progress.isolating:
+        c.window = 0
+    remote.accepted_before = remote.progress.accepted
+    uplink_rate.apply(s, remote.progress.rate)
     set_live_first(core, s, True)
     reserve_ids(core, s, now)
     c.path = APPLICATION
@@ -184,59 +201,10 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     remote.pinged = now
 
 
-def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote) -> None:
-    """Subscribe to the "in" rules and the heartbeat topic."""
-    uplink = s.uplink
-    assert uplink is not None
-    handling = 1 if remote.present else 0  # a new remote session gets retained messages again
-    filters = [Filter(rule.there, rule.qos, True, True, handling) for rule in uplink.in_rules()]
-    if remote.login.beat_topic:
-        filters.append(Filter(remote.login.beat_topic, 0, False, False, 2))
-    if c.version != V5:
-        filters = [Filter(f.filter, f.qos) for f in filters]
-    if filters:
-        subscribe(core, c, s, remote, filters)
-
-
-def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[Filter]) -> None:
-    """Send SUBSCRIBE, split to fit the remote's Maximum Packet Size."""
-    packet_id = free_id(s, remote)
-    data = encode(Subscribe(packet_id, filters), c.version)
-    if c.max_packet == 0 or len(data) <= c.max_packet:
-        remote.asked[packet_id] = [f.filter for f in filters]
-        core.send(c, data)
-    elif len(filters) == 1:
-        core.uplinks.events.append(Event(remote.login.uplink, DENIED, PACKET_TOO_LARGE, filters[0].filter))
-    else:
-        half = len(filters) // 2
-        subscribe(core, c, s, remote, filters[:half])
-        subscribe(core, c, s, remote, filters[half:])
-
-
-def unsubscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[str]) -> None:
-    """Send UNSUBSCRIBE, split likewise. FORGOTTEN follows the last UNSUBACK."""
-    packet_id = free_id(s, remote)
-    data = encode(Unsubscribe(packet_id, filters), c.version)
-    if c.max_packet == 0 or len(data) <= c.max_packet:
-        remote.unsubscribing[packet_id] = True
-        core.send(c, data)
-    elif len(filters) > 1:
-        half = len(filters) // 2
-        unsubscribe(core, c, s, remote, filters[:half])
-        unsubscribe(core, c, s, remote, filters[half:])
-
-
-def free_id(s: Session, remote: Remote) -> int:
-    """Return a free packet id far from those that PUBLISHes will use next."""
-    packet_id: int = (s.packet_ids.counter + 32_768) % 65_535 + 1
-    while packet_id in s.inflight.by_id or packet_id in remote.asked or packet_id in remote.unsubscribing:
-        packet_id = packet_id % 65_535 + 1
-    return packet_id
-
-
 def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: i64) -> None:
     """Handle a packet that only servers send. Raises PacketError for any other."""
     if p.type == PINGRESP:
+        remote.pongs += 1
         return
     if p.type == UNSUBACK:
         assert isinstance(p, Unsuback)
@@ -251,11 +219,12 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
         for filter, reason in zip(filters, p.reasons, strict=True):
             if reason >= 0x80:
                 core.uplinks.events.append(Event(remote.login.uplink, DENIED, reason, filter))
+        uplink_isolation.advance(core, s, c, remote, now)
     elif p.type == DISCONNECT and c.version == V5:
         assert isinstance(p, Disconnect)
         remote.code = p.reason
         remote.close_reason = reason_name(p.reason)
-        isolate_poison(core, s, p.reason)
+        remote.failure = kind_of_disconnect(p.reason)
         c.closing = True
         core.touch(c)
         detach(core, c, s, False, now)
@@ -287,26 +256,16 @@ def closed(core: Core, c: Client, remote: Remote) -> None:
         del core.uplinks.calls[name]
     if not remote.refused:
         text = remote.close_reason or "the remote has closed the connection"
-        core.uplinks.events.append(Event(name, LOST, remote.code, text))
-
-
-def publish_status(core: Core, c: Client, remote: Remote) -> None:
-    """Publish "1" on the remote status topic."""
-    if remote.login.status_topic:
-        topic = remote.login.status_topic.encode()
-        core.send(c, encode_publish(c.version, topic, b"1", 0, True, False, 0, b""))
-
-
-def send_heartbeat(core: Core, c: Client, remote: Remote, data: bytes) -> None:
-    s = c.session
-    if s is not None and s.client_id in core.uplinks.isolating:
-        return
-    topic = remote.login.beat_topic.encode()
-    core.send(c, encode_publish(c.version, topic, data, 0, False, False, 0, b""))
+        side_traffic.connection_ended(core, remote)
+        event = Event(name, LOST, remote.code, text)
+        event.blamed = remote.blamed
+        event.moved = c.connected and remote.progress.accepted > remote.accepted_before
+        event.unanswered = [filter for filters in remote.asked.values() for filter in filters]
+        core.uplinks.events.append(event)
 
 
 def check(core: Core, now: i64) -> None:
-    """Send PINGREQs, time out handshakes and end pauses; runs once a second."""
+    """Send PINGREQs, run the timeouts and end pauses; runs once a second."""
     late: i64 = core.limits.connect_timeout_ms
     for c in list(core.uplinks.calls.values()):
         remote = c.remote
@@ -318,32 +277,38 @@ def check(core: Core, now: i64) -> None:
                 close(core, c, "timed out waiting for CONNACK", KEEP_ALIVE_TIMEOUT, now)
             continue
         if remote.keep_alive_ms and (now - remote.pinged) * 1000 >= remote.keep_alive_ms * PING_SHARE:
-            remote.pinged = now
-            core.send(c, b"\xc0\x00")
-        if (remote.until and now >= remote.until) or (c.window == 1 and end_isolation(core, s)):
-            resume(core, s, c, remote, now)
+            ack_timeout.ping(core, c, remote, now)
+        if ack_timeout.is_overdue(core, s, c, remote, now):
+            remote.failure = SILENT
+            close(core, c, f"no acknowledgement within {(now - remote.oldest_since) // 1000} s", 0, now)
+            continue
+        p = remote.progress
+        uplink_rate.tick(s, p.rate, p.stuck_since != 0 or remote.marker != 0)
+        side_traffic.tick(core, c, s, remote, now)
+        uplink_isolation.tick(core, s, c, remote, now)
+        resend_retained(core, s, remote, now)
 
 
-def end_isolation(core: Core, s: Session) -> bool:
-    """End poison-message isolation once all suspects are acknowledged."""
-    most = core.uplinks.isolating.get(s.client_id)
-    if most is None or s.settled < most:
-        return False
-    del core.uplinks.isolating[s.client_id]
-    c = s.client
-    if c is not None and c.remote is not None:
-        publish_status(core, c, c.remote)
-    return True
+def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
+    """Queue the retained messages again for a remote that has lost its state, once no message is under suspicion."""
+    p = remote.progress
+    if p.resend_retained and not p.isolating:
+        p.resend_retained = False
+        if remote.retains:
+            feeding = {f.subscription.filter for f in s.feeds if not f.resend}
+            subs = [sub for sub in s.subscriptions.values() if sub.filter not in feeding]
+            retained_delivery.add(core, s, subs, now, True)
 
 
-def reset_session(core: Core, s: Session) -> None:
+def reset_session(core: Core, s: Session, p: Progress) -> None:
     """Requeue inflight messages and clear QoS 2 state. The session must be offline."""
     for d in list(s.inflight.by_id.values()):
         b = d.backlog
         if d.state > SENT:
             s.settled += 1
         elif b is not None and d.held:
-            requeue(core, b, d)
+            if int(d.message.seq) not in p.suspects:  # those are retried by the isolation
+                requeue(core, b, d)
         elif b is not None:
             forget_id(d)
     s.inflight.clear()

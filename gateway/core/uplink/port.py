@@ -12,7 +12,7 @@ from gateway.core.outbound import client_policy
 from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
-from gateway.core.uplink import handshake
+from gateway.core.uplink import ack_timeout, handshake, side_traffic, subscriptions
 from gateway.mqtt.packets import Filter
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
@@ -66,19 +66,18 @@ class UplinkPort:
     def beat(self, name: str, data: bytes, now: int) -> bool:
         """Publish ``data`` at QoS 0 on the remote's heartbeat topic; BEAT is the event of its return.
 
-        False when it is not connected or has no such topic.
+        False when it is not connected, has no such topic, or withholds the heartbeat for now.
         """
         c = self._core.uplinks.calls.get(name)
         if c is None or c.remote is None or not c.connected or c.closing or not c.remote.login.beat_topic:
             return False
-        handshake.send_heartbeat(self._core, c, c.remote, data)
-        return True
+        return side_traffic.send_heartbeat(self._core, c, c.remote, data)
 
     def unsubscribe(self, name: str, filters: list[str], now: int) -> None:
         """Remove remote subscriptions, if connected; a FORGOTTEN event confirms it."""
         c = self._core.uplinks.calls.get(name)
         if c is not None and c.remote is not None and c.session is not None and not c.closing and filters:
-            handshake.unsubscribe(self._core, c, c.session, c.remote, filters)
+            subscriptions.unsubscribe(self._core, c, c.session, c.remote, filters)
 
     def received(self, name: str) -> int:
         """Count the messages received on the current connection."""
@@ -101,7 +100,13 @@ class UplinkPort:
         remote = c.remote if c is not None else None
         row["remote"] = s.user or None
         row["session_present"] = remote.present if remote is not None else None
-        row["pause_ms"] = max(0, remote.until - now) if remote is not None and remote.until else 0
+        p = core.uplinks.progress_of(s)
+        row["pause_ms"] = max(0, p.until - now) if p.until else 0
+        row["blocked"] = ack_timeout.stall_text(core, s, now) or None
+        row["blocked_ms"] = now - (p.stuck_since or (remote.oldest_since if remote is not None else 0) or now)
+        row["rejecting"] = p.rejecting
+        row["suspects"] = len(p.suspects)
+        row["throttled_rate"] = p.rate.limit or None
         row["refused"] = {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()}
         row["too_large"] = core.uplinks.too_large.get(name, 0)
         row["dead_topic"] = s.uplink.dead_topic or None
@@ -139,6 +144,8 @@ def retire(core: Core, s: Session, now: i64) -> None:
     if c is not None:
         handshake.close(core, c, "no longer configured", ADMINISTRATIVE_ACTION, now)
     s.uplink = None
+    if not core.uplinks.progress_of(s).suspects:  # those are out of the queue's read-ahead, and must be retried
+        del core.uplinks.progress[s.client_id]
     set_subscriptions(core, s, [], now)
     waits = s.owed()
     if waits:

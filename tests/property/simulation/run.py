@@ -277,6 +277,8 @@ class Simulation:
         self.disk.repair()
         for client in self.clients:
             client.prompt = True
+            if isinstance(client, RemoteBroker):
+                client.refuses = False  # the last refused messages stay queued until another one is accepted
             client.resume_reading()
             client.acknowledge()
         if bad_sectors and not self.scenario.quota and not self.scenario.has("retention"):
@@ -329,6 +331,8 @@ class Simulation:
         return found + (["the store reports an error"] if self.oracle.status()["store"]["error"] else [])
 
     def _backlog(self) -> list[str]:
+        if DEAD_LETTERS not in self.oracle.roles:  # nobody reads the private queue
+            self.broker.router.remove_session(DEAD_LETTERS, self.broker.now)
         status = self.oracle.status()
         counts = {
             "queued messages": status["queue"]["messages"],

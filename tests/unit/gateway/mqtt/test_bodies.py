@@ -152,7 +152,7 @@ def test_connect_with_everything() -> None:
     assert packet.properties is not None
     assert plain(packet) == {
         "class": "Connect", "type": 1, "version": 5, "client_id": "me", "clean_start": False, "keep_alive": 30,
-        "username": "user", "password": b"\x00\xff",
+        "username": "user", "password": b"\x00\xff", "bridge": False,
         "will": {
             "class": "Will", "topic": b"w/t", "payload": b"\xff", "qos": 2, "retain": True, "expiry": 60, "delay": 7,
             "props": wire_format.properties([(0x01, 1), (0x26, ("k", "v"))])[1:],
@@ -201,7 +201,7 @@ BAD_CONNECTS = [
     (NAME + "05 04 0000 00 0000 7f", 0x81),
     (NAME + "06 00 0000 0000", 0x84),  # [MQTT-3.1.2-2]
     (NAME + "03 00 0000 0000", 0x84),
-    (NAME + "84 00 0000 0000", 0x84),
+    (NAME + "85 00 0000 0000", 0x84),
     ("0004 6d717474 04 00 0000 0000", 0x84),  # [MQTT-3.1.2-1]
     ("0006 4d5149736470 04 00 0000 0000", 0x84),
     ("0004 4d51", 0x81),

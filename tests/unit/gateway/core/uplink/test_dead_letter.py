@@ -3,12 +3,16 @@
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
+from gateway.core.model.uplink_progress import PERMANENT
+from gateway.core.outbound.uplink_verdict import LAST_TRIES
 from gateway.core.pressure.eviction import is_declared
 from gateway.core.routing.authorize import connect_refusal
 from gateway.mqtt.packets import Connect, Publish
 from gateway.mqtt.user_properties import encode_pair
 from tests.core_rig import backlog_of, broker, connect, fill, session_of
-from tests.uplink_rig import configure, dial, gateway, uplink
+from tests.memory import MemoryBroker
+from tests.scripted_remote import ScriptedRemote
+from tests.uplink_rig import Peer, configure, dial, gateway, uplink
 
 SESSION = "$uplink/up"
 
@@ -19,12 +23,21 @@ def with_dead_letter() -> Uplink:
     return up
 
 
+def refuse_until_the_last_time(b: MemoryBroker, peer: Peer, code: int) -> int:
+    """Refuse the only queued message until one more refusal dead-letters it; return its packet id."""
+    for _ in range(LAST_TRIES[PERMANENT] - 1):
+        peer.puback(peer.expect(Publish).packet_id, code)
+        while not peer.link.inbox:
+            b.advance(1000)
+    return peer.expect(Publish).packet_id
+
+
 def test_the_copy_is_kept_for_who_comes_for_it() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept()
     connect(b, "p").put("t/1", b"bad", 1, content_type="text")
-    peer.puback(peer.expect(Publish).packet_id, 0x99)
+    peer.puback(refuse_until_the_last_time(b, peer, 0x99), 0x99)
     s = session_of(b, SESSION)
     assert b.router.core.ledger.drops(s.sid) == {"refused": 1}
     assert s.owed() == 0
@@ -46,9 +59,9 @@ def test_the_original_stays_until_the_copy_is_on_disk() -> None:
     peer = dial(b)
     peer.accept()
     fill(b, "t/1", 1)
-    sent = peer.expect(Publish)
+    packet_id = refuse_until_the_last_time(b, peer, 0x99)
     b.hold()
-    peer.puback(sent.packet_id, 0x87)
+    peer.puback(packet_id, 0x99)
     s = session_of(b, SESSION)
     assert (s.owed(), len(s.inflight), backlog_of(b, "$dead/up").count) == (1, 0, 1)
     assert b.router.core.ledger.drops(s.sid) == {}
@@ -57,7 +70,7 @@ def test_the_original_stays_until_the_copy_is_on_disk() -> None:
     assert backlog_of(b, "$dead/up").count == 0
     peer = dial(b)
     peer.accept(True)
-    peer.puback(peer.expect(Publish).packet_id, 0x87)
+    peer.puback(refuse_until_the_last_time(b, peer, 0x99), 0x99)
     assert (session_of(b, SESSION).owed(), backlog_of(b, "$dead/up").count) == (0, 1)
 
 
@@ -76,14 +89,10 @@ def test_too_large_and_without_a_rule_are_kept_too() -> None:
 
 def test_a_full_store_takes_the_dead_letter() -> None:
     b = gateway(with_dead_letter())
-    peer = dial(b)
-    peer.accept(receive_maximum=1)
     fill(b, "t/1", 3)
     b.router.core.limits.store_bytes_max = 1
-    peer.puback(peer.expect(Publish).packet_id, 0x99)
+    ScriptedRemote(b, lambda p: ("nack", 0x99) if p.payload == b"0" else None).run(3)
     s = session_of(b, SESSION)
-    assert peer.take().payload == b"1"
-    b.advance(3000)
     assert backlog_of(b, "$dead/up").count == 1
     assert b.router.core.ledger.drops(s.sid) == {"refused": 1}
 
@@ -93,9 +102,9 @@ def test_a_session_that_ends_meanwhile_counts_once() -> None:
     peer = dial(b)
     peer.accept()
     fill(b, "t/1", 1)
-    sent = peer.expect(Publish)
+    packet_id = refuse_until_the_last_time(b, peer, 0x99)
     b.hold()
-    peer.puback(sent.packet_id, 0x87)
+    peer.puback(packet_id, 0x99)
     sid = session_of(b, SESSION).sid
     b.router.remove_session(SESSION, b.now)
     b.release()
@@ -109,12 +118,10 @@ def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:
     """Delivered before durable: nothing of it is on disk when the remote refuses it."""
     b = gateway(with_dead_letter(), commit_window_ms=20)
     peer = dial(b)
-    peer.accept()
+    peer.accept(maximum_packet_size=100)
     publisher = connect(b, "p", clean=True, expiry=0)
-    pid = publisher.publish("t/1", b"x", 1)
-    sent = peer.expect(Publish)
     b.hold()
-    peer.puback(sent.packet_id, 0x99)
+    pid = publisher.publish("t/1", b"x" * 100, 1)
     assert publisher.link.inbox == b""  # type: ignore[attr-defined]
     b.release()
     publisher.expect("PUBACK", pid=pid, reason=0)
@@ -124,7 +131,7 @@ def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:
 def test_a_reader_that_ends_the_session_does_not_end_the_dead_letter() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
-    peer.accept()
+    peer.accept(maximum_packet_size=100)
     for end in ("expiry", "unsubscribe", "remove"):
         reader = connect(b, "$dead/up", expiry=0 if end == "expiry" else 100)
         if end == "unsubscribe":
@@ -132,8 +139,7 @@ def test_a_reader_that_ends_the_session_does_not_end_the_dead_letter() -> None:
         reader.drop()
         if end == "remove":
             b.router.remove_session("$dead/up", b.now)
-        fill(b, "t/1", 1)
-        peer.puback(peer.expect(Publish).packet_id, 0x99)
+        connect(b, "p").put("t/1", b"x" * 100, 1)
         assert backlog_of(b, "$dead/up").count == 1
         connect(b, "$dead/up").take()
 
@@ -143,7 +149,7 @@ def test_the_name_of_a_copy_may_become_too_long() -> None:
     peer = dial(b)
     peer.accept()
     connect(b, "p").put("t/" + "x" * 65_533, b"", 1)
-    peer.puback(peer.expect(Publish).packet_id, 0x99)
+    peer.puback(refuse_until_the_last_time(b, peer, 0x99), 0x99)
     assert backlog_of(b, "$dead/up").count == 0
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"refused": 1}
 
@@ -160,22 +166,12 @@ def test_a_copy_that_is_refused_as_well_is_counted_and_copied_no_more(others: bo
     for up in ups:
         up.dead_topic = f"dead/{up.name}"
     b = gateway(*ups)
-    peers = [dial(b, up.name) for up in ups]
-    for peer in peers:
-        peer.accept()
-    connect(b, "p").put("t", b"bad", 1)
-    topics = []
-    for _ in range(20):
-        for peer in peers:
-            for p in peer.publishes():
-                topics.append(p.topic.decode())
-                peer.puback(p.packet_id, 0x99)
-    if others:
-        assert max(topics, key=len) in ("dead/up/dead/second/t", "dead/second/dead/up/t")
-    else:
-        assert topics == ["t", "dead/up/t"]
+    for up in ups:
+        dial(b, up.name).accept(maximum_packet_size=100)
+    connect(b, "p").put("t", b"x" * 100, 1)
+    b.advance(2000)
     assert session_of(b, SESSION).owed() == 0
-    assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"refused": len(topics) // len(ups)}
+    assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"too_large": 5 if others else 2}
 
 
 def test_the_default_queue_is_private_and_durable() -> None:

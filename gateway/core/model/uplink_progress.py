@@ -1,0 +1,72 @@
+"""What an uplink remembers about failed deliveries, across connections. Times are monotonic ms."""
+
+from typing import TYPE_CHECKING, Final, final
+
+from mypy_extensions import i64
+
+if TYPE_CHECKING:
+    from gateway.core.model.session import Delivery
+
+# kinds of failure; 0 = none
+PERMANENT: Final = 1  # a reason code that blames the message
+TEMPORARY: Final = 2  # a reason code that names no cause
+THROTTLED: Final = 3  # a reason code that blames the rate or a quota
+CLOSED: Final = 4  # the connection ended
+SILENT: Final = 5  # no acknowledgement on a working connection
+
+
+@final
+class Suspect:
+    """A message that the remote did not accept. It keeps its place in the queue, but later ones may pass it."""
+
+    def __init__(self, delivery: "Delivery", echoes: int) -> None:
+        self.delivery = delivery
+        self.kind: int = 0  # of its last failure
+        self.why: str = ""
+        self.failures: int = 0
+        self.proofs: int = 0  # times that another message was accepted after one of these failures
+        self.unproven: bool = False  # nothing was accepted since its last failure
+        self.due: bool = False  # to be sent before the next queued message
+        self.echoes = echoes  # ``Progress.echoes`` at its first failure
+
+
+@final
+class AdaptiveRate:
+    """A limit in messages/s that halves when the remote throttles, and then grows ever faster until it is lifted."""
+
+    def __init__(self) -> None:
+        self.limit: int = 0  # 0 = none
+        self.step: int = 0  # added each second
+        self.calm_s: int = 0  # since it was lowered
+        self.lowered_at: i64 = 0
+        self.count: int = 0  # acknowledgements in this second
+        self.measured: int = 0  # in the last second that had any
+
+
+@final
+class Progress:
+    def __init__(self) -> None:
+        self.isolating: bool = False  # messages are sent one at a time
+        self.single: bool = False  # the inflight message was sent alone
+        self.unchecked: int = 0  # messages to be sent alone, because they were inflight at a failure
+        self.suspects: dict[int, Suspect] = {}  # by log offset, in send order
+        self.suspect_bytes: int = 0
+        self.last_chance: set[int] = set()  # offsets that were refused although a later message was accepted
+        self.end_offset: i64 = 0  # the oldest inflight message when a connection last ended
+        self.misses: int = 0  # failures since the last acceptance or pause, without the first suspect's
+        self.rounds: int = 0  # pauses since the last acceptance
+        self.until: i64 = 0  # end of the pause, 0 = not paused
+        self.starved: bool = False  # it pauses only for lack of another message to try
+        self.rejecting: bool = False  # no message is accepted; the alarm was raised
+        self.stuck_since: i64 = 0  # first failure since the last acceptance, 0 = none
+        self.why: str = ""  # of the last failure
+        self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
+        self.accepted: int = 0  # messages
+        self.accepted_offset: i64 = 0  # the last of them
+        self.credit: bool = True  # a message may be dead-lettered without another one to compare it with
+        self.echoes: int = 0  # heartbeats that returned
+        self.rate = AdaptiveRate()
+        self.early_ends: int = 0  # connections in a row that ended right after the status message or heartbeat
+        self.trial_ends: dict[str, int] = {}  # the same for each of them, when it was sent alone
+        self.resend_retained: bool = False  # the remote has lost its state
+        self.rejected_retained: set[bytes] = set()  # topics that are left out then

@@ -1,0 +1,297 @@
+"""Poison-message isolation on an uplink.
+
+After a failure, messages are sent one at a time. One that keeps failing becomes a suspect, and later messages are tried
+as probes. If a probe is accepted, the suspects are retried and judged (uplink_verdict.py). If the probes fail too, the
+uplink pauses and drops nothing. The oldest suspect goes first after each pause, which keeps the order on recovery.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.counters import EXPIRED, REFUSED, TOO_LARGE
+from gateway.core.base.fifo import Fifo
+from gateway.core.base.identity import quoted
+from gateway.core.log.durable_queue import forget_inflight, requeue
+from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT, WAITING
+from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink_progress import PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.core.outbound import uplink_rate
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.send import drop, start, write
+from gateway.core.outbound.uplink_send import dead_letter
+from gateway.core.outbound.uplink_verdict import DOUBT_MAX, PROBES, TRIES, describe, is_poison
+
+PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
+PAUSE_MS_MAX: Final = 30_000
+SUSPECTS_MAX: Final = 1000  # they are held in RAM
+SUSPECT_BYTES_MAX: Final = 4_194_304
+SUSPECTS_MIN: Final = 16  # whatever their size
+SUBACK_MS: Final = 5000  # for so long an unanswered SUBSCRIBE could be what ends the connection
+DOUBT_FADES: Final = 200  # by one, after so many accepted messages
+
+
+def failed(core: Core, s: Session, p: Progress, d: Delivery, kind: int, why: str, now: i64) -> None:
+    """Handle a failure that is known to concern this delivery, which no longer occupies the window."""
+    p.single = False
+    note_failure(p, why, now)
+    offset: int = d.message.seq
+    x = p.suspects.get(offset)
+    if x is None:
+        x = Suspect(d, p.echoes)
+        overtaken = kind in (SILENT, TEMPORARY) and p.accepted_offset > offset
+        x.proofs = 1 if overtaken or offset in p.last_chance else 0
+        p.last_chance.discard(offset)
+        p.suspects[offset] = x
+        p.suspect_bytes += d.message.size
+    x.delivery = d
+    x.kind = kind
+    x.why = why
+    x.failures += 1
+    x.unproven = True
+    x.due = False
+    if is_poison(p, x, has_probe(s, p)):
+        condemn(core, s, p, x)
+    elif x is not first(p):
+        if kind == THROTTLED:
+            first(p).proofs = 0
+        p.misses += 1
+        if p.misses >= PROBES[kind] << min(p.rounds, 5 if kind == PERMANENT else 1):
+            pause(core, s, p, False, now)
+    elif x.failures < TRIES[kind]:
+        x.due = True
+        if kind in (TEMPORARY, THROTTLED):
+            p.until = now + PAUSE_MS
+
+
+def note_failure(p: Progress, why: str, now: i64) -> None:
+    p.why = why
+    if not p.stuck_since:
+        p.stuck_since = now
+
+
+def first(p: Progress) -> Suspect:
+    return next(iter(p.suspects.values()))
+
+
+def has_probe(s: Session, p: Progress) -> bool:
+    """Tell whether the queue has a message that was not tried yet, and there is room for another suspect."""
+    count = len(p.suspects)
+    if count >= SUSPECTS_MAX or (count >= SUSPECTS_MIN and p.suspect_bytes >= SUSPECT_BYTES_MAX):
+        return False
+    if any(b.count > len(b.held) for b in s.backlogs()):
+        return True
+    return any(d.state <= SENT and int(d.message.seq) not in p.suspects for d in s.inflight.by_id.values())
+
+
+def release(p: Progress, x: Suspect) -> None:
+    del p.suspects[x.delivery.message.seq]
+    p.suspect_bytes -= x.delivery.message.size
+
+
+def prune(p: Progress) -> None:
+    """Forget the suspects that were evicted, purged or dropped."""
+    for x in [x for x in p.suspects.values() if not x.delivery.held]:
+        release(p, x)
+
+
+def has_id(s: Session, d: Delivery) -> bool:
+    return s.inflight.by_id.get(d.packet_id) is d
+
+
+def condemn(core: Core, s: Session, p: Progress, x: Suspect) -> None:
+    d = x.delivery
+    release(p, x)
+    if has_id(s, d) and x.kind == SILENT:
+        forget_inflight(core, s, d)  # the remote may have stored a QoS 2 packet id
+    elif has_id(s, d):
+        s.inflight.remove(d)
+        core.dirty_session(s)
+    if d.retain and len(p.rejected_retained) < SUSPECTS_MAX:
+        p.rejected_retained.add(d.message.topic)
+    p.credit = False
+    p.early_ends = 0
+    p.stuck_since = 0
+    p.rounds = 0
+    p.unchecked = max(p.unchecked - 1, 0)
+    if x.kind == THROTTLED:
+        uplink_rate.lift(s, p.rate)
+    if p.suspects and first(p).proofs:
+        first(p).due = True
+    dead_letter(core, s, d, REFUSED, x.why)
+
+
+def pause(core: Core, s: Session, p: Progress, starved: bool, now: i64) -> None:
+    """Stop sending, with exponential backoff; raise the alarm if several messages fail and none is accepted."""
+    p.isolating = True
+    if p.until:
+        return
+    wait: i64 = min(PAUSE_MS << min(p.rounds, 10), PAUSE_MS_MAX)
+    p.until = now + wait
+    p.starved = starved
+    p.rounds += 1
+    p.misses = 0
+    head = first(p)
+    head.due = True
+    lasting = p.rounds > 1 or head.kind == SILENT
+    if len(p.suspects) > 1 and lasting and not (starved and head.proofs) and not p.rejecting:
+        p.rejecting = True
+        core.alarms.append(f"{s.client_id}: {blocked_text(s, p)}")
+    core.log_lines.append(f"{s.client_id}: a message was not accepted ({describe(p.why)}): retry in {wait} ms")
+
+
+def blocked_text(s: Session, p: Progress) -> str:
+    why = describe(p.why)
+    if p.rejecting:
+        return f"the remote broker rejects every message ({why}): paused, {s.owed()} messages stay queued"
+    if not p.suspects:
+        return f"the remote broker is not accepting messages ({why})"
+    x = first(p)
+    m = x.delivery.message
+    return f"the message at position {m.seq} on {quoted(m.topic.decode())} is not accepted ({describe(x.why)})"
+
+
+def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> None:
+    """Record a successful PUBACK or PUBREC. Call advance() once the delivery has left the window."""
+    p.accepted += 1
+    p.accepted_offset = d.message.seq
+    p.rate.count += 1
+    p.credit = True
+    if p.doubt and p.accepted % DOUBT_FADES == 0:
+        p.doubt -= 1
+    if not p.isolating and not p.stuck_since and not p.last_chance:
+        return
+    offset: int = d.message.seq
+    p.last_chance.discard(offset)
+    own = p.suspects.get(offset)
+    if own is not None:
+        release(p, own)
+        if own.kind != PERMANENT and not p.rejecting:
+            p.doubt = min(p.doubt + 2 * own.failures, DOUBT_MAX)
+    if p.rejecting:
+        core.alarms.append(f"{s.client_id}: the remote broker accepts messages again")
+    if p.single:
+        p.unchecked = max(p.unchecked - 1, 0)
+    p.single = False
+    p.rejecting = False
+    p.stuck_since = 0
+    p.misses = 0
+    p.rounds = 0
+    retry_suspects(core, s, p)
+    if p.isolating:
+        c.window = 0
+
+
+def retry_suspects(core: Core, s: Session, p: Progress) -> None:
+    """Credit the suspects with a proof. Those refused by a reason code need no isolation, and rejoin the queue."""
+    prune(p)
+    if len(p.last_chance) > 2 * SUSPECTS_MAX:
+        p.last_chance = set()  # left by messages that were dropped
+    for x in reversed(list(p.suspects.values())):
+        d = x.delivery
+        b = d.backlog
+        if x.unproven:
+            x.unproven = False
+            x.proofs += 1
+        x.due = True
+        if x.kind == PERMANENT and b is not None and not has_id(s, d):
+            release(p, x)
+            p.last_chance.add(d.message.seq)
+            requeue(core, b, d)
+
+
+def attached(s: Session, p: Progress) -> None:
+    """Keep the suspects out of the retransmission that follows a CONNACK."""
+    prune(p)
+    withheld = {int(x.delivery.packet_id) for x in p.suspects.values() if has_id(s, x.delivery)}
+    if withheld:
+        s.inflight.resend = Fifo([packet_id for packet_id in s.inflight.resend if packet_id not in withheld])
+
+
+def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+    """End a pause that is over, and attend to suspects that nothing has followed."""
+    p = remote.progress
+    prune(p)
+    if p.until and (now >= p.until or (p.starved and has_probe(s, p))):
+        p.until = 0
+    if not p.suspects and s.owed() == 0:
+        p.unchecked = 0
+        p.stuck_since = 0
+        p.rejecting = False
+    if p.suspects and not has_probe(s, p):
+        p.isolating = True
+    advance(core, s, c, remote, now)
+
+
+def advance(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+    """Send the next message of an isolation, or end it."""
+    p = remote.progress
+    if not p.isolating or c.closing:
+        return
+    if s.inflight.used:
+        c.window = 0
+        return
+    c.window = 0
+    p.single = False
+    if p.until or remote.on_trial or (remote.asked and now - c.opened < SUBACK_MS):
+        return
+    prune(p)
+    more = has_probe(s, p)
+    if not p.suspects and (p.unchecked == 0 or not more):
+        p.isolating = False
+        p.unchecked = 0
+        c.window = remote.window
+        pump(core, s, now)
+        return
+    x = next_suspect(p, more)
+    if x is not None:
+        retry(core, s, c, p, x, now)
+    elif more:
+        p.single = True
+        c.window = 1
+        pump(core, s, now)
+    else:
+        pause(core, s, p, True, now)
+
+
+def next_suspect(p: Progress, more: bool) -> Suspect | None:
+    """Pick one that is due. Without untried messages, the suspects take turns as the one probe of a round."""
+    for x in p.suspects.values():
+        if x.due:
+            return x
+    if more or p.misses or len(p.suspects) < 2:
+        return None
+    least: Suspect | None = None
+    for x in list(p.suspects.values())[1:]:
+        if least is None or x.failures < least.failures:
+            least = x
+    return least
+
+
+def retry(core: Core, s: Session, c: Client, p: Progress, x: Suspect, now: i64) -> None:
+    """Send a suspect alone. It keeps its packet id if the remote may know it."""
+    d = x.delivery
+    b = d.backlog
+    assert b is not None
+    if has_id(s, d):
+        d.sent_at = now
+        if write(core, c, d, True, now):
+            s.inflight.occupy(d)
+        else:
+            s.inflight.remove(d)
+            drop(core, s, d, TOO_LARGE, now)
+    elif d.message.deadline and d.message.deadline < now:
+        drop(core, s, d, EXPIRED, now)
+    else:
+        b.held.give_back(d)
+        b.ordered = False
+        d.state = WAITING
+        d.packet_id = 0
+        if not start(core, s, c, d, now):
+            b.held.add(d)  # no packet id yet; the next tick tries again
+            return
+    p.single = d.counted
+    if not d.counted:
+        release(p, x)

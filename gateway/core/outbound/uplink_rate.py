@@ -1,0 +1,59 @@
+"""Adapt an uplink's send rate to a remote that throttles."""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.token_bucket import DrainLimit
+from gateway.core.model.session import Session
+from gateway.core.model.uplink_progress import AdaptiveRate
+
+FIRST_MIN: Final = 20  # messages/s after the first sign of throttling; a quiet uplink has measured too little
+LIFTED: Final = 20_000  # messages/s above which the limit ends
+DOUBLING_S: Final = 10  # of the step
+
+
+def lower(s: Session, rate: AdaptiveRate, now: i64) -> None:
+    """Halve the rate, at most once a second."""
+    if rate.limit and now - rate.lowered_at < 1000:
+        return
+    seen = max(rate.count, rate.measured)
+    halved = max(seen // 2, FIRST_MIN)
+    rate.limit = max(min(rate.limit // 2, halved), 1) if rate.limit else halved
+    rate.step = max(rate.limit // 25, 1)
+    rate.calm_s = 0
+    rate.lowered_at = now
+    apply(s, rate)
+
+
+def lift(s: Session, rate: AdaptiveRate) -> None:
+    rate.limit = 0
+    apply(s, rate)
+
+
+def tick(s: Session, rate: AdaptiveRate, stuck: bool) -> None:
+    """Measure and raise the rate; runs once a second."""
+    if rate.count:
+        rate.measured = rate.count
+        rate.count = 0
+    if rate.limit and not stuck:
+        rate.calm_s += 1
+        if rate.calm_s % DOUBLING_S == 0:
+            rate.step *= 2
+        rate.limit = rate.limit + rate.step if rate.limit < LIFTED else 0
+    apply(s, rate)
+
+
+def apply(s: Session, rate: AdaptiveRate) -> None:
+    """Set the session's drain limit to the lower of the adaptive and the configured rate."""
+    uplink = s.uplink
+    if uplink is None:
+        return
+    messages = min(rate.limit, uplink.max_rate) if rate.limit and uplink.max_rate else rate.limit or uplink.max_rate
+    if not messages and not uplink.max_bytes_s:
+        s.drain_limit = None
+    elif s.drain_limit is None or s.drain_limit.rates != (messages, uplink.max_bytes_s):
+        s.drain_limit = DrainLimit(messages, uplink.max_bytes_s)
+    c = s.client
+    if c is not None and c.remote is not None:
+        c.remote.paced = rate.limit != 0 or uplink.paces_live

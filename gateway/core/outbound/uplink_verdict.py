@@ -1,0 +1,79 @@
+"""Classify an uplink's failed deliveries, and decide when a message is to blame for them."""
+
+from typing import Final
+
+from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.mqtt.reasons import (
+    IMPLEMENTATION_SPECIFIC_ERROR,
+    MESSAGE_RATE_TOO_HIGH,
+    NOT_AUTHORIZED,
+    PACKET_IDENTIFIER_IN_USE,
+    PACKET_TOO_LARGE,
+    PAYLOAD_FORMAT_INVALID,
+    QUOTA_EXCEEDED,
+    RECEIVE_MAXIMUM_EXCEEDED,
+    RETAIN_NOT_SUPPORTED,
+    SERVER_BUSY,
+    TOPIC_NAME_INVALID,
+    UNSPECIFIED_ERROR,
+    reason_name,
+)
+
+THROTTLING: Final = frozenset({SERVER_BUSY, RECEIVE_MAXIMUM_EXCEEDED, MESSAGE_RATE_TOO_HIGH, QUOTA_EXCEEDED})
+UNEXPLAINED: Final = frozenset({UNSPECIFIED_ERROR, IMPLEMENTATION_SPECIFIC_ERROR, PACKET_IDENTIFIER_IN_USE})
+BAD_MESSAGE: Final = frozenset({TOPIC_NAME_INVALID, PACKET_TOO_LARGE, PAYLOAD_FORMAT_INVALID, RETAIN_NOT_SUPPORTED})
+WHY_CLOSED: Final = "closed"
+WHY_SILENT: Final = "no_ack"
+
+# by kind of failure
+TRIES: Final = {PERMANENT: 1, TEMPORARY: 2, THROTTLED: 3, CLOSED: 3, SILENT: 1}  # before a later message may pass
+PROOFS: Final = {PERMANENT: 1, TEMPORARY: 12, THROTTLED: 8, CLOSED: 5, SILENT: 2}
+LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT: 2}  # if the queue has no more proof
+PROBES: Final = {PERMANENT: 32, TEMPORARY: 4, THROTTLED: 2, CLOSED: 8, SILENT: 2}  # later messages tried per round
+DOUBT_MAX: Final = 12
+CROWD_MAX: Final = 4  # extra proofs required while other messages fail too
+
+
+def kind_of_ack(code: int) -> int:
+    if code in THROTTLING:
+        return THROTTLED
+    return TEMPORARY if code in UNEXPLAINED else PERMANENT
+
+
+def kind_of_disconnect(code: int) -> int:
+    if code in THROTTLING:
+        return THROTTLED
+    return PERMANENT if code in BAD_MESSAGE else CLOSED
+
+
+def why_of(code: int) -> str:
+    return f"0x{code:02X}"
+
+
+def describe(why: str) -> str:
+    if why == WHY_CLOSED:
+        return "the connection ends"
+    if why == WHY_SILENT:
+        return "no acknowledgement"
+    return f"{reason_name(int(why, 16))}, {why}"
+
+
+def is_poison(p: Progress, x: Suspect, more: bool) -> bool:
+    """Judge a suspect that has just failed again. ``more``: the queue has untried messages to compare it with."""
+    if x.kind == PERMANENT:
+        if x.proofs:
+            return True
+    elif x.proofs >= PROOFS[x.kind] + p.doubt + min(len(p.suspects) - 1, CROWD_MAX):
+        return True
+    if more or x.failures < LAST_TRIES[x.kind] + (0 if x.kind == PERMANENT else p.doubt):
+        return False
+    return x.proofs > 0 or is_lone_poison(p, x)
+
+
+def is_lone_poison(p: Progress, x: Suspect) -> bool:
+    """Judge the only queued message by weaker evidence. This happens once, until a message is accepted again."""
+    if not p.credit or len(p.suspects) > 1 or p.rejecting:
+        return False
+    if x.kind == PERMANENT:
+        return x.why != why_of(NOT_AUTHORIZED) or p.accepted > 0 or p.echoes > 0
+    return x.kind in (CLOSED, SILENT) and p.echoes > x.echoes

@@ -1,0 +1,92 @@
+"""Report uplinks and local clients whose messages do not move."""
+
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from gateway.doctor.case import Case
+from gateway.doctor.finding import COLLECTOR, ERROR, GATEWAY, PUBLISHER, WARNING, Finding
+
+HERE: Final = "this gateway"
+REPEATS: Final = 3  # connections that ended the same way
+PERMISSIONS: Final = "the user's publish and subscribe permissions on the remote broker"
+
+
+def check(case: Case) -> Iterator[Finding]:
+    for uplink in case.snapshot.uplinks:
+        machine = f"the broker at {uplink.get('address') or ', '.join(uplink.get('addresses', ()))}"
+        yield from _state(uplink, machine)
+        yield from _losses(uplink, machine)
+    yield from _clients(case)
+
+
+def _state(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+    name, error = uplink["name"], uplink.get("error") or uplink.get("last_error") or "no reason was given"
+    if uplink.get("blocked") and uplink.get("rejecting"):
+        yield Finding(
+            "uplink_rejected", ERROR, f"the remote broker accepts no message from the uplink {name}",
+            uplink["blocked"], f"{PERMISSIONS}, its quotas, and the uplink's remote_prefix, qos and preset",
+            COLLECTOR, machine,
+        )  # fmt: skip
+    elif uplink.get("blocked"):
+        yield Finding(
+            "uplink_blocked", WARNING, f"the queue of the uplink {name} does not move", uplink["blocked"],
+            f"the remote broker's log; forebay queue peek '$uplink/{name}' shows the message", COLLECTOR, machine,
+        )  # fmt: skip
+    elif uplink["state"] == "stalled":
+        yield Finding(
+            "uplink_heartbeat", ERROR, f"the uplink {name} is connected, but its heartbeat does not come back",
+            f"{error}: the remote broker may not be forwarding the messages it receives",
+            f"{PERMISSIONS}, and that broker's own bridge", COLLECTOR, machine,
+        )  # fmt: skip
+    if uplink["state"] == "refused":
+        yield Finding(
+            "uplink_refused", WARNING, f"the uplink {name} is refused", error,
+            f"forebay uplink test {name}", GATEWAY, HERE,
+        )  # fmt: skip
+    for warning in uplink.get("warnings") or ():
+        yield Finding(
+            "uplink_topic_rejected", WARNING, f"the remote broker rejects a topic of the uplink {name} itself", warning,
+            f"forebay uplink test {name}", GATEWAY, HERE,
+        )  # fmt: skip
+    if rate := uplink.get("throttled_rate"):
+        yield Finding(
+            "uplink_throttled", WARNING, f"the remote broker throttles the uplink {name}",
+            f"it now sends at most {rate} messages/s", "the uplink's max_rate or preset", GATEWAY, HERE,
+        )  # fmt: skip
+
+
+def _losses(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+    name = uplink["name"]
+    for topic, code in (uplink.get("denied") or {}).items():
+        yield Finding(
+            "uplink_denied", ERROR, f"the remote broker denied the uplink {name} a subscription to {topic}",
+            f"SUBACK returned 0x{code:02X}: no messages are received on this topic", PERMISSIONS, COLLECTOR, machine,
+        )  # fmt: skip
+    if count := uplink.get("dead_letters"):
+        yield Finding(
+            "uplink_dead_letters", WARNING, f"the uplink {name} has {count} dead letters",
+            "the remote broker did not accept these messages; they stay on disk",
+            f"forebay uplink dead-letters {name}, then forebay uplink replay {name}", GATEWAY, HERE,
+        )  # fmt: skip
+
+
+def _clients(case: Case) -> Iterator[Finding]:
+    for session in case.snapshot.sessions.values():
+        if session.stuck_ends >= REPEATS:
+            drop = ["forebay", "queue", "drop", "--position", str(session.stuck_position), "--", session.client_id]
+            yield Finding(
+                "collector_poisoned", ERROR, f"{session.client_id} is stuck on one message",
+                f"its last {session.stuck_ends} connections ended without acknowledging the message at position "
+                f"{session.stuck_position} on {session.stuck_topic}",
+                f"the client's log, or: {shlex.join(drop)}", COLLECTOR, case.machine(session.client_id),
+                collector=session.client_id,
+            )  # fmt: skip
+    for client in case.snapshot.clients.values():
+        if client.rejections >= REPEATS:
+            yield Finding(
+                "publisher_stuck", ERROR, f"{client.client_id} is disconnected for the same packet again and again",
+                f"{client.rejections} times: {client.rejection}; its later messages wait behind that one",
+                "remove the message at the client, or raise the gateway's limit, such as mqtt.max_packet_size",
+                PUBLISHER, case.machine(client.client_id), publisher=client.client_id,
+            )  # fmt: skip

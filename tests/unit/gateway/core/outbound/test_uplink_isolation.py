@@ -1,0 +1,159 @@
+"""Poison messages are found whatever form the rejection takes, and good messages are never blamed."""
+
+import random
+from collections.abc import Collection
+from typing import Any
+
+import pytest
+
+from gateway.core.base.uplink_config import HEARTBEAT, OUT, STATUS, UNWELCOME, Rule, TopicLimits
+from gateway.mqtt.packets import Publish
+from tests.core_rig import connect, fill, session_of
+from tests.memory import MemoryBroker
+from tests.scripted_remote import CLOSE, IGNORE, ScriptedRemote, Verdict
+from tests.uplink_rig import dial, events, gateway, login, uplink
+
+NACKS = [("nack", code) for code in (0x80, 0x83, 0x87, 0x90, 0x95, 0x97, 0x99, 0xEE)]
+DISCONNECTS = [("disconnect", code) for code in (0x00, 0x82, 0x83, 0x87, 0x90, 0x95, 0x97, 0x98)]
+REJECTIONS = [*NACKS, *DISCONNECTS, CLOSE, IGNORE]
+KINDS = [("nack", 0x80), ("nack", 0x87), ("nack", 0x97), ("disconnect", 0x95), ("disconnect", 0x97), CLOSE, IGNORE]
+
+
+def backlog(count: int, qos: int = 1, **values: object) -> MemoryBroker:
+    up = uplink(Rule(OUT, "t/#", qos=2))
+    up.ack_timeout_ms = 10_000
+    for name, value in values.items():
+        setattr(up, name, value)
+    b = gateway(up)
+    fill(b, "t", count, qos)
+    return b
+
+
+def row(b: MemoryBroker) -> dict[str, Any]:
+    return b.router.uplinks.row("up", b.now) or {}
+
+
+def drain(remote: ScriptedRemote, seconds: int = 600) -> None:
+    s = session_of(remote.b, "$uplink/up")
+    remote.run(seconds, lambda: s.owed() == 0 and not s.inflight)
+    assert s.owed() == 0, row(remote.b)["blocked"]
+
+
+def rejecting(b: MemoryBroker, bad: Collection[int], how: Verdict, **options: Any) -> ScriptedRemote:
+    return ScriptedRemote(b, lambda p: how if p.topic == b"t" and int(p.payload) in bad else None, **options)
+
+
+@pytest.mark.parametrize("how", REJECTIONS, ids=str)
+@pytest.mark.parametrize(("qos", "present"), [(1, False), (2, True)])
+def test_only_the_poison_messages_are_dead_lettered(how: Verdict, qos: int, present: bool) -> None:
+    bad = {0, 40, 41, 75}
+    remote = rejecting(backlog(150, qos), bad, how, present=present)
+    drain(remote)
+    assert remote.numbers() == [n for n in range(150) if n not in bad]
+    assert (row(remote.b)["dead_letters"], row(remote.b)["drops"]) == (4, {"refused": 4})
+    assert qos == 1 or len(remote.got) == 146
+    remote.run(2)
+    assert (row(remote.b)["window"], row(remote.b)["blocked"]) == (32, None)
+
+
+@pytest.mark.parametrize("how", [("nack", 0x87), CLOSE], ids=str)
+@pytest.mark.parametrize("bad", [range(5, 45), range(0, 60, 2)], ids=["run", "every other"])
+def test_many_poison_messages(how: Verdict, bad: range) -> None:
+    remote = rejecting(backlog(80), bad, how)
+    drain(remote)
+    assert remote.numbers() == [n for n in range(80) if n not in bad]
+    assert row(remote.b)["dead_letters"] == len(bad)
+
+
+@pytest.mark.parametrize("how", [("nack", 0x87), ("nack", 0x95), CLOSE, IGNORE], ids=str)
+def test_the_last_message_is_judged_with_the_heartbeat(how: Verdict) -> None:
+    made = login()
+    made.beat_topic, made.status_topic = "beat", "status"
+    remote = rejecting(backlog(3), {2}, how, made=made)
+    drain(remote, 60)
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([0, 1], 1)
+
+
+@pytest.mark.parametrize("how", KINDS, ids=str)
+@pytest.mark.parametrize("count", [5, 100])
+def test_a_remote_that_rejects_everything_costs_no_message(how: Verdict, count: int) -> None:
+    b = backlog(count)
+    remote = rejecting(b, range(2, count), how)
+    remote.run(120)
+    found = row(b)
+    assert (found["dead_letters"], found["drops"], found["rejecting"]) == (0, {}, True)
+    assert "rejects every message" in found["blocked"]
+    assert f"{count - 2} messages stay queued" in found["blocked"]
+    assert remote.connections < 150
+    if how != IGNORE:  # recover during a pause, as is likely
+        remote.run(60, lambda: row(b)["pause_ms"])
+    remote.judge = lambda _: None
+    drain(remote)
+    assert (sorted(remote.numbers()), row(b)["dead_letters"], row(b)["rejecting"]) == (list(range(count)), 0, False)
+    assert how == IGNORE or remote.numbers() == list(range(count))
+
+
+@pytest.mark.parametrize("how", [CLOSE, ("nack", 0x80), ("nack", 0x97)], ids=str)
+@pytest.mark.parametrize("share", [0.1, 0.5])
+@pytest.mark.parametrize("seed", range(3))
+def test_random_failures_condemn_nothing(how: Verdict, share: float, seed: int) -> None:
+    rng = random.Random(seed)
+    remote = ScriptedRemote(backlog(100), lambda _: how if rng.random() < share else None)
+    drain(remote, 3000)
+    assert (sorted(remote.numbers()), row(remote.b)["dead_letters"]) == (list(range(100)), 0)
+
+
+@pytest.mark.parametrize("how", [IGNORE, ("nack", 0x97), ("disconnect", 0x96)], ids=str)
+def test_the_rate_backs_off_when_the_remote_throttles(how: Verdict) -> None:
+    b = backlog(1000)
+    times: list[int] = []
+
+    def judge(_: Publish) -> Verdict:
+        if len(times) >= 100 and b.now - times[-100] < 1000:
+            return how
+        times.append(b.now)
+        return None
+
+    remote = ScriptedRemote(b, judge)
+    remote.run(30, lambda: row(b)["throttled_rate"])
+    assert 0 < row(b)["throttled_rate"] <= 50
+    drain(remote, 120)
+    assert (sorted(remote.numbers()), row(b)["dead_letters"]) == (list(range(1000)), 0)
+    assert remote.attempts < 1150
+    remote.run(150)
+    assert row(b)["throttled_rate"] is None
+
+
+def test_a_slow_link_is_stalled_but_not_timed_out() -> None:
+    b = backlog(1)
+    peer = dial(b)
+    peer.accept()
+    for _ in range(60):
+        b.advance(1000)
+    assert not peer.link.closed
+    assert row(b)["blocked"].startswith("no acknowledgement for")
+    peer.take()
+    b.advance(1000)
+    assert row(b)["blocked"] is None
+
+
+@pytest.mark.parametrize("culprit", [STATUS, HEARTBEAT])
+@pytest.mark.parametrize("count", [0, 20])
+def test_no_message_is_blamed_for_the_status_or_heartbeat(culprit: str, count: int) -> None:
+    made = login()
+    made.beat_topic, made.status_topic = HEARTBEAT, STATUS
+    remote = ScriptedRemote(backlog(count), lambda p: CLOSE if p.topic.decode() == culprit else None, made)
+    remote.run(30)
+    assert {event.text for event in events(remote.b) if event.kind == UNWELCOME} == {culprit}
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(count)), 0)
+
+
+def test_known_limits_are_applied_without_asking_the_remote() -> None:
+    b = backlog(0, max_payload=10, max_qos=1, topic_limits=TopicLimits(3, 12))
+    publisher = connect(b, "p")
+    for topic, size in (("t/a/b/c", 1), ("t/" + "x" * 11, 1), ("t/big", 11), ("t/a/b", 10)):
+        publisher.put(topic, bytes(size), 2)
+    remote = ScriptedRemote(b, lambda _: None)
+    drain(remote)
+    assert [(p.topic, p.qos) for p in remote.got] == [(b"t/a/b", 1)]
+    assert (row(b)["dead_letters"], row(b)["drops"]) == (3, {"refused": 2, "too_large": 1})
