@@ -61,6 +61,10 @@ ClientArgument = Annotated[
         autocompletion=completion.sessions,
     ),
 ]
+PositionsOption = Annotated[
+    list[int] | None,
+    typer.Option("--position", min=1, help="Only the message at this position, as listed; may be repeated."),
+]
 
 
 @app.command()
@@ -122,18 +126,40 @@ def export(
 @app.command()
 def drop(
     client_id: ClientArgument,
+    positions: PositionsOption = None,
     yes: YesOption = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Delete an offline session's queued messages. Keeps the session and its subscriptions."""
+    """Delete an offline session's queued messages. Keeps the session and its subscriptions.
+
+    With --position, delete only those messages, even inflight ones or those of a connected client.
+    """
     gateway = gateway_at(config, data_dir)
     row = gateway.call(sessions.show, client_id)
     if not yes:
-        confirm(f"Permanently drop {row['queue_messages']} messages of {client_id}?")
-    dropped = gateway.call(queues.drop, client_id)
+        confirm(f"Permanently drop {len(positions) if positions else row['queue_messages']} messages of {client_id}?")
+    if not positions:
+        dropped = gateway.call(queues.drop, client_id)
+    elif not (dropped := gateway.call(queues.drop_messages, client_id, positions)):
+        raise QueueError(f"{client_id}: no queued message at these positions: see forebay queue peek")
     say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
+
+
+@app.command()
+def requeue(
+    client_id: Annotated[
+        str, typer.Argument(metavar="QUEUE", help="$dead/UPLINK or $dead/$engine.", autocompletion=completion.sessions)
+    ],
+    positions: PositionsOption = None,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Move dead letters back to the end of their uplink's or engine's queue."""
+    moved = gateway_at(config, data_dir).call(queues.requeue, client_id, positions or None)
+    say(as_json, f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
 
 
 @app.command()

@@ -17,6 +17,7 @@ from gateway.cli.common.transfer import open_upload
 from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import certificates, uplinks
 from gateway.settings.uplink import FIELDS
+from gateway.settings.uplink_presets import PRESETS, publish_prefix
 
 Filters = list[str] | None
 
@@ -43,6 +44,9 @@ def add(
     local_prefix: Annotated[str, typer.Option(help="Topic prefix on the local broker, for all rules.")] = "",
     remote_prefix: Annotated[str, typer.Option(help="Topic prefix on the remote broker.")] = "",
     qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
+    preset: Annotated[str, typer.Option(metavar="NAME", help=f"Kind of remote broker: {', '.join(PRESETS)}.")] = "",
+    client_id: Annotated[str, typer.Option(help="Client id on the remote broker.")] = "",
+    proxy: Annotated[str, typer.Option(metavar="URL", help="HTTP proxy, such as http://proxy.example:3128.")] = "",
     user: Annotated[str, typer.Option("--user", "-u", help="User name on the remote broker.")] = "",
     password_file: PasswordFileOption = None,
     ca: Annotated[Path | None, _pem_option("--tls-ca", "CA of the remote broker")] = None,
@@ -56,13 +60,19 @@ def add(
     as_json: JsonOption = False,
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
+    flags = {"preset": preset, "client_id": client_id, "proxy": proxy}
+    others = {key: value for key, value in flags.items() if value} | _others(sets or [])
+    device = str(others.get("client_id", ""))
+    required = publish_prefix(str(others.get("preset", "")), device) if device else ""
     rules: list[dict[str, object]] = []
     for direction, filters in (("out", out), ("in", inward), ("both", both)):
         for filter in filters or ():
             rule: dict[str, object] = {"direction": direction, "filter": filter, "qos": qos}
             given = {"local_prefix": local_prefix, "remote_prefix": remote_prefix}
+            if direction == "out" and not remote_prefix and not filter.startswith(required):
+                given["remote_prefix"] = required
             rules.append(rule | {key: value for key, value in given.items() if value})
-    row: dict[str, object] = {"name": name, "addresses": addresses, **_others(sets or []), "rules": rules}
+    row: dict[str, object] = {"name": name, "addresses": addresses, **others, "rules": rules}
     if not rules:
         raise UsageError("no rule: expected --out, --in or --both with a topic filter")
     if password := password_of(user or None, password_file):

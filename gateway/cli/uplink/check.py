@@ -18,6 +18,12 @@ def check_uplink(
             help="Name of the uplink in the settings.", show_default=False, autocompletion=completion.uplinks
         ),
     ],
+    topics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--publish", metavar="TOPIC", help="Also send an empty message as this local topic would be sent."
+        ),
+    ] = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     sets: SetOption = None,
@@ -25,9 +31,9 @@ def check_uplink(
 ) -> None:
     """Test every address of an uplink, whether or not it is running. Exit code 1 if any fails.
 
-    Checks DNS, TCP, TLS, WebSocket, CONNECT, SUBSCRIBE, an acknowledged PUBLISH and a heartbeat round trip.
+    Connects as the uplink does, with its will, heartbeat, status message and subscriptions.
     """
-    results = gateway_at(config, data_dir, sets).call(uplinks.test, name)
+    results = gateway_at(config, data_dir, sets).call(uplinks.test, name, topics or None)
     if as_json:
         typer.echo(json_text(results, indent=2))
     for result in () if as_json else results:

@@ -15,11 +15,16 @@ from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.status import JsonOption, say, size, span
 from gateway.cli.uplink.add import add
 from gateway.cli.uplink.check import check_uplink
+from gateway.cli.uplink.dead_letters import list_dead_letters, replay
+from gateway.cli.uplink.presets import list_presets
 from gateway.manage.operations import uplinks
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
 app.command("test")(check_uplink)
+app.command("presets")(list_presets)
+app.command("dead-letters")(list_dead_letters)
+app.command("replay")(replay)
 
 _POLL_S = 0.5  # between two lines of progress
 
@@ -56,7 +61,7 @@ def _cells(row: Row) -> list[str]:
         f"{row['rate_s']:.0f}/s",
         "" if row["eta_s"] is None else span(row["eta_s"] * 1000),
         str(sum(row["drops"].values())),
-        row["error"] or row["last_error"] or "",
+        row["error"] or "; ".join(row.get("warnings", ())) or row["last_error"] or "",
     ]
 
 

@@ -1,17 +1,22 @@
 """The queued messages of a session. Reading them bypasses the ACL, so it needs the admin role."""
 
 import json
+import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from gateway.auth.tokens import ADMIN, OPERATOR
+from gateway.manage.errors import RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.message_rows import row_of
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.mqtt.packets import PUBLISH
 from gateway.mqtt.properties import decode_properties
 from gateway.store.admin.queue_reader import waiting
+
+EDIT_TIMEOUT_S: Final = 600
+_POLL_S: Final = 0.05
 
 
 @operation("GET", "/queue", ADMIN, audited=True, slow=True)
@@ -25,6 +30,32 @@ def export(gateway: Gateway, client_id: str, count: Annotated[int, Range(1, 1 <<
 def drop(gateway: Gateway, client_id: str) -> Any:
     """Delete an offline session's queued messages, and return their number."""
     return gateway.ask("discard", client_id=client_id)
+
+
+@operation("POST", "/queue/drop", OPERATOR, slow=True)
+def drop_messages(gateway: Gateway, client_id: str, positions: list[int]) -> int:
+    """Delete the messages at these positions, and return their number. A client with one inflight is disconnected."""
+    return _edited(gateway, "queue_drop", client_id, positions)
+
+
+@operation("POST", "/queue/requeue", OPERATOR, slow=True)
+def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None) -> int:
+    """Move dead letters, all or those at these positions, back to their uplink or engine. Return their number."""
+    return _edited(gateway, "queue_requeue", client_id, positions)
+
+
+def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int] | None) -> int:
+    """Start an edit and wait for its end."""
+    state = gateway.ask(command, client_id=client_id, positions=positions)
+    deadline = time.monotonic() + EDIT_TIMEOUT_S
+    while not state["done"]:
+        if time.monotonic() > deadline:
+            raise RefusedError(f"{client_id}: still in progress after {state['messages']} messages; check the disk")
+        time.sleep(_POLL_S)
+        state = gateway.ask("queue_edit", client_id=client_id)
+    if state["error"]:
+        raise RefusedError(f"{client_id}: {state['error']} ({state['messages']} messages were done)")
+    return int(state["messages"])
 
 
 def _rows(gateway: Gateway, client_id: str) -> Iterator[dict[str, Any]]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.core.base.uplink_config import SESSION_PREFIX
-from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.settings_edit import save
@@ -16,6 +16,7 @@ from gateway.settings.entry import RowError
 from gateway.settings.file import read
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.uplink import UplinkRow, parsed
+from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 
 
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
@@ -29,10 +30,13 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it."""
     path = gateway.settings_file
     try:
-        name = parsed(uplink, "").name
+        new = parsed(uplink, "")
     except RowError as error:
         raise UsageError(f"uplink{error}") from None
     saved = save(gateway, with_rows(path, read(path), {"uplink": [uplink]}))
+    name = new.name
+    if problem := _rule_problem(new):
+        gateway.warn(f"{name}: {problem}")
     if not saved["running"]:
         state = "applies at the next start"
     elif saved["fault"]:
@@ -77,11 +81,16 @@ def resume(gateway: Gateway, name: str) -> Any:
 
 
 @operation("POST", "/uplinks/test", OPERATOR, audited=False, slow=True)
-def test(gateway: Gateway, name: str) -> list[dict[str, Any]]:
-    """Connect from the gateway to each address of an uplink, and report every step."""
+def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[dict[str, Any]]:  # noqa: PT028
+    """Connect from the gateway to each address of an uplink, and report every step.
+
+    An admin can name local `topics`, on which an empty message is sent to the remote broker.
+    """
+    if topics and not gateway.caller.is_admin:
+        raise ForbiddenError("publishing test messages requires the admin role")
     row = uplink_named(gateway.settings.uplink, name)
     client_id = _client_id(gateway, row)
-    return [_trial(row, number, client_id) for number in range(len(row.addresses))]
+    return [_trial(row, number, client_id, topics or []) for number in range(len(row.addresses))]
 
 
 def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
@@ -90,6 +99,12 @@ def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
         if row.name == name:
             return row
     raise UsageError(f"no uplink {name}: expected one of {', '.join(row.name for row in uplinks) or 'none'}")
+
+
+def _rule_problem(row: UplinkRow) -> str:
+    from gateway.uplink.login import rule_problem  # imported on demand
+
+    return rule_problem(row)
 
 
 def _backlog(gateway: Gateway, name: str) -> int | None:
@@ -109,18 +124,26 @@ def _client_id(gateway: Gateway, row: UplinkRow) -> str:
         rows = gateway.ask("uplinks")
     except (NoBrokerError, RefusedError):
         rows = []
+    if row.client_id and PRESETS.get(row.preset, NO_PRESET).fixed_client_id:
+        if any(one["name"] == row.name and one["address"] for one in rows):
+            raise RefusedError(f"{row.name} is connected, and {row.preset} allows one connection: pause it first")
+        return row.client_id
     ours = next((one["remote_client_id"] for one in rows if one["name"] == row.name), row.client_id)
     return f"{ours or f'forebay-{row.name}'}-test-{secrets.token_hex(3)}"
 
 
-def _trial(row: UplinkRow, number: int, client_id: str) -> dict[str, Any]:
+def _trial(row: UplinkRow, number: int, client_id: str, topics: list[str]) -> dict[str, Any]:
     from gateway.uplink.dial import DialError
     from gateway.uplink.trial import trial
 
     remote = row.addresses[number]
     steps: list[dict[str, str]] = []
+
+    def report(step: str, what: str) -> None:
+        steps.append({"step": step, "result": what})
+
     try:
-        asyncio.run(trial(row, remote, client_id, lambda step, what: steps.append({"step": step, "result": what})))
+        asyncio.run(trial(row, remote, client_id, report, topics))
     except DialError as error:
         return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}

@@ -50,7 +50,7 @@ def test_a_new_file_is_its_owners_alone(forebay: Forebay, tmp_path: Path) -> Non
         (("a", "http://h", "--out", "#"), 'uplink.a.addresses = ["http://h"]: expected a list of addresses'),
         (("a", "mqtt://h"), "no rule: expected --out, --in or --both with a topic filter"),
         (("a", "mqtt://h", "--out", "a#"), 'uplink.a.rules[1].filter = "a#": expected a topic filter'),
-        (("a", "mqtt://h", "--out", "#", "--set", "x=1"), "--set: x: expected KEY=VALUE with one of the keys version"),
+        (("a", "mqtt://h", "--out", "#", "--set", "x=1"), "--set: x: expected KEY=VALUE with one of the keys preset"),
         (("a", "mqtt://h", "--out", "#", "--set", "name"), "--set: name: expected KEY=VALUE"),
         (("a", "mqtt://h", "--out", "#", "--set", "keep_alive=x"), 'uplink.a.keep_alive = "x": expected seconds'),
         (("a", "mqtt://h", "--both", "#", "--set", "version=3.1.1"), 'uplink.a.version = "3.1.1": expected "5"'),

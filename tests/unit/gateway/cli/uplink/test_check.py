@@ -23,7 +23,7 @@ def test_all_of_it_works(forebay: Forebay, tmp_path: Path) -> None:
             first, *lines = out.splitlines()
             assert first == f"mqtt://127.0.0.1:{far.port}"
             assert [line.split()[:2] for line in lines] == [
-                [step, "ok"] for step in ("DNS", "TCP", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat")
+                [step, "ok"] for step in ("DNS", "TCP", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status")
             ]
 
 
