@@ -76,14 +76,20 @@ class Birth:
                 metric.timestamp = at
             if historical:
                 metric.is_historical = True
-            if templates and index in templates and metric.HasField("template_value"):
-                add_member_datatypes(metric.template_value, Pb.Template.FromString(templates[index]))
+            if templates and index in templates:
+                self.complete(metric)
                 mark_historical(metric.template_value.metrics if historical else ())
         if not indexes or min(indexes) >= 0:
             return indexes, []
         unknown = [_label(metric) for metric, index in zip(message.metrics, indexes, strict=True) if index == UNKNOWN]
         keep_metrics(message, [index >= 0 for index in indexes])
         return [index for index in indexes if index >= 0], unknown
+
+    def complete(self, metric: PbMetric) -> None:
+        """Give the members of a template instance their datatypes."""
+        born = self.templates.get(self.index(metric))
+        if born is not None and metric.HasField("template_value"):
+            add_member_datatypes(metric.template_value, Pb.Template.FromString(born))
 
     def adopt(self, message: Pb, other: "Birth") -> list[str]:
         """Rewrite data of another birth for this one, by name and in place. Return the labels of removed metrics."""

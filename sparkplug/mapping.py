@@ -7,9 +7,14 @@ written %3A and %25, so that no two names are the same. Metrics keep their names
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Final
 
-from sparkplug.model import Metric, Template
+from sparkplug.datatypes import DataType
+from sparkplug.model import Metric, PropertyValue, Template
+from sparkplug.source import GOOD, QUALITY, VENDOR_QUALITY
 from sparkplug.topic import NodeId
+
+_STALE: Final = 500
 
 
 def own_device(id: NodeId, device: str | None) -> str:
@@ -19,9 +24,9 @@ def own_device(id: NodeId, device: str | None) -> str:
 
 
 def to_own(metric: Metric, id: NodeId) -> Metric:
-    """A metric of a source as one of ours: templates refer to our definitions."""
+    """A metric of a source as one of ours: templates refer to our definitions, and qualities are standard."""
     prefix = own_device(id, None) + ":"
-    return _renamed(metric, lambda name: prefix + name)
+    return _with_standard_quality(_renamed(metric, lambda name: prefix + name))
 
 
 def to_source(metric: Metric, id: NodeId) -> Metric:
@@ -32,6 +37,23 @@ def to_source(metric: Metric, id: NodeId) -> Metric:
 
 def is_definition(metric: Metric) -> bool:
     return isinstance(metric.value, Template) and metric.value.is_definition
+
+
+def _with_standard_quality(metric: Metric) -> Metric:
+    """Map a vendor's quality code to good (192 to 255, as in OPC) or bad, and keep it as another property."""
+    if isinstance(metric.value, Template):
+        members = [_with_standard_quality(member) for member in metric.value.metrics]
+        metric = replace(metric, value=replace(metric.value, metrics=members))
+    properties = metric.properties
+    quality = None if properties is None else properties.values.get(QUALITY)
+    if properties is None or quality is None or quality.value is None:
+        return metric
+    code = quality.value
+    standard = _STALE if code == _STALE else GOOD if isinstance(code, int) and GOOD <= code <= 255 else 0
+    if standard == code and quality.type == DataType.Int32:
+        return metric
+    values = properties.values | {QUALITY: PropertyValue(DataType.Int32, standard)}
+    return replace(metric, properties=replace(properties, values=values | {VENDOR_QUALITY: quality}))
 
 
 def _renamed(metric: Metric, rename: Callable[[str], str]) -> Metric:

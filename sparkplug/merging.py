@@ -9,12 +9,11 @@ from typing import Final, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from sparkplug.aware import split_fields
+from sparkplug.source import GOOD, QUALITY
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 PbMetric: TypeAlias = Pb.Metric
 
-QUALITY: Final = "Quality"
-GOOD: Final = 192
 PROPERTIES_MAX: Final = 256  # of a metric; data cannot add keys beyond it
 
 _KNOWN: Final = frozenset(field.number for field in Pb.Metric.DESCRIPTOR.fields)

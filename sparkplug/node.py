@@ -40,7 +40,8 @@ class EdgeNode:
     ``bd_seq``: the last one used, or -1. ``primary_host``: births wait until this host is online. ``servers``: the
     number of servers to cycle through. ``aliases``: assign metric aliases. ``history_max``: values buffered per source
     while offline; on overflow the oldest are dropped and counted in ``dropped``. ``host_wait_ms``: how long to wait for
-    the primary host before trying the next server.
+    the primary host before trying the next server. ``fresh_aliases``: a device that is born again without an NBIRTH
+    gets new aliases, since Eclipse Tahu rejects those that it has seen.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class EdgeNode:
         aliases: bool = True,
         history_max: int = 10_000,
         host_wait_ms: int = 30_000,
+        fresh_aliases: bool = False,
     ) -> None:
         self.id = id
         self.bd_seq = bd_seq
@@ -68,6 +70,8 @@ class EdgeNode:
         self._servers = servers
         self._aliases = aliases
         self._last_alias = 0
+        self._fresh_aliases = fresh_aliases
+        self._born: set[str] = set()  # devices with a DBIRTH since the NBIRTH
         self._wait_ms = host_wait_ms
         self._since = 0
         self._seq = 0
@@ -269,11 +273,18 @@ class EdgeNode:
     def _births(self, now: int) -> list[Action]:
         self.phase = Phase.BORN
         self._seq = 0
+        self._born.clear()
         actions: list[Action] = [self._birth(self._node, now)]
         actions.extend(self._birth(source, now) for source in self.devices.values() if source.online)
         return actions
 
     def _birth(self, source: Source, now: int) -> Publish:
+        if self._fresh_aliases and source.device is not None:
+            if source.device in self._born:
+                fresh = Source(source.device)
+                self._define(fresh, source.metrics.values())
+                source.replace(fresh.metrics.values())
+            self._born.add(source.device)
         metrics = [replace(metric, timestamp=metric.timestamp or now) for metric in source.metrics.values()]
         for metric in metrics:
             known = source.metrics[metric.name or ""]

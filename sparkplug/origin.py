@@ -59,7 +59,7 @@ class Node:
 class Target:
     """Our device for a node (``device`` None) or a device of the sources."""
 
-    __slots__ = ("alive", "barriers", "device", "doubt_since", "id", "latest", "name", "queue", "restate")
+    __slots__ = ("alive", "barriers", "device", "doubt_since", "id", "latest", "name", "queue", "restate", "unheard")
 
     def __init__(self, name: str, id: NodeId, device: str | None) -> None:
         self.name = name
@@ -70,6 +70,7 @@ class Target:
         self.queue: deque[Entry] = deque()
         self.barriers = 0  # births and deaths in the queue
         self.restate = False  # the newest values went out as history only
+        self.unheard = False  # it counts as dead only because the gateway was lost
         self.doubt_since: int | None = None  # its node was born again, it was not
 
 

@@ -13,16 +13,27 @@ from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.origin import Entry, Kind, Target, Told
 from sparkplug.payload import encode
+from sparkplug.topic import NodeId
+from sparkplug.window import ReplayWindow
 
 _RECENT: Final = 10_000  # keys remembered, for messages that come again because their acknowledgement was lost
+_WINDOW_ENTRIES_MAX: Final = 50_000  # the replay window is in RAM
 _BURST_S: Final = 0.25  # of the rate may go out at once
 
 
 @final
 class Outflow:
-    """``rate``: messages of the backlog a second, 0 = all at once."""
+    """``rate``: messages of the backlog a second, 0 = all at once. ``window_ms``: the replay window, 0 = none.
 
-    def __init__(self, node: EdgeNode, rate: float) -> None:
+    The queues of the nodes in ``blocked`` wait.
+    """
+
+    def __init__(self, node: EdgeNode, rate: float, window_ms: int = 0) -> None:
+        self.blocked: set[NodeId] = set()
+        self.earned = 0  # backlog messages that may go out beyond the rate
+        self._window = ReplayWindow(window_ms)
+        self._repeatable: deque[tuple[int, Entry]] = deque(maxlen=_WINDOW_ENTRIES_MAX)
+        self._now = 0
         self.node = node
         self.targets: dict[str, Target] = {}
         self.sent = 0
@@ -78,7 +89,18 @@ class Outflow:
     def confirmed(self, mark: int) -> None:
         """The destination has all that was said up to ``sent`` == mark."""
         while self._sent and self._sent[0][0] <= mark:
-            self.done(self._sent.popleft()[1].key)
+            position, entry = self._sent.popleft()
+            self.done(entry.key)
+            if self._window.length_ms and entry.kind is Kind.DATA:
+                self._repeatable.append((position, entry))
+        self._window.confirmed(mark, self._now)
+
+    def repeat(self) -> None:
+        """Queue the data of the replay window again, ahead of the backlog."""
+        while self._repeatable:
+            entry = self._repeatable.pop()[1]
+            entry.target.queue.appendleft(Entry(Kind.DATA, entry.target, None, entry.metrics))
+        self._window.clear()
 
     def counted(self, entry: Entry) -> Entry:
         """One more part of its message, to be said now or queued."""
@@ -93,19 +115,23 @@ class Outflow:
 
     def advance(self, now: int) -> list[Told]:
         """All that may go out now: births and deaths once their turn comes, and what the rate allows of the backlog."""
+        self._now = now
+        if self.node.phase is Phase.BORN:
+            safe = self._window.host_seen(now)
+            while self._repeatable and self._repeatable[0][0] <= safe:
+                self._repeatable.popleft()
         if self._rate:
             since = 0 if self._credit_at is None else max(now - self._credit_at, 0)
             self._credit = min(self._credit + self._rate * since / 1000, max(1.0, self._rate * _BURST_S))
             self._credit_at = now
         actions: list[Told] = []
-        busy = [target for target in self.targets.values() if target.queue]
+        busy = [target for target in self.targets.values() if target.queue and target.id not in self.blocked]
         for target in sorted(busy, key=lambda target: target.barriers == 0):
             while target.queue:
                 entry = target.queue[0]
                 if entry.kind is Kind.DATA:
-                    if self.node.phase is not Phase.BORN or (self._rate and self._credit < 1):
+                    if self.node.phase is not Phase.BORN or not self._spend():
                         break
-                    self._credit -= 1 if self._rate else 0
                     target.queue.popleft()
                     for metric in entry.metrics:
                         metric.is_historical = True
@@ -117,6 +143,16 @@ class Outflow:
             if not target.queue and not target.alive and target.name in self.node.devices:
                 actions += self.node.device_lost(target.name, now)  # it was born for its history alone
         return actions
+
+    def _spend(self) -> bool:
+        """Take the allowance for one backlog message; False if there is none."""
+        if self.earned:
+            self.earned -= 1
+        elif self._rate:
+            if self._credit < 1:
+                return False
+            self._credit -= 1
+        return True
 
     def _birth_or_death(self, entry: Entry, now: int) -> list[Action]:
         target = entry.target

@@ -9,7 +9,9 @@ from collections.abc import Hashable, Iterable
 from dataclasses import replace
 from typing import Final, final
 
-from sparkplug.actions import Command, Connect
+from sparkplug.actions import Command, Connect, Publish
+from sparkplug.birth import Birth
+from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
 from sparkplug.mapping import is_definition, own_device, to_own, to_source
 from sparkplug.model import Metric, Payload, PayloadError
@@ -17,13 +19,18 @@ from sparkplug.node import EdgeNode, Phase
 from sparkplug.origin import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
 from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
+from sparkplug.reading import parse as parse_payload
 from sparkplug.sequence import due
 from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of, update
-from sparkplug.topic import CERTIFICATES, MessageType, NodeId, Topic, TopicError, build, parse
+from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
 
 __all__ = ["Republisher"]
 
 _ASK_MS: Final = 30_000
+_DEFINE_MS: Final = 5000  # between two NBIRTHs for new template definitions, since each repeats all DBIRTHs
+_AHEAD_MS: Final = 60_000  # a value dated so far ahead had a wrong clock, and does not outrank later ones
+_EARNED_MAX: Final = 1000
+_DICTIONARIES_MAX: Final = 1024
 _BORN_AGAIN_MS: Final = 10_000  # within that time after NBIRTH a device is born again or counts as dead
 
 
@@ -33,7 +40,8 @@ class Republisher:
 
     ``rate``: backlog messages per second; 0 = unlimited. ``live_ms``: older messages count as backlog. ``settle_ms``:
     after this long without backlog, new births publish the latest values that were sent only as historical.
-    ``commands``: forward commands to the sources.
+    ``commands``: forward commands to the sources. ``replay_window_ms``: data sent this long before the primary host
+    was lost, or asked for a rebirth, is sent again.
     """
 
     def __init__(
@@ -47,14 +55,21 @@ class Republisher:
         live_ms: int = 10_000,
         settle_ms: int = 1000,
         commands: bool = False,
+        replay_window_ms: int = 0,
     ) -> None:
-        self.node = EdgeNode(id, bd_seq=bd_seq, primary_host=primary_host, legacy_state=legacy_state)
-        self._out = Outflow(self.node, rate)
+        self.node = EdgeNode(
+            id, bd_seq=bd_seq, primary_host=primary_host, legacy_state=legacy_state, fresh_aliases=True
+        )
+        self._out = Outflow(self.node, rate, replay_window_ms)
         self.births_changed = False  # set here, cleared by whoever has written the snapshot down
+        self.rate_limited = rate > 0
         self._live_ms, self._settle_ms, self._commands = live_ms, settle_ms, commands
         self._nodes: dict[NodeId, Node] = {}
         self._definitions: dict[str, Metric] = {}
+        self._defined_at: int | None = None  # the last NBIRTH for new definitions
         self._backlog_at = 0
+        self._behind = False  # the last message was backlog, so newer values may wait at the gateway
+        self._dictionaries: dict[int, tuple[Source, Birth]] = {}
 
     @property
     def waiting(self) -> int:
@@ -104,12 +119,26 @@ class Republisher:
         """Request rebirths from all online nodes, because restored births may be outdated."""
         return [action for node in self._nodes.values() if node.alive for action in self._ask(node, now)]
 
+    def arrived(self) -> None:
+        """Note that a new message has reached the gateway. It lets one more backlog message pass the rate limit."""
+        if self._behind and self.node.phase is Phase.BORN:
+            self._out.earned = min(self._out.earned + 1, _EARNED_MAX)
+
+    def gateway_lost(self, now: int) -> list[Told]:
+        """Report all sources as dead. Each returns with its next birth or live value."""
+        for target in self._out.targets.values():
+            if target.alive:
+                self._die(target, None)
+                target.unheard = True
+        return self._out.advance(now)
+
     # The destination
 
     def connect(self, now: int) -> Connect:
         return self.node.connect(now)
 
     def connected(self, now: int) -> list[Told]:
+        self._flag_outdated()
         return [*self.node.connected(now), *self._out.advance(now)]
 
     def disconnected(self, now: int) -> None:
@@ -123,15 +152,19 @@ class Republisher:
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Told]:
         """Handle a command or the primary host's STATE from the destination."""
+        if self.node.phase is Phase.WAITING:
+            self._flag_outdated()
         actions = [
             self._command(action, topic, now) if isinstance(action, Command) else action
             for action in self.node.message(topic, payload, now, retained=retained)
         ]
+        if any(isinstance(action, Publish) and action.topic.split("/")[2] == MessageType.NBIRTH for action in actions):
+            self._out.repeat()
         return [*actions, *self._out.advance(now)]
 
     def tick(self, now: int) -> list[Told]:
         """Drain the backlog, time out devices without a new birth, and refresh births after the backlog."""
-        actions: list[Told] = [*self.node.tick(now)]
+        actions: list[Told] = [*self.node.tick(now), *self._publish_definitions(now)]
         for target in self._out.targets.values():
             if target.doubt_since is not None and due(target.doubt_since, _BORN_AGAIN_MS, now):
                 self._die(target, None)
@@ -157,7 +190,9 @@ class Republisher:
             for birth in node.epochs:
                 target = self._target(node, birth.source.device)
                 current = birth is node.epochs.current(birth.source.device)
-                kept.append(Kept(birth.topic, birth.data, current, target is not None and target.alive))
+                kept.append(
+                    Kept(birth.topic, birth.data, current, target is not None and (target.alive or target.unheard))
+                )
         return kept
 
     def restore(self, births: Iterable[Kept], now: int) -> None:
@@ -173,6 +208,7 @@ class Republisher:
                 self._nodes[topic.id].alive &= topic.device is not None
         for target in self._out.targets.values():
             target.doubt_since = None
+        self._publish_definitions(now)
         self._out.advance(now)
         self.births_changed = False
 
@@ -183,6 +219,11 @@ class Republisher:
     ) -> list[Told]:
         if topic.id == self.node.id:
             return []  # source and destination are one broker
+        if topic.type not in COMMANDS:
+            data = uncompressed(data)
+        if not kept and topic.type in (MessageType.NDATA, MessageType.DDATA):
+            self._behind = received is not None and now - received > self._live_ms
+            self._out.earned *= self._behind
         match topic.type:
             case MessageType.NBIRTH | MessageType.DBIRTH:
                 node = self._nodes.get(topic.id)
@@ -227,7 +268,7 @@ class Republisher:
         actions += refused
         if target is None:
             target = self._new_target(topic)
-        target.doubt_since = None
+        target.doubt_since, target.unheard = None, False
         if target.alive and shape(target.latest.values()) == shape(metrics.values()):
             new = [metric for name, metric in metrics.items() if _differs(metric, target.latest[name])]
             return actions + (self._values(key, target, new, now, False, received) if new else [])
@@ -256,14 +297,48 @@ class Republisher:
         if all(self._definitions.get(name) == metric for name, metric in new.items()):
             return []
         self._definitions |= new
+        self._out.blocked.add(id)
+        return self._publish_definitions(now)
+
+    def _publish_definitions(self, now: int) -> list[Told]:
+        born = self.node.phase is Phase.BORN
+        if not self._out.blocked or (
+            born and self._defined_at is not None and not due(self._defined_at, _DEFINE_MS, now)
+        ):
+            return []
+        self._out.blocked.clear()
+        self._defined_at = now if born else None
         return [*self.node.redefine(None, self._definitions.values(), now)]
+
+    def _flag_outdated(self) -> None:
+        """Make the values of the next births historical if they may not be the newest; later births correct them."""
+        for target in self._out.targets.values() if self._behind else ():
+            own = self.node.devices.get(target.name)
+            for metric in () if own is None else own.metrics.values():
+                metric.is_historical = True
+            target.restate = own is not None
+
+    def _with_member_datatypes(self, node: Node, source: Source, data: bytes) -> bytes:
+        """Complete template instances, whose members cannot be decoded without their datatypes."""
+        message = parse_payload(data)
+        instances = [metric for metric in message.metrics if metric.HasField("template_value")]
+        if not instances:
+            return data
+        if id(source) not in self._dictionaries:
+            if len(self._dictionaries) >= _DICTIONARIES_MAX:
+                self._dictionaries.clear()
+            stored = next(birth.data for birth in node.epochs if birth.source is source)
+            self._dictionaries[id(source)] = source, Birth(parse_payload(stored), 0, False)
+        for metric in instances:
+            self._dictionaries[id(source)][1].complete(metric)
+        return message.SerializeToString()
 
     def _data(self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None) -> list[Told]:
         node = self._nodes.setdefault(topic.id, Node(topic.id))
         source = node.epochs.then(topic.device, decode(data).timestamp if late else None)
-        payload = decode(data, types=None if source is None else source.types)
         if source is None:
             return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
+        payload = decode(self._with_member_datatypes(node, source, data), types=source.types)
         target = self._target(node, topic.device)
         actions: list[Told] = []
         node.alive = node.alive or not late
@@ -274,6 +349,10 @@ class Republisher:
             self._out.queue(Entry(Kind.BIRTH, target, None, []))
             if target.alive:
                 actions += self._out.advance(now)
+        elif target.unheard and not late and not self._behind:
+            target.alive, target.unheard = True, False
+            self._out.queue(Entry(Kind.BIRTH, target, None, []))
+            actions += self._out.advance(now)
         values = []
         for metric in payload.metrics:
             known = source.find(metric)
@@ -300,6 +379,8 @@ class Republisher:
         for metric in metrics:
             latest = target.latest.get(metric.name or "")
             new = latest is not None and metric.datatype == latest.datatype and not late and not metric.is_historical
+            if new and latest is not None and (latest.timestamp or 0) > now + _AHEAD_MS:
+                self._forget_time(target, latest)
             if new and latest is not None and (metric.timestamp or 0) >= (latest.timestamp or 0):
                 update(latest, metric, now)
                 live.append(metric)
@@ -316,6 +397,12 @@ class Republisher:
         self._backlog_at = now
         return []
 
+    def _forget_time(self, target: Target, latest: Metric) -> None:
+        latest.timestamp = None
+        own = self.node.devices.get(target.name)
+        if own is not None and (known := own.metrics.get(latest.name or "")) is not None:
+            known.timestamp = None
+
     def _death(self, key: Hashable, topic: Topic, data: bytes) -> list[Told]:
         node = self._nodes.get(topic.id)
         if node is None:
@@ -326,8 +413,10 @@ class Republisher:
                 return [self._out.refuse(str(topic), f"bdSeq {said} does not match the current birth's {node.bd_seq}")]
             node.alive = False
         for target in self._out.targets.values():
-            if target.id == topic.id and topic.device in (None, target.device) and target.alive:
-                self._die(target, key)
+            if target.id == topic.id and topic.device in (None, target.device):
+                target.unheard = False
+                if target.alive:
+                    self._die(target, key)
         self.births_changed = True
         return []
 

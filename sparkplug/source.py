@@ -1,12 +1,17 @@
 """The metrics of one source: an edge node itself or one of its devices, by name and by alias."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final, final
 
-from sparkplug.model import Metric, Template
+from sparkplug.datatypes import DataType
+from sparkplug.model import Metric, PropertySet, PropertyValue, Template
 
 REBIRTH: Final = "Node Control/Rebirth"
 BD_SEQ: Final = "bdSeq"
+QUALITY: Final = "Quality"
+VENDOR_QUALITY: Final = "VendorQuality"  # the original of a Quality that the specification does not define
+GOOD: Final = 192
 
 
 @final
@@ -79,13 +84,26 @@ def update(current: Metric, metric: Metric, at: int | None) -> None:
     current.value = value
     current.is_null = metric.is_null
     current.timestamp = at if metric.timestamp is None else metric.timestamp
-    if metric.properties is not None:
-        current.properties = metric.properties
+    current.is_historical = False
+    current.properties = _merged_properties(current.properties, metric.properties)
+
+
+def _merged_properties(whole: PropertySet | None, part: PropertySet | None) -> PropertySet | None:
+    """Merge by key. A value without a quality is good, whatever the previous quality was."""
+    if whole is None or (part is None and QUALITY not in whole.values):
+        return whole or part
+    values = {key: value for key, value in whole.values.items() if key != VENDOR_QUALITY}
+    if QUALITY in values:
+        values[QUALITY] = PropertyValue(DataType.Int32, GOOD)
+    return PropertySet(values | ({} if part is None else part.values), whole.unknown)
 
 
 def _merged(whole: Template, part: Template) -> Template:
     """In data an instance may hold some of its members only [tck-id-payloads-template-instance-members-data]."""
-    members = {member.name: member for member in whole.metrics} | {member.name: member for member in part.metrics}
+    members = {member.name: member for member in whole.metrics}
+    for member in part.metrics:
+        merged = members[member.name] = replace(members.get(member.name, member))
+        update(merged, member, merged.timestamp)
     parameters = {one.name: one for one in whole.parameters} | {one.name: one for one in part.parameters}
     return Template(
         part.version or whole.version,

@@ -17,7 +17,7 @@ from typing import Final, final
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential_jitter
 
 from gateway.bridge.republish_state import Remembered, save
-from gateway.client import Client, Delivery, LostError, Subscription, Will
+from gateway.client import Client, Delivery, LostError, RefusedError, Subscription, Will
 from sparkplug.actions import Action, Disconnect, Publish, Subscribe
 from sparkplug.node import Phase
 from sparkplug.origin import Told, ToSource
@@ -25,6 +25,7 @@ from sparkplug.republish import Republisher
 from sparkplug.topic import CERTIFICATES
 
 _TICK_S: Final = 0.05
+_RETRY_S: Final = 2.0
 _LEAVE_S: Final = 5.0
 
 
@@ -40,6 +41,7 @@ class Place:
     password: bytes | None = None
     tls: ssl.SSLContext | None = None
     keepalive_s: int = 30
+    version: int = 5
 
 
 @final
@@ -63,7 +65,8 @@ def _now() -> int:
 class Republishing:
     """``filters``: the topics of the sources; ``expiry_s``: how long their broker keeps what comes while this is away;
     ``retry_s``: how long a broker that is lost is tried again, then LostError. ``others`` are tried in their turn when
-    the destination cannot be reached; who is connected stays there."""
+    the destination cannot be reached; who is connected stays there. ``first_retry_s`` replaces ``retry_s`` for the
+    first connection to the sources' broker."""
 
     def __init__(
         self,
@@ -76,10 +79,12 @@ class Republishing:
         expiry_s: int,
         retry_s: float,
         others: Sequence[Place] = (),
+        first_retry_s: float | None = None,
     ) -> None:
         self.totals = Totals()
         self._machine = machine
         self._filters, self._state, self._retry_s = filters, state, retry_s
+        self._first_retry_s = retry_s if first_retry_s is None else first_retry_s
         self._destinations: deque[Place] = deque((destination, *others))  # the one to try next at the head
         self._outbox: deque[Action] = deque()
         self._commands: asyncio.Queue[ToSource] = asyncio.Queue()
@@ -94,18 +99,23 @@ class Republishing:
             username=source.username, password=source.password, tls=source.tls, deliver=self._from_source,
             keepalive_s=source.keepalive_s,
         )  # fmt: skip
+        self._arrivals = Client(
+            source.host, source.port, client_id=f"{source.client_id}-rate", username=source.username,
+            password=source.password, tls=source.tls, deliver=self._on_arrival, keepalive_s=source.keepalive_s,
+        )  # fmt: skip
 
     async def run(self) -> None:
         """Until stopped. Raises LostError, RefusedError, StateFileError."""
         tasks = [asyncio.ensure_future(one) for one in (self._take(), self._give(), self._stopped())]
+        counting = asyncio.ensure_future(self._count_arrivals())
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             self.stop()
             await asyncio.wait(tasks[1:2], timeout=_LEAVE_S if self._machine.node.phase is not Phase.OFFLINE else 0)
-            for task in tasks:
+            for task in (*tasks, counting):
                 task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await asyncio.gather(*tasks, counting, return_exceptions=True)
             if not self._opened:
                 self._source.lost.set()  # what is half open is of no use
             await self._source.close()
@@ -131,7 +141,7 @@ class Republishing:
 
     async def _take(self) -> None:
         """The session at the sources' broker, over as many connections as it takes."""
-        await self._source.reopen(self._retry_s)
+        await self._source.reopen(self._first_retry_s)
         self._opened = True
         self._do(self._machine.ask_all(_now()))
         while True:
@@ -145,7 +155,27 @@ class Republishing:
             # what was not acknowledged comes again
             self._waiting.clear()
             self._done.clear()
+            self._do(self._machine.gateway_lost(_now()))
             await self._source.reopen(self._retry_s)
+            self._do(self._machine.ask_all(_now()))
+
+    async def _count_arrivals(self) -> None:
+        """Watch new messages on a clean session. The queue does not show them, and the backlog has to outrun them."""
+        while self._machine.rate_limited:
+            try:
+                await self._arrivals.open()
+                await self._arrivals.subscribe([Subscription(name, 0) for name in self._filters])
+                await self._arrivals.lost.wait()
+            except (LostError, RefusedError):
+                pass  # the main session reports the cause
+            except asyncio.CancelledError:
+                await self._arrivals.close()
+                raise
+            await asyncio.sleep(_RETRY_S)
+
+    def _on_arrival(self, one: Delivery) -> None:
+        self._machine.arrived()
+        one.ack()
 
     async def _pass_commands(self) -> None:
         """As long as the connection lasts. Raises LostError."""
@@ -236,7 +266,7 @@ class Republishing:
         self._remember()
         link = Client(
             place.host, place.port, client_id=place.client_id, username=place.username, password=place.password,
-            tls=place.tls, deliver=self._from_destination, keepalive_s=place.keepalive_s,
+            tls=place.tls, deliver=self._from_destination, keepalive_s=place.keepalive_s, version=place.version,
             will=Will(will.topic, will.payload, will.qos, will.retain),
         )  # fmt: skip
         try:

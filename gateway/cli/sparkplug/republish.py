@@ -2,10 +2,11 @@
 
 import asyncio
 import json
+import math
 import signal
 import time
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
@@ -15,7 +16,6 @@ from gateway.cli.common import completion
 from gateway.cli.common.mqtt_options import (
     HostOption,
     PortOption,
-    RetryOption,
     TlsOption,
     UserOption,
     password_of,
@@ -29,6 +29,8 @@ from gateway.settings.kinds import Duration
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher
 from sparkplug.topic import NAMESPACE, NodeId, TopicError, check_id
+
+FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong address ends in an error
 
 ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.", show_default=False)]
 UplinkOption = Annotated[
@@ -65,9 +67,19 @@ SourceOption = Annotated[
     list[str] | None,
     typer.Option("--source", metavar="GROUP[/NODE]", help="Republish only this group or node; may be repeated."),
 ]
-RateOption = Annotated[float, typer.Option("--rate", min=0, help="Backlog messages per second; 0 = no limit.")]
+RateOption = Annotated[
+    float, typer.Option("--rate", min=0, help="Backlog messages per second beyond those that arrive; 0 = no limit.")
+]
 LiveOption = Annotated[
     float, typer.Option("--live", min=0, help="Messages older than this many seconds count as backlog.")
+]
+WindowOption = Annotated[
+    float,
+    typer.Option("--replay-window", min=0, help="With --primary-host: seconds of data to send again after its loss."),
+]
+RetryOption = Annotated[
+    float | None,
+    typer.Option("--retry", min=0, help="Give up after reconnecting for this many seconds; by default, never."),
 ]
 ExpiryOption = Annotated[str, typer.Option("--expiry", help="Expiry of the local session: 2h, 7d, never.")]
 
@@ -96,7 +108,8 @@ def republish(
     user: UserOption = None,
     password_file: PasswordFileOption = None,
     tls_ca: TlsOption = None,
-    retry: RetryOption = 60,
+    retry: RetryOption = None,
+    replay_window: WindowOption = 120,
 ) -> None:
     """Republish local edge nodes to another broker as the devices of one edge node.
 
@@ -121,8 +134,9 @@ def republish(
     try:
         known = load(state)
         machine = Republisher(
-            id, bd_seq=known.bd_seq, primary_host=primary_host, rate=rate, live_ms=int(live * 1000), commands=commands
-        )
+            id, bd_seq=known.bd_seq, primary_host=primary_host, rate=rate, live_ms=int(live * 1000), commands=commands,
+            replay_window_ms=int(replay_window * 1000) if primary_host else 0,
+        )  # fmt: skip
         machine.restore(known.births, time.time_ns() // 1_000_000)
         run_client(_run(machine, local, destinations, filters, state, expiry_s, retry, duration, as_json))
     except StateFileError as error:
@@ -146,19 +160,20 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
     except DialError as error:
         raise UsageError(f"uplink {name}: {error}") from None
     return [
-        Place(one.host, one.port, client_id, user, password, tls if one.tls else None, row.keep_alive_s)
+        Place(one.host, one.port, client_id, user, password, tls if one.tls else None, row.keep_alive_s, row.version)
         for one in row.addresses
     ]
 
 
 async def _run(
     machine: Republisher, local: Place, destinations: list[Place], filters: list[str], state: Path, expiry_s: int,
-    retry_s: float, duration_s: float | None, as_json: bool,
+    retry_s: float | None, duration_s: float | None, as_json: bool,
 ) -> None:  # fmt: skip
     """Republish until stopped, then print the summary. Raises LostError, RefusedError, StateFileError."""
     running = Republishing(
         machine, local, destinations[0], filters=filters, state=state, expiry_s=expiry_s,
-        retry_s=retry_s, others=destinations[1:]
+        others=destinations[1:],
+        retry_s=math.inf if retry_s is None else retry_s, first_retry_s=FIRST_RETRY_S if retry_s is None else retry_s,
     )  # fmt: skip
     start, loop = time.monotonic(), asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, running.stop)
