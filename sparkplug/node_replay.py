@@ -90,6 +90,18 @@ class NodeReplay:
         return self._held[0][0].offset - 1 if self._held else None
 
     @property
+    def outdated(self) -> bool:
+        """Whether the host has births of another shape than the current ones."""
+        session = self._session
+        if session is None or session.live:
+            return False
+        sources = self.cache.sources
+        return any(
+            device in sources and birth.shape != sources[device].epoch.shape
+            for device, birth in session.announcer.announced.items()
+        )
+
+    @property
     def holding(self) -> bool:
         return bool(self._held)
 
@@ -233,7 +245,7 @@ class NodeReplay:
 
     def end(self) -> bool:
         """End the session without a rewind; return whether the host has seen its birth."""
-        session, self._session, self._asked = self._session, None, None
+        session, self._session = self._session, None
         self._dying = False
         return session is not None and session.announcer.is_born
 
@@ -244,14 +256,14 @@ class NodeReplay:
         """
         self.end()
         self.position = self._confirmed = self.safe
+        self._asked = None
         self._past.clear()
         if host_lost:
             self.window.clear()
 
-    def ask(self) -> bool:
-        """Note the position before the owner asks the broker for a confirmation; False if there is nothing new."""
+    def ask(self) -> None:
+        """Note the position before the owner asks the broker for a confirmation."""
         self._asked = self.position if self.unconfirmed else None
-        return self._asked is not None
 
     @property
     def unconfirmed(self) -> bool:

@@ -4,13 +4,13 @@ The owner reads the stream twice. It passes new messages to ``take``, and those 
 ``recall``. It gives each node that is ``wanted`` a session, and may delete the stream up to ``floor()``.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
 from sparkplug.birth import Birth
 from sparkplug.cache import NodeCache
 from sparkplug.compression import read
-from sparkplug.intake import BIRTHS
+from sparkplug.intake import BIRTHS, DEATHS
 from sparkplug.merging import mark_historical
 from sparkplug.model import PayloadError
 from sparkplug.node_replay import NodeReplay
@@ -28,7 +28,8 @@ _FULL: Final = "the replay has reached its limit of nodes, devices or birth data
 class Replay:
     """``head``: the live cursor. ``expecting``: a node can get a session at once.
 
-    ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it.
+    ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
+    as well as ``refused``, ``forgotten`` and ``unknown``.
     """
 
     def __init__(self, live_first: bool, window_ms: int) -> None:
@@ -38,6 +39,8 @@ class Replay:
         self.touched: set[NodeReplay] = set()
         self.refused: list[tuple[Record, str]] = []  # of no node
         self.forgotten: list[NodeId] = []
+        self.unknown: set[NodeId] = set()  # they sent data, but no birth
+        self._sent = (0, 0)  # live and historical messages of forgotten nodes
         self._live_first = live_first
         self._window_ms = window_ms
         self._topics: dict[str, Topic | None] = {}
@@ -49,28 +52,36 @@ class Replay:
         for node in self.nodes.values():
             node.live_first, node.window.length_ms = live_first, window_ms
 
-    def take(self, records: Iterable[Record], upto: int, now: int) -> None:
-        """Handle the new messages up to an offset."""
-        for record in records:
-            topic = self._topic(record.topic)
-            if topic is None:
-                self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
-                continue
-            node = self.nodes.get(topic.id)
-            if topic.type in BIRTHS and not self._has_room(node, topic.device, record):
-                self.refused.append((record, _FULL))
-                if node is not None:
-                    node.birth_refused(topic.device, record.offset, now)
-                    self.touched.add(node)
-                continue
-            if node is None and topic.type is not MessageType.NBIRTH:
-                if topic.type not in (MessageType.NDEATH, MessageType.DDEATH):
-                    self.refused.append((record, "no known birth defines its metrics"))
-                continue
+    @property
+    def sent_live(self) -> int:
+        return self._sent[0] + sum(node.sent_live for node in self.nodes.values())
+
+    @property
+    def sent_history(self) -> int:
+        return self._sent[1] + sum(node.sent_history for node in self.nodes.values())
+
+    def take(self, record: Record, now: int) -> NodeReplay | None:
+        """Handle the next new message, and return its node. The owner then advances ``head``."""
+        topic = self._topic(record.topic)
+        if topic is None:
+            self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
+            return None
+        node = self.nodes.get(topic.id)
+        if node is None and topic.type is not MessageType.NBIRTH:
+            if topic.type not in DEATHS:
+                self.refused.append((record, "no known birth defines its metrics"))
+                self.unknown.add(topic.id)
+            return None
+        if topic.type in BIRTHS and not self._has_room(node, topic.device, record.payload):
+            self.refused.append((record, _FULL))
+            if node is None:
+                return None
+            node.birth_refused(topic.device, record.offset, now)
+        else:
             node = node or self._add(topic.id)
             node.take(record, topic.type, topic.device, now, self.expecting)
-            self.touched.add(node)
-        self.head = max(self.head, upto)
+        self.touched.add(node)
+        return node
 
     def history_start(self) -> int | None:
         """Return the offset after which the history cursor has to read, or None if no session has a backlog."""
@@ -113,9 +124,7 @@ class Replay:
             message = read(payload)
         except PayloadError:
             return
-        if (node is None and found.device is not None) or not self._has_room(
-            node, found.device, Record(0, topic, payload)
-        ):
+        if (node is None and found.device is not None) or not self._has_room(node, found.device, payload):
             return
         mark_historical(metric for metric in message.metrics if not metric.template_value.is_definition)
         node = node or self._add(found.id)
@@ -151,10 +160,10 @@ class Replay:
             self._topics[name] = found if isinstance(found, Topic) and found.type not in COMMANDS else None
         return self._topics[name]
 
-    def _has_room(self, node: NodeReplay | None, device: str | None, birth: Record) -> bool:
+    def _has_room(self, node: NodeReplay | None, device: str | None, birth: bytes) -> bool:
         """Account for a birth. At a limit, forget the dead nodes whose data was delivered, and count again."""
         try:
-            size = read(birth.payload).ByteSize()
+            size = read(birth).ByteSize()
         except PayloadError:
             size = 0
         if not self._within_limits(node, size, 1):
@@ -163,6 +172,7 @@ class Replay:
                     del self.nodes[other.id]
                     self.touched.discard(other)
                     self.forgotten.append(other.id)
+                    self._sent = (self._sent[0] + other.sent_live, self._sent[1] + other.sent_history)
             self._birth_bytes = sum(other.cache.size for other in self.nodes.values())
             self._sources = sum(len(other.cache.sources) for other in self.nodes.values())
             known = None if node is None else node.cache.sources.get(device)

@@ -2,11 +2,8 @@
 
 import asyncio
 import atexit
-import fcntl
 import functools
-import os
 import shutil
-import subprocess
 import sys
 import tempfile
 import threading
@@ -17,6 +14,7 @@ from typing import Final, final
 from aiokafka import AIOKafkaClient
 from aiokafka.errors import KafkaError
 
+from tests import maven
 from tests.harness import REPO, Server, free_port
 
 POM: Final = REPO / "tests/system/kafka/pom.xml"
@@ -28,42 +26,11 @@ READY_S: Final = 60.0
 @functools.cache
 def missing() -> str:
     """Why no Kafka can be started here, "" where it can."""
-    for program in ("java", "mvn"):
-        if shutil.which(program) is None and not (program == "mvn" and _known()):
-            return f"{program} is not installed"
-    try:
-        classpath()
-    except (OSError, subprocess.SubprocessError) as e:
-        return f"Maven could not get Kafka's jars: {e}"
-    return ""
-
-
-def _known() -> str:
-    """The class path that was found before, if all that is on it is still there."""
-    file = CACHE / "classpath"
-    if not file.exists() or file.stat().st_mtime < POM.stat().st_mtime:
-        return ""
-    found = file.read_text().strip()
-    return found if found and all(Path(jar).exists() for jar in found.split(os.pathsep)) else ""
+    return maven.missing(POM, CACHE, "Kafka")
 
 
 def classpath() -> str:
-    """Kafka's jars, resolved by Maven into its own repository: a minute the first time, nothing later."""
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # several processes test at once
-        found = _known()
-        if found:
-            return found
-        file = CACHE / "classpath"
-        fresh = file.with_suffix(".new")
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
-        subprocess.run(
-            ["mvn", "-q", "-B", "-f", str(POM), goal, f"-Dmdep.outputFile={fresh}"],
-            check=True, capture_output=True, timeout=600,
-        )  # fmt: skip
-        fresh.replace(file)
-        return file.read_text().strip()
+    return maven.classpath(POM, CACHE)
 
 
 @final

@@ -9,6 +9,7 @@ from gateway.bridge.host_state import KEY as HOST_KEY
 from gateway.bridge.host_state import HostState
 from gateway.bridge.observer import KEY, Observer
 from gateway.bridge.rebirths import Asking, can_rebirth
+from gateway.bridge.replay.late import KEY as REPLAY
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.core.sparkplug.births import KEY as BIRTH
 from gateway.core.sparkplug.port import BridgePort
@@ -28,8 +29,8 @@ class Bridge:
     """All methods run on the event loop; ``now`` is gateway time in ms."""
 
     def __init__(self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> None:
-        found = [(key, data) for key, data in rows if not key.startswith(BIRTH)]
-        self.observer = Observer()
+        found = [(key, data) for key, data in rows if not key.startswith((BIRTH, REPLAY))]
+        self.observer = Observer(port.retained)
         self.notes = self.observer.load(found, alive_ms)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
@@ -135,6 +136,12 @@ class Bridge:
             "number": node.tap.number,
             "said": [[TYPES[kind], device, base64.b64encode(data).decode()] for kind, device, data in said],
         }
+
+    def want_birth(self, key: str) -> None:
+        """Ask a node for a rebirth when its backoff and the budget allow it."""
+        node = self._port.node(key)
+        if node is not None:
+            self._asking.want(node)
 
     def rebirth(self, key: str, now: int) -> None:
         """Ask a node now, budget or not: somebody wants it. Raises BridgeError."""

@@ -6,18 +6,21 @@ may have lost and when. Times are UTC ms.
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, final
 
 from gateway.bridge.facts import LossWindow, NodeFacts
 from gateway.core.model.session import Client
-from gateway.core.model.sparkplug_nodes import BORN, COMMAND, LEFT, NBIRTH, TYPES, Event, Node, Source
+from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
+from sparkplug import state
 from sparkplug.model import PayloadError
 from sparkplug.payload import decode
 from sparkplug.scan import Scan
 
 KEY: Final = "node "  # a row is "node GROUP/EDGE"
 RESTART_MARGIN_MS: Final = 1000  # what came right before the last commit may have been on its way
+HOST_OFFLINE: Final = "host_offline"
+_STATE_PREFIXES: Final = ("spBv1.0/STATE/", "STATE/")
 _CLIENT_IDS_MAX: Final = 100
 _PROPERTIES: Final = {
     "Properties/Hardware Make": "make",
@@ -43,6 +46,7 @@ class Observed:
         self.away: tuple[int, str] | None = None
         self.gap: tuple[int, int, int] | None = None
         self.client_ids: set[str] = set()
+        self.state_topics: list[str] = []  # that it subscribed to before its birth: those of its primary host
         # what was counted before this start
         self.counts: Counts = {}
         self.resends = 0
@@ -59,9 +63,10 @@ class Observed:
 
 @final
 class Observer:
-    """The facts of all nodes, by "group/edge node"."""
+    """The facts of all nodes, by "group/edge node". ``retained`` returns the retained payload of a topic."""
 
-    def __init__(self) -> None:
+    def __init__(self, retained: Callable[[str], bytes] = lambda topic: b"") -> None:
+        self._retained = retained
         self.nodes: dict[str, Observed] = {}
         self.changed: set[str] = set()
         self._scan = Scan()
@@ -115,6 +120,15 @@ class Observer:
             self._born(event)
         elif event.kind == LEFT:
             self._left(event)
+        if event.kind in (DIED, LEFT):
+            self._check_host(event)
+
+    def _check_host(self, event: Event) -> None:
+        """Open a loss window if the node stops because its primary host is offline."""
+        seen = self.of(event.node.key)
+        if any(_says_offline(self._retained(topic)) for topic in seen.state_topics):
+            seen.away = (event.heard or event.at, HOST_OFFLINE)
+            self.changed.add(event.node.key)
 
     def _born(self, event: Event) -> None:
         seen = self.of(event.node.key)
@@ -125,10 +139,13 @@ class Observer:
                 seen.away = (event.heard or event.at, "connection")
             self._connected(seen, event.node, event.client, event.b)
         seen.connected = True
+        session = None if event.client is None else event.client.session
+        if session is not None:
+            seen.state_topics = [name for name in session.subscriptions if name.startswith(_STATE_PREFIXES)]
         if seen.away is not None:
             start, why = seen.away
             self.refresh(event.node)
-            if _speaks_at_0(facts):
+            if why == HOST_OFFLINE or _speaks_at_0(facts):
                 facts.lost(LossWindow(start, event.at, why))
             seen.away = None
         if facts.rebirths_answered < facts.rebirths_asked:
@@ -243,6 +260,14 @@ class Observer:
             "loss_open": away,
             "devices": devices,
         }
+
+
+def _says_offline(payload: bytes) -> bool:
+    try:
+        said = state.decode(payload, legacy=True)
+    except state.StateError:
+        return False
+    return said is not None and not said.online
 
 
 def _lost_in(facts: NodeFacts, from_ms: int, to_ms: int, missing: int) -> None:

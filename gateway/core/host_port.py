@@ -67,9 +67,22 @@ class HostPort:
         fanout.deliver_own(core, route, m, None, now)
         core.commit_lazily(now)
 
-    def retained(self, topic: str) -> bytes:
-        found = self._core.retained.get(topic)
-        return b"" if found is None else found.payload
+    def store_fails(self) -> bool:
+        return self._core.health.error_since != 0
+
+    def bypass(self, on: bool) -> None:
+        """Let routing deliver the nodes' messages to the host, because the replay cannot."""
+        self._core.nodes.host_bypass = on
+        self._core.trie.generation += 1
+
+    def set_outdated(self, key: str, outdated: bool) -> None:
+        """Block the host's commands to a node while it has earlier births, whose aliases may mean other metrics."""
+        node = self._core.nodes.by_key.get(key)
+        if node is not None:
+            node.outdated = outdated
+
+    def commands_dropped(self) -> int:
+        return self._core.nodes.host_commands_dropped
 
     def _target(self, c: Client, topic: str) -> Target | None:
         core = self._core

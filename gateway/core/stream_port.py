@@ -49,6 +49,7 @@ class Read:
 class StreamPort:
     def __init__(self, core: Core) -> None:
         self._core = core
+        self._refused: dict[int, int] = {}  # by sid
 
     def open(self, name: str, scopes: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
         """Create or update a stream; return True if it is new. A scope is "GROUP/NODE", where either may be +."""
@@ -71,10 +72,14 @@ class StreamPort:
         """List the streams, including those that are no longer configured."""
         return [name[len(STREAM_PREFIX) :] for name in self._core.sessions if name.startswith(STREAM_PREFIX)]
 
-    def identity(self, name: str) -> int:
-        """Return a number that changes when an operator removes the stream's session; 0 while there is none."""
+    def exists(self, name: str) -> bool:
+        """False also after an operator removed the stream's session."""
+        return STREAM_PREFIX + name in self._core.sessions
+
+    def lost(self, name: str) -> int:
+        """Count the messages that were dropped from the stream, by the quota, a limit or an operator."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
-        return 0 if s is None else s.sid
+        return -1 if s is None else self._core.ledger.dropped(s.sid) - self._refused.get(s.sid, 0)
 
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
@@ -168,6 +173,7 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         if s is not None:
             self._core.ledger.drop(s.sid, REFUSED, 1)
+            self._refused[s.sid] = self._refused.get(s.sid, 0) + 1
             s.settled -= 1
 
     def row(self, name: str, now: int) -> dict[str, object]:
@@ -175,10 +181,21 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         return {} if s is None else report.session_row(self._core, s, now)
 
-    def hurry(self) -> int:
-        """Request a commit at once, and return its number."""
+    def hurry(self) -> None:
+        """Request a commit at once."""
         self._core.commit.urgent = True
-        return self._core.commit.number
+
+    def is_stored(self, key: str) -> bool:
+        """Tell whether the last change of a row of the bridge's table is on disk."""
+        committing = self._core.committing
+        return key not in self._core.commit.bridge and (committing is None or key not in committing.bridge)
+
+    def last_commit(self) -> int:
+        """Return the number of the commit that has the newest message."""
+        core = self._core
+        if core.commit.messages:
+            return core.commit.number
+        return core.log.durable_commit if core.committing is None else core.committing.number
 
     def committed(self) -> int:
         """Return the number of the last commit on disk."""

@@ -19,6 +19,7 @@ from gateway.appliance.facts import volatile_reason
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
 from gateway.bridge.bridge import Bridge
+from gateway.bridge.replay.late import LazyReplays, stored_rows
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
 from gateway.engine.late import LazyEngine
@@ -184,6 +185,9 @@ class Broker:
         self._driver.start(self._store, self._router, self._turn.touch)
         quiet = self._safe_mode.safe or bool(self._read_only)
         self._uplinks = LazyUplinks(self._turn, self._log, settings.data_dir, quiet)
+        self._replays = LazyReplays(
+            self._turn, self._log, self._replay_rows, self._bridge.want_birth, self._uplinks.rows, quiet
+        )
         self._engine = LazyEngine(self._turn, self._log, settings, quiet)
         self._access.open(self._turn, settings)
         self._apply(settings)
@@ -191,6 +195,7 @@ class Broker:
             self._router, self._bridge, self._store, self._driver, self._log,
             lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
             self._wear.report, self._safe_mode.report, settings.on_board, self._read_only, self.now(),
+            self._replays.rows,
         )  # fmt: skip
         self._commands = Commands(
             self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
@@ -235,6 +240,7 @@ class Broker:
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         alive = snapshot.meta.get(ALIVE_KEY)
         self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
+        self._replay_rows = stored_rows(snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
 
@@ -247,12 +253,15 @@ class Broker:
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._uplinks.configure(settings.uplink, self.now())
+        self._replays.configure(settings)
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
         self._driver.run(now)
         self._access.run()
         self._uplinks.run()
+        if self._router.streams.take_news():
+            self._replays.wake()
         self._engine.run()
         if self._driver.fatal:
             self._stopping.set()
@@ -309,6 +318,7 @@ class Broker:
             raise
         self._safe_mode.left()
         self._uplinks.release()
+        self._replays.release()
         self._engine.release()
         self._turn.touch()
 
@@ -374,6 +384,7 @@ class Broker:
         end = self._loop.time() + DRAIN_S
         self._access.close()
         self._commands.close()
+        self._replays.stop()
         self._uplinks.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
         self._bridge.leave(self.now())

@@ -27,7 +27,7 @@ class Reporter:
         listeners: Callable[[], list[str]], uplinks: Callable[[int], list[dict[str, Any]]],
         engine: Callable[[int], dict[str, Any]],
         wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None], board: str,
-        frozen: str, now: int,
+        frozen: str, now: int, replays: Callable[[], list[dict[str, Any]]] = list,
     ) -> None:  # fmt: skip
         self._router = router
         self._bridge = bridge
@@ -36,6 +36,7 @@ class Reporter:
         self._log = log
         self._listeners = listeners
         self._uplinks = uplinks
+        self._replays = replays
         self._wear = wear
         self._safe_mode = safe_mode
         self._board = board
@@ -83,6 +84,7 @@ class Reporter:
         return {
             **status,
             "uplinks": self._uplinks(now),
+            "replays": self._replays(),
             "board": self._board,
             "wear": self._wear(now),
             "safe_mode": self._safe_mode(),

@@ -102,6 +102,7 @@ class Node:
         self.epochs: list[int] = []
         self.sources: list[Source] = []
         self.tap: Tap | None = None
+        self.outdated: bool = False  # the primary host has earlier births of it
 
     def stays(self) -> bool:
         """Tell whether the node is connected or has a birth, which protects it from eviction."""
@@ -208,6 +209,8 @@ class Nodes:
         self.news: bool = False  # for them
         # the primary host that is connected to this gateway
         self.host: Client | None = None
+        self.host_bypass: bool = False  # it gets the nodes' messages as they are published
+        self.host_commands_dropped: int = 0
         self.host_states: dict[str, bytes] = {}
         self.host_requests: list[tuple[str, bytes]] = []
         # ingest ids, which are log offsets

@@ -116,7 +116,7 @@ def withholds(core: Core, s: Session, topic: str) -> bool:
     """Tell whether a session must not get a message that it subscribes to: by the ACL, or as a replay sends it."""
     if s.rights is not None and s.rights.withholds(topic):
         return True
-    if s.is_host:
+    if s.is_host and not core.nodes.host_bypass:
         found = parse(topic)
         return found is not None and found[0] < COMMAND
     return replayed_by_uplink(core, s, topic)

@@ -7,6 +7,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.counters import EXPIRED
 from gateway.core.base.ingest_properties import PREFIX, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
@@ -240,12 +241,20 @@ def reset_duplicates(core: Core) -> None:
         node.forget()
 
 
-def note_request(core: Core, source: Source, payload: bytes) -> None:
-    """Show the replay a node command of the primary host, which may be a rebirth request."""
+def note_request(core: Core, source: Source, payload: bytes) -> bool:
+    """Show the replay a command of the primary host, which may be a rebirth request.
+
+    Return False, and count it as expired, if the host has made it for earlier births of the node.
+    """
     requests = core.nodes.host_requests
     if source.kind == NCMD and len(payload) <= REQUEST_BYTES_MAX and len(requests) < REQUESTS_MAX:
         requests.append((source.topic, payload))
         core.nodes.news = True
+    if source.kind < COMMAND or not source.node.outdated:
+        return True
+    core.nodes.host_commands_dropped += 1
+    core.ledger.drop(0, EXPIRED, 1)
+    return False
 
 
 def command_deadline(core: Core, route: Route, deadline: i64, now: i64) -> i64:

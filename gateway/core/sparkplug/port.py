@@ -50,6 +50,15 @@ class BridgePort:
             return False
         return any(t.owner is c.session for t in route_of(self._core, topic).targets)
 
+    def command(self, key: str, topic: str, payload: bytes, now: int) -> bool:
+        """Publish a command if its node can receive it at once; return False otherwise."""
+        node = self.node(key)
+        return node is not None and self.listens(node, topic) and self.publish(topic, payload, 0, False, now)
+
+    def retained(self, topic: str) -> bytes:
+        found = self._core.retained.get(topic)
+        return b"" if found is None else found.payload
+
     def set_utc(self, utc_ms: int, exact: bool, now: int) -> None:
         """Set the wall-clock time and whether it is synchronised."""
         nodes = self._core.nodes

@@ -1,0 +1,166 @@
+"""The destination for a primary host that is connected to the gateway itself."""
+
+from typing import Any, Final, final
+
+from gateway.bridge.replay.pump import Pump
+from gateway.core.model.session import Client
+from sparkplug import state
+from sparkplug.announcer import node_death, topic_of
+from sparkplug.model import PayloadError
+from sparkplug.node_replay import NodeReplay
+from sparkplug.topic import NAMESPACE, Topic, parse
+
+BUFFER_BYTES_MAX: Final = 65_536  # unsent; no history is added beyond it
+SUBSCRIBE_MS: Final = 5000  # after its STATE; then the host counts as not wanting the nodes that it cannot receive
+WINDOW_MARGIN_MS: Final = 2000  # beyond the time in which the gateway notices a silent host
+_PACKET_MARGIN: Final = 32  # for MQTT 5 properties
+
+
+@final
+class Direct:
+    """While the replay is ``paused`` or the disk fails, the host gets the nodes' messages as they are published."""
+
+    def __init__(self, pump: Pump, host_id: str, stand_in: bool) -> None:
+        self.host_id = host_id
+        self.stand_in = stand_in
+        self.paused = True
+        self.state: state.State | None = None  # of the host on its current connection
+        self._pump, self._site = pump, pump.site
+        self._port = pump.site.turn.router.host
+        self._client: Client | None = None  # while it is online
+        self._connection: Client | None = None
+        self._online_at = 0
+        self._receives = False  # the host has been given a node
+        self._bypass = False
+
+    @property
+    def available(self) -> bool:
+        return self._client is not None
+
+    @property
+    def online(self) -> bool:
+        """Whether the host is connected, and says that it is online."""
+        return self.state is not None and self.state.online
+
+    def look(self) -> None:
+        """Follow the host's connection, STATE and rebirth requests."""
+        client = self._port.client()
+        before = self.state
+        if client is not self._connection:
+            self._connection, self.state = client, None
+        for topic, payload in self._port.states() if client is not None else ():
+            self._on_state(topic, payload)
+        bypass = self.paused or self._port.store_fails()
+        online = client if self.online and not bypass else None
+        if online is not self._client or self.state != before:
+            self._end_all()
+            self._client, self._online_at, self._receives = online, self._site.turn.now(), False
+            self._pump.replay.touched.update(self._pump.replay.nodes.values())
+        if bypass != self._bypass:
+            self._bypass = bypass
+            self._port.bypass(bypass)
+        for topic, payload in self._port.take_requests():
+            self._on_request(topic, payload)
+
+    def has_room(self) -> bool:
+        client = self._client
+        return client is not None and not client.congested and client.unsent + client.out.size < BUFFER_BYTES_MAX
+
+    def serve(self, node: NodeReplay, ready: bool) -> None:
+        client, utc = self._client, self._site.utc()
+        if client is None or client is not self._port.client():
+            return
+        if not node.connected:
+            if not (ready and node.wanted and self._may_start(node)):
+                return
+            max_bytes = max(client.max_packet - _PACKET_MARGIN, 1) if client.max_packet else 0
+            node.start(self._pump.checkpoints.next_bd_seq(node.id), utc, max_bytes)
+        if client.congested:
+            node.suspend()
+        elif ready:
+            node.advance(utc)
+        self._send(node.drain())
+        self._port.set_outdated(str(node.id), node.outdated)
+        if node.unconfirmed:
+            node.window.length_ms = max(self._pump.options.window_ms, client.keep_alive_ms + WINDOW_MARGIN_MS)
+            node.ask()
+            node.confirmed(self._site.turn.now())
+        if node.finished:
+            self._end(node)
+            self._pump.wake(node)
+
+    def tick(self) -> None:
+        self.look()
+        client = self._client
+        if client is not None:
+            at = client.heard if client.keep_alive_ms else self._site.turn.now()
+            for node in self._pump.replay.nodes.values():
+                node.host_seen(at)
+
+    def view(self) -> dict[str, Any]:
+        session = None if self._connection is None else self._connection.session
+        waiting = "disconnected" if self._connection is None else "waiting_for_host"
+        wanted = any(node.wanted for node in self._pump.replay.nodes.values())
+        deaf = (
+            self.available and wanted and not self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
+        )
+        return {
+            "uplink": None,
+            "client_id": None if session is None else session.client_id,
+            "primary_host": self.host_id,
+            "stand_in": self.stand_in,
+            "state": "paused" if self._bypass else "" if self.available else waiting,
+            "error": "the host does not subscribe to any node, or may not read them" if deaf else "",
+            "nodes_failing": 0,
+            "commands": 0,
+            "commands_dropped": self._port.commands_dropped(),
+        }
+
+    def close(self) -> None:
+        self._end_all()
+        self._client = None
+        self._port.bypass(False)
+
+    def _may_start(self, node: NodeReplay) -> bool:
+        if self._port.receives(topic_of(node.id, "BIRTH", None)):
+            self._receives = True
+            return True
+        return self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
+
+    def _on_state(self, topic: str, payload: bytes) -> None:
+        legacy = not topic.startswith(NAMESPACE)
+        if legacy and self.state is not None and self.state.timestamp is not None:
+            return  # a host that publishes both forms
+        try:
+            said = state.decode(payload, legacy=legacy)
+        except state.StateError:
+            return
+        if said is not None and said.follows(self.state):
+            self.state = said
+
+    def _on_request(self, topic: str, payload: bytes) -> None:
+        found = parse(topic)
+        node = self._pump.replay.nodes.get(found.id) if isinstance(found, Topic) else None
+        if node is not None:
+            try:
+                node.command(None, payload, self._site.utc())
+            except PayloadError:
+                return  # it is not a rebirth request; routing has dealt with it
+            self._pump.wake(node)
+
+    def _end_all(self) -> None:
+        for node in self._pump.replay.nodes.values():
+            self._end(node)
+            node.rewind(True)
+
+    def _end(self, node: NodeReplay) -> None:
+        self._port.set_outdated(str(node.id), False)
+        if node.end() and self._client is self._port.client():
+            self._send([node_death(node.id, node.bd_seq, self._site.utc())])
+
+    def _send(self, messages: list[tuple[str, bytes]]) -> None:
+        turn = self._site.turn
+        for topic, payload in messages:
+            self._port.send(topic, payload, turn.time())
+        if messages:
+            turn.touch()

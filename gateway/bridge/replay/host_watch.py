@@ -1,0 +1,185 @@
+"""The control connection of a Sparkplug uplink: it finds a broker, and follows the primary host's STATE there.
+
+The nodes connect only while it is up, so an outage costs one connection attempt at a time.
+"""
+
+import asyncio
+import random
+import ssl
+from collections.abc import Callable
+from typing import Final, final
+
+from gateway.bridge.replay.link import Link, LinkError
+from gateway.bridge.replay.pump import Site
+from gateway.mqtt.packets import V5, Connect, Properties, Will
+from gateway.settings.replay import SparkplugRow
+from gateway.settings.uplink import UplinkRow
+from gateway.uplink.course import STEADY_MS, pause_ms
+from gateway.uplink.dial import DialError, OpenConnection, dial, tls_context
+from gateway.uplink.files import Files
+from gateway.uplink.login import password_of
+from sparkplug import state
+from sparkplug.topic import build_state
+
+HOST_WAIT_MS: Final = 30_000  # for the host, before the next address is tried
+LASTING_ROUNDS: Final = 10  # the backoff after a refusal: the longest one
+
+
+@final
+class HostView:
+    """The primary host as one connection sees it. Without a host, it is always online."""
+
+    def __init__(self, sparkplug: SparkplugRow) -> None:
+        host = sparkplug.primary_host
+        self.topic = build_state(host, legacy=sparkplug.legacy_state) if host else ""
+        self.state: state.State | None = None if host else state.State(True, 0)
+        self._legacy = sparkplug.legacy_state
+
+    @property
+    def online(self) -> bool:
+        return self.state is not None and self.state.online
+
+    def update(self, payload: bytes) -> bool:
+        """Take a STATE; return True if it ends the host's session. An invalid or outdated one is ignored."""
+        try:
+            said = state.decode(payload, legacy=self._legacy)
+        except state.StateError:
+            return False
+        if said is None or not said.follows(self.state):
+            return False
+        ended = self.online and said != self.state
+        self.state = said
+        return ended
+
+
+@final
+class HostWatch:
+    """``lost(host_lost)`` is called when all sessions must end, and ``seen(time)`` when the host was online then.
+
+    ``found(away_ms)`` is called when the host is available, after a time in which nothing was known about it.
+    """
+
+    def __init__(
+        self, site: Site, row: UplinkRow, sparkplug: SparkplugRow, client_id: str, lost: Callable[[bool], None],
+        found: Callable[[int], None], seen: Callable[[int], None],
+    ) -> None:  # fmt: skip
+        self.host = HostView(sparkplug)
+        self.link: Link | None = None
+        self.error = ""
+        self.client_id = client_id
+        self._site, self._row, self._sparkplug = site, row, sparkplug
+        self._lost, self._found, self._seen = lost, found, seen
+        self._address = 0
+        self._tls: ssl.SSLContext | None = None
+        self._files = Files((row.ca, row.cert, row.key))
+        self._session: tuple[int, state.State | None] | None = None  # of the host, with its broker
+        self._seen_at = self._waiting_since = site.turn.now()
+        self._announced = False
+        self._task = asyncio.get_running_loop().create_task(self._run())
+
+    @property
+    def available(self) -> bool:
+        return self._announced
+
+    @property
+    def address(self) -> str:
+        return str(self._row.addresses[self._address])
+
+    async def dial(self) -> OpenConnection:
+        """Connect to the current broker. All connections share one TLS context, to save RAM. Raises DialError."""
+        remote = self._row.addresses[self._address]
+        if remote.tls and (self._files.changed() or self._tls is None):
+            self._tls = None
+            self._tls = tls_context(self._row)
+        return await dial(self._row, remote)
+
+    def connect_packet(self, suffix: str, will: Will | None) -> Connect:
+        """Raises DialError."""
+        row = self._row
+        user, password = (row.user, password_of(row)) if row.user else (None, None)
+        properties = Properties() if row.version == V5 else None
+        return Connect(
+            row.version, f"{self.client_id}:{suffix}", True, row.keep_alive_s, user, password, will, properties
+        )
+
+    def tick(self) -> None:
+        link, now = self.link, self._site.turn.now()
+        if link is None:
+            return
+        if now - link.pinged_at >= min(link.keep_alive_ms // 2, max(self._sparkplug.replay_window_ms // 4, 250)):
+            link.ping(self._on_pong)
+        link.check()
+        if not self.host.online and len(self._row.addresses) > 1 and now - self._waiting_since > HOST_WAIT_MS:
+            link.abort(f"the primary host {self._sparkplug.primary_host} is not online there")
+
+    def close(self) -> None:
+        self._task.cancel()
+        self._announced = False
+        if self.link is not None:
+            self.link.disconnect()
+            self.link = None
+
+    async def _run(self) -> None:
+        failures = 0
+        while True:
+            began, lasting = self._site.turn.now(), False
+            try:
+                error = await self._watch()
+                failures = 0 if self.host.online and self._site.turn.now() - began >= STEADY_MS else failures + 1
+            except (DialError, LinkError) as e:
+                error, lasting, failures = str(e), e.refused if isinstance(e, DialError) else e.lasting, failures + 1
+            except Exception as e:  # a bug must not stop the retries
+                self._site.log.defect(f"uplink {self._row.name}", e)
+                error, failures = type(e).__name__, failures + 1
+            self._end(False)
+            if (text := f"{self.address}: {error}") != self.error:
+                self._site.log.noise(f"sparkplug {self._row.name}", f"uplink {self._row.name}: Sparkplug: {text}")
+            self.error, count = text, len(self._row.addresses)
+            if failures:
+                self._address = (self._address + 1) % count
+            rounds = 1 if failures % count else LASTING_ROUNDS if lasting else failures // count
+            await asyncio.sleep(pause_ms(rounds, random.random()) / 1000)
+
+    async def _watch(self) -> str:
+        """Run one connection, and return why it ended."""
+        connect = self.connect_packet("state", None)
+        self.host = HostView(self._sparkplug)
+        held = await self.dial()
+        link = Link(self._row.version, self._site.turn.now, self._on_message)
+        try:
+            if await link.open(held, connect, [self.host.topic] if self.host.topic else []):
+                raise LinkError(f"the subscription to {self.host.topic} is refused", True)
+            self.link, self.error, self._waiting_since = link, "", self._site.turn.now()
+            self._announce()
+            return await asyncio.shield(link.closed)
+        finally:
+            self.link = None
+            link.abort("closed by this gateway")
+
+    def _on_message(self, topic: str, payload: bytes, retained: bool) -> None:
+        if topic == self.host.topic and self.host.update(payload):
+            self._site.log.info(f"uplink {self._row.name}: the primary host's session has ended")
+            self._waiting_since = self._site.turn.now()
+            self._end(True)
+        self._announce()
+
+    def _announce(self) -> None:
+        if self._announced or self.link is None or not self.host.online:
+            return
+        now, session = self._site.turn.now(), (self._address, self.host.state)
+        if session != self._session or self._sparkplug.legacy_state:  # a 2.2 STATE does not identify a session
+            self._lost(True)
+        self._session, self._announced = session, True
+        self._site.log.info(f"uplink {self._row.name}: forwarding Sparkplug nodes to {self.address}")
+        self._found(now - self._seen_at)
+        self._seen_at = now
+
+    def _end(self, host_lost: bool) -> None:
+        if self._announced:
+            self._announced = False
+            self._lost(host_lost)
+
+    def _on_pong(self, sent_at: int) -> None:
+        if self._announced and sent_at >= self._seen_at:
+            self._seen_at = sent_at
+            self._seen(sent_at)

@@ -1,0 +1,308 @@
+"""Drive one replay: read the stream with a live and a history cursor, and release what the host has."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, Protocol, final
+
+from gateway.bridge.replay.checkpoint import INTERVAL_MS, Checkpoints
+from gateway.bridge.stream import Batch, Stream, StreamError
+from gateway.core.base.token_bucket import DrainLimit
+from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
+from gateway.net.connection import Turn
+from gateway.util.log import Log
+from sparkplug.node_replay import NodeReplay
+from sparkplug.record import Record
+from sparkplug.replay import Replay
+
+TICK_MS: Final = 250
+GATHER_S: Final = 0.01  # between two reads of the live cursor, so that each takes several commits
+RETRY_S: Final = 1.0
+
+
+class Site(NamedTuple):
+    """What all replays share. ``ask`` requests a rebirth from a local "GROUP/NODE", within the bridge's budget."""
+
+    turn: Turn
+    log: Log
+    ask: Callable[[str], None]
+
+    def utc(self) -> int:
+        return self.turn.router.bridge.utc_ms(self.turn.now())
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Options:
+    """0 = no limit. The rates apply to history."""
+
+    live_first: bool
+    window_ms: int
+    nodes: tuple[str, ...] = ()
+    max_rate: int = 0
+    max_bytes_per_s: int = 0
+    max_bytes: int = 0
+    max_age_s: int = 0
+    keep_dead_letters: bool = True
+
+
+class Destination(Protocol):
+    """The transport of a replay. It starts and ends the nodes' sessions, and sends their output."""
+
+    @property
+    def available(self) -> bool:
+        """Whether the host can receive."""
+
+    def has_room(self) -> bool:
+        """Whether more history may be sent now."""
+
+    def serve(self, node: NodeReplay, ready: bool) -> None:
+        """Send a node's output. Only if ``ready`` is its cache current, so that births may be made from it."""
+
+    def tick(self) -> None: ...
+
+    def view(self) -> dict[str, Any]: ...
+
+    def close(self) -> None: ...
+
+
+@final
+class Pump:
+    """Runs on the event loop between ``start`` and ``stop``."""
+
+    def __init__(self, site: Site, name: str, options: Options, rows: dict[str, bytes]) -> None:
+        self.site = site
+        self.stream = Stream(site.turn, name)
+        self.replay = Replay(options.live_first, options.window_ms)
+        self.checkpoints = Checkpoints(site.turn, name, self.replay)
+        self.options = options
+        self.destination: Destination | None = None
+        self.error = ""
+        self._port = site.turn.router.streams
+        self._task: asyncio.Task[None] | None = None
+        self._limit: DrainLimit | None = None
+        self._history: Batch | None = None  # read, and not sent yet
+        self._history_at = 0  # arrival time of the last message that the history cursor has read
+        self._current = False  # the live cursor is at the end of the stream
+        self._read_commit = 0  # it has read all commits up to this one
+        self._suspects: dict[NodeReplay, int] = {}  # disconnected nodes, and the commit with their last messages
+        self._tick_at = 0
+        self._lost = self._port.lost(name)
+        self._dead_lettered = 0
+        for warning in self.checkpoints.load(rows):
+            site.log.warning(warning)
+        self.configure(options, first=True)
+
+    def configure(self, options: Options, first: bool = False) -> None:
+        before, self.options = self.options, options
+        self.replay.configure(options.live_first, options.window_ms)
+        self.checkpoints.interval_ms = min(max(options.window_ms, 1000), INTERVAL_MS)
+        limited = options.max_rate or options.max_bytes_per_s
+        self._limit = DrainLimit(options.max_rate, options.max_bytes_per_s) if limited else None
+        new = self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
+        nodes = [node for node in self.site.turn.router.bridge.nodes() if _selects(options.nodes, node)]
+        if new or not first:
+            self._seed([node for node in nodes if new or not _selects(before.nodes, node)])
+
+    def start(self) -> None:
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    def stop(self) -> None:
+        """End all sessions and store the state."""
+        if self.destination is not None:
+            self.destination.close()
+            self.destination = None
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+            self.checkpoints.save_all()
+
+    def wake(self, node: NodeReplay | None = None) -> None:
+        """Run a step soon, which serves this node."""
+        if node is not None:
+            self.replay.touched.add(node)
+        self.stream.wake()
+
+    def view(self) -> dict[str, Any]:
+        """Return this replay's row of the status."""
+        turn, nodes = self.site.turn, self.replay.nodes.values()
+        row = self._port.row(self.stream.name, turn.now())
+        behind = sum(node.position < node.backlog_end for node in nodes)
+        view = {} if self.destination is None else self.destination.view()
+        sending = bool(behind) and self.destination is not None and self.destination.available
+        return {
+            **view,
+            "session": self.stream.client_id,
+            "state": view.get("state") or ("replaying" if behind else "live"),
+            "error": self.error or view.get("error") or None,
+            "history": "live_first" if self.options.live_first else "in_order",
+            "nodes": len(nodes),
+            "nodes_alive": sum(node.cache.alive for node in nodes),
+            "nodes_live": sum(node.live for node in nodes),
+            "nodes_behind": behind,
+            "history_age_s": max(self.site.utc() - self._history_at, 0) // 1000 if sending and self._history_at else 0,
+            "queued": row.get("queue_messages", 0),
+            "dropped": max(self._port.lost(self.stream.name), 0),
+            "sent_live": self.replay.sent_live,
+            "sent_history": self.replay.sent_history,
+            "refused": self._dead_lettered,
+            "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
+        }
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                wait_s = await self._step()
+                self.error = ""
+            except StreamError as e:
+                self.error, wait_s = str(e), RETRY_S
+                await asyncio.sleep(RETRY_S)
+            except Exception as e:  # a bug must not stop the retries
+                self.site.log.defect(self.stream.client_id, e)
+                self.error, wait_s = type(e).__name__, RETRY_S
+                await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(min(wait_s, GATHER_S))
+            if wait_s > GATHER_S:
+                await self.stream.wait(wait_s - GATHER_S)
+
+    async def _step(self) -> float:
+        """Read once with each cursor; return the time until the next step, unless there is news."""
+        try:
+            await self._read_live()
+            wait_s = await self._read_history() if self._current else 0
+        finally:
+            if self.site.turn.now() >= self._tick_at:
+                self._tick()
+            self._serve()
+        return wait_s
+
+    async def _read_live(self) -> None:
+        replay, commit = self.replay, self._port.committed()
+        batch = await self.stream.read(replay.head)
+        self._current = batch is None or not batch.more
+        if self._current:
+            self._read_commit = commit
+        if batch is None:
+            return
+        now, utc = self.site.turn.now(), self.site.utc()
+        replay.expecting = self.destination is not None and self.destination.available
+        for record in batch.records:
+            try:
+                node = replay.take(record, utc)
+            except Exception as e:  # one message must not block all others
+                self.site.log.defect(self.stream.client_id, e)
+                self._dead_letter(record, f"internal error: {type(e).__name__}")
+                continue
+            if node is not None:
+                self.checkpoints.changed(node, batch.after, now)
+        replay.head = batch.upto
+        self._serve()
+
+    async def _read_history(self) -> float:
+        turn, destination, idle_s = self.site.turn, self.destination, TICK_MS / 1000
+        start = self.replay.history_start()
+        if start is None or destination is None:
+            self._history = None
+            return idle_s
+        if not destination.has_room():
+            return GATHER_S
+        wait_ms = 0 if self._limit is None else self._limit.wait(turn.now())
+        if wait_ms:
+            return min(wait_ms / 1000, idle_s)
+        batch = self._history
+        if batch is None or not batch.after <= start < batch.upto:
+            batch = await self.stream.read(start) or Batch([], start, self.replay.head, False)
+            records = [record for record in batch.records if record.offset <= self.replay.head]
+            batch = Batch(records, start, min(batch.upto, self.replay.head), False)
+            self._skip_dropped()
+        used = self.replay.recall(batch.records, batch.after, batch.upto, self.site.utc(), self._spend)
+        self._history = None
+        if used:
+            last = batch.records[used - 1]
+            self._history_at = last.received
+            if used < len(batch.records):
+                self._history = Batch(batch.records[used:], last.offset, batch.upto, False)
+        return 0
+
+    def _spend(self, size: int) -> bool:
+        if self._limit is None:
+            return True
+        self._limit.spend(size)
+        return not self._limit.wait(self.site.turn.now())
+
+    def _serve(self) -> None:
+        replay = self.replay
+        touched, replay.touched = replay.touched, set()
+        for node in touched:
+            if self.destination is not None:
+                self.destination.serve(node, self._current and not self._is_suspect(node))
+            if node.refused:
+                replay.refused += node.refused
+                node.refused = []
+            if node.needs_birth:
+                node.needs_birth = False
+                self.site.ask(str(node.id))
+        for record, why in replay.refused:
+            self._dead_letter(record, why)
+        for id in replay.unknown:
+            self.site.ask(str(id))
+        for id in replay.forgotten:
+            self.checkpoints.forget(id)
+        replay.refused, replay.forgotten, replay.unknown = [], [], set()
+
+    def _dead_letter(self, record: Record, why: str) -> None:
+        self._dead_lettered += 1
+        self.stream.dead_letter(record, why, self.options.keep_dead_letters)
+
+    def _tick(self) -> None:
+        now, utc = self.site.turn.now(), self.site.utc()
+        self._tick_at = now + TICK_MS
+        if not self._port.exists(self.stream.name):  # an operator removed the session
+            self.stream.open(self.options.nodes, self.options.max_bytes, self.options.max_age_s)
+        self._skip_dropped()
+        for node in self.replay.nodes.values():
+            node.tick(utc)
+            if self._is_suspect(node) and self._suspects[node] <= self._read_commit:
+                node.source_lost(utc)
+        if self.destination is not None:
+            self.destination.tick()
+        self.replay.touched.update(self.replay.nodes.values())
+        self.checkpoints.tick(now)
+        self.stream.release(min(self.replay.floor(), self.checkpoints.head))
+
+    def _is_suspect(self, node: NodeReplay) -> bool:
+        """Tell whether a node that the cache has as alive is not connected. Its NDEATH may still be unread."""
+        local = self.site.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
+        if local is None or local.client is not None:
+            self._suspects.pop(node, None)
+            return False
+        if node not in self._suspects:
+            self._suspects[node] = self._port.last_commit()
+        return True
+
+    def _skip_dropped(self) -> None:
+        """Follow the start of the stream, which the quota, a limit or an operator may have moved."""
+        start, lost = self.stream.start, self._port.lost(self.stream.name)
+        unread = lost != self._lost and start > self.replay.head
+        self._lost = lost
+        for node in self.replay.nodes.values():
+            if node.safe < min(start, node.last):
+                node.dropped(start)
+            node.needs_birth |= unread and node.cache.alive
+
+    def _seed(self, nodes: list[Node]) -> None:
+        """Take the births of nodes that came before the stream began."""
+        for node in nodes:
+            stored = [source for source in node.sources if source.kind in (NBIRTH, DBIRTH) and source.births]
+            since = max((source.births[-1].id for source in stored if source.kind == NBIRTH), default=0)
+            for source in sorted(stored, key=lambda source: source.kind):
+                birth = source.births[-1]
+                if birth.id >= since:
+                    self.replay.seed(source.topic, birth.payload, birth.received)
+        if nodes:
+            self.checkpoints.save_all()
+
+
+def _selects(names: tuple[str, ...], node: Node) -> bool:
+    return not names or node.group in names or node.key in names
