@@ -93,9 +93,14 @@ def why(error: BaseException) -> str:
     return " ".join(text.split()) or type(error).__name__
 
 
-async def dial(uplink: UplinkRow, remote: Remote, told: StepReporter = lambda step, what: None) -> OpenConnection:
-    """Connect to one address. Raises DialError; the socket is closed then."""
-    context = tls_context(uplink, remote) if remote.tls else None
+async def dial(
+    uplink: UplinkRow,
+    remote: Remote,
+    told: StepReporter = lambda step, what: None,
+    shared: ssl.SSLContext | None = None,
+) -> OpenConnection:
+    """Connect to one address, with the ``shared`` TLS context if given. Raises DialError; the socket is closed then."""
+    context = (shared or tls_context(uplink, remote)) if remote.tls else None
     sock = await (_tunnelled if uplink.proxy else _connected)(uplink, remote, told)
     held = OpenConnection()
     protocol: asyncio.Protocol = held

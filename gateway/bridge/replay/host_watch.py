@@ -90,8 +90,8 @@ class HostWatch:
         remote = self._row.addresses[self._address]
         if remote.tls and (self._files.changed() or self._tls is None):
             self._tls = None
-            self._tls = tls_context(self._row)
-        return await dial(self._row, remote)
+            self._tls = tls_context(self._row, remote)
+        return await dial(self._row, remote, shared=self._tls)
 
     def connect_packet(self, suffix: str, will: Will | None) -> Connect:
         """Raises DialError."""
@@ -136,7 +136,7 @@ class HostWatch:
                 self._site.log.noise(f"sparkplug {self._row.name}", f"uplink {self._row.name}: Sparkplug: {text}")
             self.error, count = text, len(self._row.addresses)
             if failures:
-                self._address = (self._address + 1) % count
+                self._address, self._tls = (self._address + 1) % count, None
             rounds = 1 if failures % count else LASTING_ROUNDS if lasting else failures // count
             await asyncio.sleep(pause_ms(rounds, random.random()) / 1000)
 

@@ -29,7 +29,7 @@ from gateway.core.routing.fanout import (
 )
 from gateway.core.routing.route_cache import local_route, resolve
 from gateway.core.sparkplug.births import store_birth
-from gateway.core.sparkplug.ingest import LIVE, REPEATED, classify, command_deadline, for_collectors, note_request
+from gateway.core.sparkplug.ingest import LIVE, REPEATED, admits_command, classify, command_deadline, for_collectors
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
@@ -150,8 +150,8 @@ def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, no
         reserved_topic_qos0(core, s, route, p, now)
         return
     m = message_of(core, route, p, now)
-    if s.is_host and source is not None:
-        note_request(core, source, m.payload)
+    if s.is_host and source is not None and not admits_command(core, source, m.payload):
+        return
     if p.retain:
         if p.payload and no_room(core) and not needs_no_room(core, route, p):
             core.ledger.drop(0, DISK, 1)  # QoS 0 may be discarded, which clears the topic [MQTT-3.3.1-5]
@@ -370,6 +370,8 @@ def publish_acknowledged(core: Core, c: Client, s: Session, route: Route, p: Pub
     source = route.source
     if source is not None and source.kind < COMMAND:
         ingest(core, c, s, route, source, p, m, now)
+    elif s.is_host and source is not None and not admits_command(core, source, m.payload):
+        acknowledge(core, c, s, p, False, 0)
     else:
         _route_acknowledged(core, c, s, route, p, m, m, now)
 

@@ -241,7 +241,7 @@ def reset_duplicates(core: Core) -> None:
         node.forget()
 
 
-def note_request(core: Core, source: Source, payload: bytes) -> bool:
+def admits_command(core: Core, source: Source, payload: bytes) -> bool:
     """Show the replay a command of the primary host, which may be a rebirth request.
 
     Return False, and count it as expired, if the host has made it for earlier births of the node.
