@@ -84,10 +84,7 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
         with as_owner_of(system.data_dir):
             actions += backups.restore_upload(descriptor, settings, data_only)
         if host is not None:
-            before = read_host(system.own)
-            write_host(system.own, host, wired_ports)
-            network.activate(system, before)
-            actions.append("host name, network and Wi-Fi: restored")
+            actions.append(_restore_host(system, host))
         if system.is_appliance and not data_only:
             actions += ensure_access(system.places, partial(writable, system.places.fat), read_clocks().wall_ms, stamp)
     except Exception as error:
@@ -98,6 +95,17 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
         _record(system, job, "done", "", actions)
     finally:
         restart_gateway(system)
+
+
+def _restore_host(system: System, host: Host) -> str:
+    """The data is restored by now, so a failure here is reported without failing the restore."""
+    try:
+        before = read_host(system.own)
+        write_host(system.own, host, wired_ports)
+        network.activate(system, before)
+    except OSError as error:
+        return f"host name, network and Wi-Fi: not in effect: {error}"
+    return "host name, network and Wi-Fi: restored"
 
 
 def _record(system: System, job: str, state: str, error: str = "", actions: list[str] | None = None) -> dict[str, Any]:

@@ -49,6 +49,7 @@ class Machine:
         self.log = folder / "console.log"
         self.ports = {1883: free_port(), 8883: free_port(), 8443: free_port()}
         self.extra: list[str] = []
+        self.network: list[str] = []  # more options of QEMU's user network
         self.cores = 2
         self.reboots = False  # a reset starts it again, rather than ends it
         self.restricted = True  # it reaches nobody by itself; else whom this machine's network namespace reaches
@@ -87,7 +88,8 @@ class Machine:
 
     def start(self) -> None:
         assert self._process is None
-        forwards = ",".join(f"hostfwd=tcp:127.0.0.1:{own}-:{port}" for port, own in self.ports.items())
+        hostfwds = [f"hostfwd=tcp:127.0.0.1:{own}-:{port}" for port, own in self.ports.items()]
+        forwards = ",".join([*hostfwds, *self.network])
         command = [*COMMANDS[self._arch], "-m", "1024", "-display", "none", "-nodefaults"]
         command += [] if self.reboots else ["-no-reboot"]
         # writeback gives the guest a write cache, and its flushes reach the file

@@ -12,7 +12,8 @@ import pytest
 
 from tests import wire_format as mqtt
 from tests.image.conftest import Built
-from tests.image.machine import MIB, Machine
+from tests.image.laptop import READY, boot, setup_code_on
+from tests.image.machine import MIB, Machine, free_port
 from tests.wire import Wire
 from tests.wire_format import WireError
 
@@ -23,6 +24,7 @@ hostname = "line-4"
 
 [user]
 name = "{USER}"
+role = "admin"
 password = "{PASSWORD}"
 
 [[collector]]
@@ -37,16 +39,8 @@ addresses = ["nonsense"]
 EXPIRY = [(mqtt.SESSION_EXPIRY, 86_400)]
 MESSAGES = 3000
 DISK_BYTES = 4 << 30
-READY = "Enter: refresh"  # on the console, once the gateway serves
 HELD_S = 120.0  # 30 s of store.error_hold_s on a slow machine
 QUOTA_EXCEEDED = 0x97
-
-
-def boot(gateway: Machine, until: str = READY) -> str:
-    """Boot; what the console has shown until then."""
-    since = len(gateway.said())
-    gateway.start()
-    return gateway.wait_for(until, since)
 
 
 def connect(gateway: Machine, client_id: str, user: str = USER, password: str = PASSWORD, code: int = 0) -> Wire:
@@ -77,6 +71,11 @@ def test_it_is_small_enough_to_be_sent(built: Built) -> None:
 
 
 def test_the_first_start_puts_the_card_in_force(gateway: Machine) -> None:
+    key = gateway.disk.with_name("key")
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    gateway.ports[22] = free_port()
+    gateway.write("authorized_keys", key.with_suffix(".pub").read_bytes())
+    gateway.write("forebay.toml", f"{CARD}# an earlier version\n".encode() * 20)
     gateway.write("forebay.toml", CARD.encode())
     gateway.grow(DISK_BYTES)
     before = partitions(gateway)
@@ -103,6 +102,17 @@ def test_the_card_has_no_password_any_more_and_tells_what_was_wrong(gateway: Mac
     errors = gateway.read("forebay-errors.txt").decode()
     assert "uplink wrong: " in errors
     assert PASSWORD not in errors
+    if "settings" in gateway.parts:  # small enough for its free space to be overwritten too
+        with gateway.disk.open("rb") as disk:
+            disk.seek(gateway.offset("settings"))
+            assert PASSWORD.encode() not in disk.read(16 * MIB)
+
+
+def test_ssh_is_on_with_a_key_on_the_card(gateway: Machine) -> None:
+    command = ["ssh", "-F", "/dev/null", "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no"]
+    command += ["-o", "UserKnownHostsFile=/dev/null", "-o", "IdentitiesOnly=yes", "-p", str(gateway.ports[22])]
+    command += ["-i", str(gateway.disk.with_name("key")), "root@127.0.0.1", "hostname"]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "line-4\n"
 
 
 def test_nothing_acknowledged_is_lost_when_the_plug_is_pulled(gateway: Machine) -> None:
@@ -155,14 +165,14 @@ def test_a_factory_reset_leaves_nothing_and_takes_the_card_anew(gateway: Machine
     since = len(gateway.said())
     shown = boot(gateway)
     assert "factory reset done" in shown
-    code = re.findall(r"setup code (\S+)", shown)[-1]
+    code = setup_code_on(shown)
     with connect(gateway, "first", "setup", code) as wire:
         assert wire.connack is not None
         assert wire.connack["present"] == 0
     for name in ("factory-reset", "factory-reset.txt", "factory-reset.running"):
         with pytest.raises(FileNotFoundError):
             gateway.read(name)
-    gateway.type("u\n")
+    gateway.type("a\n")
     gateway.wait_for("user: ", since)
     gateway.type("boss\n")
     gateway.wait_for("password: ", since)
@@ -183,7 +193,7 @@ def test_on_a_data_partition_that_is_lost_the_gateway_starts_and_keeps_nothing(g
         disk.write(b"\xa5" * (4 * MIB))
     shown = boot(gateway)
     assert "data partition absent: it cannot be mounted" in shown
-    code = re.findall(r"setup code (\S+)", shown)[-1]
+    code = setup_code_on(shown)
     with Wire.connect(gateway.ports[1883], "", 5, username="setup", password=code, timeout=HELD_S) as wire:
         wire.subscribe("line4/#", qos=1)
         wire.publish("line4/live", b"0")

@@ -1,0 +1,69 @@
+"""The user's computer: the ``forebay`` command in a folder of its own."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, final
+
+from tests.image.machine import BOOT_S, Machine
+
+READY = "Enter: refresh"  # on the console
+
+
+@final
+class Laptop:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._env = {name: value for name, value in os.environ.items() if not name.startswith("FOREBAY_")}
+        self._env["XDG_CONFIG_HOME"] = str(folder / "config")
+
+    def start(self, line: str) -> subprocess.Popen[str]:
+        print(f"{time.strftime('%H:%M:%S')} forebay {line}", flush=True)
+        return subprocess.Popen(
+            [sys.executable, "-m", "gateway", *shlex.split(line)], cwd=self.folder, env=self._env, text=True,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        )  # fmt: skip
+
+    def attempt(self, line: str) -> subprocess.CompletedProcess[str]:
+        with self.start(line) as process:
+            try:
+                out, err = process.communicate(timeout=3 * BOOT_S)
+            finally:
+                process.kill()
+        return subprocess.CompletedProcess(line, process.returncode, out, err)
+
+    def run(self, line: str) -> str:
+        done = self.attempt(line)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def until(self, line: str, condition: Callable[[Any], object] = lambda _: True) -> Any:
+        """Repeat a command with --json until the gateway answers and the result meets the condition."""
+        end = time.monotonic() + 2 * BOOT_S
+        while True:
+            done = self.attempt(f"{line} --json")
+            if done.returncode == 0 and condition(result := json.loads(done.stdout)):
+                return result
+            assert time.monotonic() < end, done
+            time.sleep(5)
+
+
+def boot(gateway: Machine) -> str:
+    """Switch the gateway on, and return what the console shows."""
+    since = len(gateway.said())
+    gateway.start()
+    return gateway.wait_for(READY, since)
+
+
+def fingerprint_on(console: str) -> str:
+    return str(re.findall(r"(?:[0-9A-F]{2}:){31}[0-9A-F]{2}", console)[-1])
+
+
+def setup_code_on(console: str) -> str:
+    return str(re.findall(r"setup code (\w{4}-\w{4}-\w{4})", console)[-1])
