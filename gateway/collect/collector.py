@@ -41,8 +41,8 @@ class Identity:
         self.client_id = ""
         self.is_new = False  # it was made up by this
 
-    def take(self) -> str:
-        """The client id, made up where there is none yet. Raises FileError."""
+    def take(self, wanted: str = "") -> str:
+        """Return the stored client id, first storing ``wanted`` or a random one. Raises FileError."""
         try:
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             try:
@@ -51,7 +51,7 @@ class Identity:
                 raise FileError(f"{self._path}: in use by another collector") from None
             said = os.read(self._file, 200).decode(errors="replace").strip()
             if not said:
-                said = f"collect-{uuid.uuid4()}"
+                said = wanted or f"collect-{uuid.uuid4()}"
                 self.is_new = True
                 os.lseek(self._file, 0, os.SEEK_SET)
                 os.write(self._file, said.encode() + b"\n")
@@ -61,6 +61,8 @@ class Identity:
             raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
         if not said.isprintable() or "\ufffd" in said:
             raise FileError(f"{self._path}: expected a client id, found {said!r}")
+        if wanted and said != wanted:  # the other session would go on queuing messages that nobody collects
+            raise FileError(f"{self._path}: this output belongs to the client id {said}, not {wanted}")
         self.client_id = said
         return said
 

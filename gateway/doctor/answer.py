@@ -25,6 +25,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         routes_left_out=told["flows_left_out"],
         nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"]) for row in told["nodes"]),
         revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
+        certificates=tuple(told.get("certificates", ())),
         store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
         engine=told.get("engine", {}),

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor import engines, progress, store
+from gateway.doctor import certificates, engines, progress, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -39,6 +39,7 @@ _DROP_SETTINGS: Final = {
 
 def check(case: Case) -> Iterator[Finding]:
     yield from store.check(case.snapshot.store)
+    yield from certificates.check(case.snapshot.certificates)
     yield from _disk(case)
     yield from _flash(case)
     yield from _expiry(case)

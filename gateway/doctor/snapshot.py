@@ -137,6 +137,7 @@ class Snapshot:
     routes_left_out: int = 0
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
     nodes: tuple[Mapping[str, Any], ...] = ()  # of the Sparkplug bridge
+    certificates: tuple[Mapping[str, Any], ...] = ()  # as in the status
     store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
     engine: Mapping[str, Any] = field(default_factory=dict)  # of the log of the applications, where that is not here

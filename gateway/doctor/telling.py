@@ -27,6 +27,7 @@ def told(
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,
         "store": status["store"],
+        "certificates": status.get("certificates", []),
         "uplinks": status["uplinks"],
         "engine": status.get("engine", {}),
     }

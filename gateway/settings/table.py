@@ -67,7 +67,7 @@ _CODES: dict[str, dict[str, int]] = {  # limit -> word -> value
 }
 _UNLIMITED = {"unlimited": 0}
 _FOREVER = {"never": NEVER}
-_OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD")  # variables that are no settings
+_OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET")  # variables that are no settings
 
 
 @final

@@ -137,12 +137,20 @@ class Exposition(Collector):
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
+        yield self._certificates()
         for name, help in (
             ("safe_mode", "1 in safe mode, which pauses uplinks after repeated crashes."),
             ("read_only", "1 while the disk has been unwritable since startup."),
         ):
             yield GaugeMetricFamily(PREFIX + name, help, value=bool(status[name]))
         yield from self._sparkplug()
+
+    def _certificates(self) -> Metric:
+        help = "Unix time at which a certificate that the gateway presents expires."
+        family = GaugeMetricFamily(PREFIX + "certificate_expiry_timestamp_seconds", help, labels=["certificate"])
+        for row in self._status.get("certificates", ()):
+            family.add_metric([row["name"]], row["not_after"])
+        return family
 
     def _counters(self) -> Iterator[Metric]:
         now, before = self._status["counters"], self._report["before"]["counters"]

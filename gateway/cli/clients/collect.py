@@ -54,6 +54,7 @@ def collect(
         ),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the totals as JSON at the end.")] = False,
+    wanted_id: Annotated[str, typer.Option("--id", "-i", help="Client id of a new output (default: random).")] = "",
     host: HostOption = "127.0.0.1",
     port: PortOption = 1883,
     user: UserOption = None,
@@ -70,11 +71,13 @@ def collect(
         expiry_s = span.parse(expiry)
     except ValueError:
         raise UsageError(f'--expiry "{expiry}": expected {span.allowed}') from None
+    if len(wanted_id.encode()) > 128 or not wanted_id.isprintable() or wanted_id != wanted_id.strip():
+        raise UsageError("--id: expected at most 128 bytes of printable text")
     password, tls = password_of(user, password_file), tls_with(tls_ca)
     identity = Identity(into)
     try:
         file = file_at(into)
-        client_id = identity.take()
+        client_id = identity.take(wanted_id)
         file.open()
     except FileError as error:
         raise UsageError(str(error)) from None

@@ -192,3 +192,13 @@ def test_a_client_id_for_the_life_of_the_output(tmp_path: Path) -> None:
         Identity(tmp_path / "m.db").take()
     with pytest.raises(FileError, match=r"no/m\.db\.id: cannot be written"):
         Identity(tmp_path / "no" / "m.db").take()
+
+
+def test_a_chosen_client_id_is_kept_and_never_silently_changed(tmp_path: Path) -> None:
+    identity = Identity(tmp_path / "line.db")
+    for wanted in ("historian", "", "historian"):
+        assert identity.take(wanted) == "historian"
+        identity.release()
+    with pytest.raises(FileError, match="belongs to the client id historian"):
+        identity.take("other")
+    identity.release()

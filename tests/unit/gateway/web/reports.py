@@ -65,6 +65,7 @@ def report(**more: Any) -> dict[str, Any]:
             "disk": "mmcblk0", "storage": "sd", "total_bytes": 77_000, "day_bytes": 5000, "counted_s": 86_400,
             "life_left": 0.75, "life_from": "endurance", "spares_low": False, "years_left": 3.5,
         },
+        "certificates": [{"name": "tls.cert", "not_after": 1_900_000_000}],
         "listeners": ["127.0.0.1:1883"], "exact": True, "clock": {"gateway_ms": 123_456, "synchronised": True},
     }  # fmt: skip
     counts = [0] * (len(BOUNDS_MS) + 1)
