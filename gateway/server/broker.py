@@ -28,6 +28,7 @@ from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
 from gateway.net.tls import TlsError
 from gateway.server.access_control import AccessControl
+from gateway.server.certificate_watch import CertificateWatch
 from gateway.server.control_api import Commands
 from gateway.server.safe_mode import SafeMode
 from gateway.server.status import Reporter, compiled
@@ -135,6 +136,7 @@ class Broker:
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next wall clock reading
         self._chores_at = 0
+        self._certificates = CertificateWatch(lambda: self._settings, log)
         self._page = StatusPage(log, self._on_hangup)
 
     async def serve(self) -> int:
@@ -153,7 +155,9 @@ class Broker:
         self._systemd.ready(listening)
         self._systemd.beat(self._store.call)
         self._page.configure(self._settings)
+        self._certificates.start()
         await self._stopping.wait()
+        self._certificates.stop()
         await self._drain()
         await self._page.stop()
         control.close()
@@ -194,7 +198,8 @@ class Broker:
         reporter = Reporter(
             self._router, self._bridge, self._store, self._driver, self._log,
             lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
-            self._wear.report, self._safe_mode.report, settings.on_board, self._read_only, self.now(),
+            self._wear.report, self._safe_mode.report, self._certificates.report,
+            settings.on_board, self._read_only, self.now(),
             self._replays.rows,
         )  # fmt: skip
         self._commands = Commands(

@@ -26,7 +26,8 @@ class Reporter:
         self, router: Router, bridge: Bridge, store: Store | ReadOnlyStore, pump: StoreDriver, log: Log,
         listeners: Callable[[], list[str]], uplinks: Callable[[int], list[dict[str, Any]]],
         engine: Callable[[int], dict[str, Any]],
-        wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None], board: str,
+        wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None],
+        certificates: Callable[[], list[dict[str, Any]]], board: str,
         frozen: str, now: int, replays: Callable[[], list[dict[str, Any]]] = list,
     ) -> None:  # fmt: skip
         self._router = router
@@ -39,6 +40,7 @@ class Reporter:
         self._replays = replays
         self._wear = wear
         self._safe_mode = safe_mode
+        self._certificates = certificates
         self._board = board
         self._frozen = frozen
         self._engine = engine
@@ -88,6 +90,7 @@ class Reporter:
             "board": self._board,
             "wear": self._wear(now),
             "safe_mode": self._safe_mode(),
+            "certificates": self._certificates(),
             "read_only": self._frozen or None,
             "engine": self._engine(now),
             "version": __version__,
