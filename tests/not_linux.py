@@ -4,7 +4,7 @@ Modules and functions that Windows lacks are removed. The standard library and t
 they choose their implementation by the real system.
 """
 
-import asyncio  # noqa: F401
+import asyncio
 import ctypes
 import getpass  # noqa: F401
 import http.client  # noqa: F401
@@ -20,7 +20,7 @@ import urllib.request  # noqa: F401
 import uuid  # noqa: F401
 import zipfile  # noqa: F401
 
-import rich.console  # noqa: F401
+import rich.console
 import rich.progress  # noqa: F401
 import typer.rich_utils  # noqa: F401
 

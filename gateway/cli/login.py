@@ -27,7 +27,7 @@ def login(
     host: Annotated[str, typer.Argument(metavar="HOST[:PORT]", help=f"The gateway; the default port is {PORT}.")],
     name: Annotated[str, typer.Option(help="Name for --gateway (default: the gateway's host name).")] = "",
     user: Annotated[str, typer.Option("--user", "-u", help="User name; with a setup code, the new admin.")] = "",
-    setup_code: Annotated[str, typer.Option(metavar="CODE", help="Setup code from the console or the card.")] = "",
+    setup_code: Annotated[str, typer.Option(metavar="CODE", help="Setup code from the gateway's console.")] = "",
     password_file: PasswordFileOption = None,
     fingerprint: Annotated[
         str, typer.Option(help="SHA-256 fingerprint from the console or the card (default: show it and ask).")

@@ -31,7 +31,11 @@ def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
         _check_rights(gateway, old, new)
     if dry_run:
         return result
-    on_trial = old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
+    on_trial = (
+        old is not None
+        and bool(gateway.caller.user or gateway.caller.token)
+        and listener_trial.begin(gateway.data_dir, before, old, new)
+    )
     write(path, text, stamp())
     gateway.reread_settings()
     try:

@@ -1,7 +1,7 @@
 """The settings that have to do with the machine, and what its board means for the others (docs/reference/boards.md)."""
 
 import dataclasses
-import os
+import platform
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -56,7 +56,7 @@ def board_of(given: Iterable[tuple[str, str, object]]) -> str:
 def found(data_dir: Path) -> str:
     """Detect the board from the machine and its data disk; "none" if unknown."""
     disk = disk_of(data_dir)
-    return detect(compatible(), os.uname().machine, disk.storage() if disk is not None else "") or NONE
+    return detect(compatible(), platform.machine(), disk.storage() if disk is not None else "") or NONE
 
 
 def defaults_of(name: str) -> Iterator[tuple[str, str, object]]:

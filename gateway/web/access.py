@@ -108,6 +108,10 @@ class Access:
         if not await self.knows(address, user, password, self._roles.operates):
             return None
         self._lockout.right(address, user)
+        return self.new_session(user)
+
+    def new_session(self, user: str) -> Visitor:
+        """Start a session for a user who has been authenticated."""
         return Visitor(user, secrets.token_urlsafe(16), True)
 
     async def knows(self, address: str, user: str, password: str, may: Callable[[str], bool]) -> bool:

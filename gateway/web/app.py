@@ -11,6 +11,7 @@ from gateway.web.api import Api
 from gateway.web.edit import Editing
 from gateway.web.headers import Headers
 from gateway.web.health import Health
+from gateway.web.manage_pages import ACTIONS, ManagePages
 from gateway.web.pages import Guard, PageHandlers
 from gateway.web.site import Site
 
@@ -21,6 +22,7 @@ def application(site: Site) -> ASGIApp:
     health = Health(site.access, site.poll, settings.http_metrics_open, settings.http_session_metrics)
     pages, guard = PageHandlers(site), Guard(site)
     editing = Editing(site, pages)
+    manage = ManagePages(site, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
@@ -31,7 +33,10 @@ def application(site: Site) -> ASGIApp:
         Route("/session", guard.wrap(pages.session)),
         Route("/session/end", guard.wrap(pages.session_end), methods=["GET", "POST"]),
         Route("/flows", guard.wrap(pages.flows)),
-        Route("/uplinks", guard.wrap(pages.uplinks)),
+        *(Route(f"/{name}", guard.wrap(manage.page(name)), methods=["GET", "POST"]) for name in ACTIONS),
+        Route("/topics", guard.wrap(manage.topics)),
+        Route("/ca.crt", guard.wrap(manage.ca)),
+        Route("/setup", guard.wrap(manage.setup, open=True), methods=["GET", "POST"]),
         Route("/sparkplug", guard.wrap(pages.sparkplug)),
         Route("/node", guard.wrap(pages.node)),
         Route("/node/rebirth", guard.wrap(pages.rebirth), methods=["POST"]),

@@ -10,16 +10,15 @@ from typing import Any, Final, final
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
+from gateway.manage.operations import config
 from gateway.settings.entry import Entry, discreet
-from gateway.settings.file import check, planned, read, write
+from gateway.settings.file import check, planned, read
 from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.table import TABLE, Settings, SettingsError
-from gateway.system.clock import read_clocks
 from gateway.web.access import Visitor
-from gateway.web.control import NoBrokerError, RefusedError
-from gateway.web.pages import Form, PageHandlers, who
+from gateway.web.callers import HttpError
+from gateway.web.pages import Form, PageHandlers
 from gateway.web.site import Site
-from gateway.web.views.times import stamp_of
 
 PREFIX: Final = "set."  # of a field's name in the form
 HIDDEN: Final = '"***"'  # in place of a password: saved, it would become one
@@ -66,20 +65,17 @@ class Editing:
             before = read(path)
             if mark(before) != form.get("base"):
                 raise SettingsError(f"{path}: was changed by somebody else in the meantime; review your changes again")
-            write(path, planned(path, meant(changes)), stamp_of(read_clocks().wall_ms))
+            saved = await self._pages.run(config.change, request, visitor, set=meant(changes))
         except (ValueError, RecursionError):
             return self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
             return self._table(visitor, {}, str(error), 409)
-        self._site.log.info(f"settings {', '.join(changes)} changed from the status page by {who(request, visitor)}")
-        later, fault = [], ""
-        try:
-            later = await self._site.control.ask({"cmd": "reload"})
-        except (NoBrokerError, RefusedError) as error:
-            fault = str(error)
+        except HttpError as error:
+            return self._table(visitor, {}, str(error), 403 if error.status == 403 else 409)
         values = self._pages.frame(
-            visitor, "Settings changed", HERE, file=str(path), names=list(changes), fault=fault, later=later
-        )
+            visitor, "Settings changed", HERE, file=str(path), names=list(changes), later=saved["later"],
+            fault=saved["fault"] if saved["running"] else "it is not running", confirm_s=saved.get("confirm_within_s"),
+        )  # fmt: skip
         return HTMLResponse(self._site.pages.page("saved", values))
 
     def _settings(self) -> Settings:

@@ -30,6 +30,7 @@ async def _events(site: Site, request: Request, name: str, subject: str) -> Asyn
         while site.access.admits(request, site.access.visitor(request)):
             number = site.poll.number
             view = await site.view(name, subject)  # first: it may be what asks the broker
+            await site.check_findings()
             for kind, text in (("state", site.state()), ("view", view)):
                 if sent.get(kind) != text:
                     sent[kind] = text

@@ -8,7 +8,12 @@ from typing import Any, Final, final
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
+from gateway.auth.policy import ADMIN
+from gateway.manage.operation import Operation
+from gateway.manage.operations import nodes, sessions
+from gateway.provisioning import setup_code
 from gateway.web.access import Visitor, address_of
+from gateway.web.callers import HttpError
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.guesses import BusyError
 from gateway.web.live import live
@@ -40,6 +45,12 @@ class Guard:
                     return PlainTextResponse("log in first\n", 403)
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 return RedirectResponse(f"/login?to={urllib.parse.quote(here)}", 303)
+            if not open and visitor.user:
+                self._site.runner.reached()
+                if visitor.user == setup_code.USER and access.role_of(visitor.user) == ADMIN:
+                    return RedirectResponse("/setup", 303)
+            if not open:
+                await self._site.check_findings()
             form: Form = {}
             if request.method == "POST":
                 try:
@@ -87,6 +98,12 @@ class PageHandlers:
             "token": self._site.access.form_token(visitor), **more,
         }  # fmt: skip
 
+    async def run(self, operation: Operation[Any, Any], request: Request, visitor: Visitor, **arguments: object) -> Any:
+        """Run an operation as this visitor, and return its result. Raises HttpError."""
+        return (
+            await self._site.runner.run(operation, self._site.callers.of_visitor(request, visitor), arguments)
+        ).result
+
     async def _view(
         self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", **more: Any
     ) -> Response:
@@ -113,10 +130,9 @@ class PageHandlers:
         try:
             row = await self._site.control.ask({"cmd": "session", "client_id": client_id})
             if request.method == "POST":
-                await self._site.control.ask({"cmd": "remove", "client_id": client_id})
-                self._site.log.info(f"session of {client_id} ended from the status page by {who(request, visitor)}")
+                await self.run(sessions.remove, request, visitor, client_id=client_id)
                 return RedirectResponse("/sessions", 303)
-        except (NoBrokerError, RefusedError) as error:
+        except (NoBrokerError, RefusedError, HttpError) as error:
             return self._message(visitor, "End a session", "/sessions", str(error), 409)
         values = self.frame(visitor, "End this session?", "/sessions", id=client_id, row=row)
         return HTMLResponse(self._site.pages.page("end", values))
@@ -124,9 +140,6 @@ class PageHandlers:
     async def flows(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Buffering from each publisher to each collector, with suggested fixes."
         return await self._view(visitor, "Flows", "/flows", "flows", lead=lead)
-
-    async def uplinks(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return await self._view(visitor, "Uplinks", "/uplinks", "uplinks", lead="MQTT bridges to other brokers.")
 
     async def sparkplug(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Edge nodes and their protection against data loss when a link fails."
@@ -141,10 +154,9 @@ class PageHandlers:
     async def rebirth(self, request: Request, visitor: Visitor, form: Form) -> Response:
         key = form.get("id", "")
         try:
-            await self._site.control.ask({"cmd": "sparkplug_rebirth", "node": key})
-        except (NoBrokerError, RefusedError) as error:
+            await self.run(nodes.rebirth, request, visitor, node=key)
+        except HttpError as error:
             return self._message(visitor, "Rebirth", "/sparkplug", str(error), 409)
-        self._site.log.info(f"rebirth of {key} requested from the status page by {who(request, visitor)}")
         return RedirectResponse(f"/node?id={urllib.parse.quote(key)}&asked=1", 303)
 
     async def log(self, _: Request, visitor: Visitor, __: Form) -> Response:
@@ -165,7 +177,9 @@ class PageHandlers:
             return self._login_page(visitor, to, f"{str(error)[:1].upper()}{str(error)[1:]}.", 429)
         if known is None:
             self._site.log.noise("status page", f"{address_of(request)} failed to log in to the status page", "warning")
-            return self._login_page(visitor, to, "Wrong user name or password, or the user is not an operator.", 401)
+            return self._login_page(
+                visitor, to, "Wrong user name or password, or the user is no operator or admin.", 401
+            )
         response = RedirectResponse(own_path(to), 303)
         access.remember(response, known, request.url.scheme == "https")
         return response
@@ -178,6 +192,7 @@ class PageHandlers:
         values = {
             "title": "Log in", "user": "", "token": self._site.access.form_token(visitor), "to": own_path(to),
             "fault": fault, "users": self._site.access.has_users(),
+            "setup": self._site.access.role_of(setup_code.USER) == ADMIN,
         }  # fmt: skip
         return HTMLResponse(self._site.pages.page("login", values), status)
 
@@ -192,8 +207,3 @@ def own_path(to: str) -> str:
     if parts.scheme or parts.netloc or not to.startswith("/") or to.startswith("//") or not to.isprintable():
         return "/"
     return to
-
-
-def who(request: Request, visitor: Visitor) -> str:
-    """Describe the visitor for the log."""
-    return f"{visitor.user} from {address_of(request)}" if visitor.user else address_of(request)

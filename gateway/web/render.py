@@ -1,7 +1,7 @@
 """Template rendering and navigation."""
 
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -16,8 +16,12 @@ TABS: Final = (
     ("/sessions", "Sessions"),
     ("/flows", "Flows"),
     ("/sparkplug", "Sparkplug"),
+    ("/topics", "Topics"),
+    ("/collectors", "Collectors"),
     ("/uplinks", "Uplinks"),
+    ("/users", "Users"),
     ("/settings", "Settings"),
+    ("/system", "System"),
     ("/log", "Log"),
 )
 LISTS_BYTES: Final = 110_000  # of a page: with all around them, styles and script it stays below 150,000
@@ -60,9 +64,15 @@ class Pages:
             lstrip_blocks=True,
         )  # fmt: skip
         self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room)
+        self._templates.filters["pairs"] = _pairs
 
     def fragment(self, name: str, values: dict[str, Any]) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))
 
     def page(self, name: str, values: dict[str, Any]) -> str:
         return self._templates.get_template(f"{name}.html").render(values)
+
+
+def _pairs(items: Iterable[Any], value: str = "", text: str = "") -> list[tuple[str, str]]:
+    """Return the options of a select element from words, or from two keys of each row."""
+    return [(item[value], item[text]) if value else (item, item) for item in items]

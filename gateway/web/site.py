@@ -1,6 +1,7 @@
 """State shared by the pages: cached broker responses, rendered views and templates."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, final
@@ -24,6 +25,7 @@ from gateway.web.runner import Runner
 from gateway.web.views import flows, nodes, status
 from gateway.web.views.values import NodeValues
 
+FINDINGS_S: Final = 5.0
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
 SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
@@ -49,6 +51,8 @@ class Site:
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
         self._profiles_until = 0.0
+        self._errors: list[str] = []
+        self._errors_until = 0.0
 
     async def view(self, name: str, subject: str = "") -> Markup:
         """The live part of a page, made once for each report of the broker."""
@@ -70,7 +74,15 @@ class Site:
 
     def state(self) -> Markup:
         """The line at the top of each page."""
-        return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error))
+        return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error, self._errors))
+
+    async def check_findings(self) -> None:
+        """Refresh doctor's errors for the header, at most every FINDINGS_S."""
+        if time.monotonic() >= self._errors_until:
+            with contextlib.suppress(NoBrokerError, RefusedError):  # the header reports a missing broker itself
+                findings = (await self.ask({"cmd": "doctor"}, _judged))["findings"]
+                self._errors = [finding["what"] for finding in findings if finding["severity"] == "error"]
+            self._errors_until = time.monotonic() + FINDINGS_S
 
     async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
         """Send a request, optionally transform the result, and cache it in proportion to its cost."""

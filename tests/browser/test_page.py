@@ -20,7 +20,11 @@ PAGES = (
     "/flows",
     "/sparkplug",
     NODE_PAGE,
+    "/topics",
+    "/collectors",
     "/uplinks",
+    "/users",
+    "/system",
     "/settings",
     "/log",
 )

@@ -30,7 +30,7 @@ def browse(
 ) -> dict[str, Any]:
     """Subscribe for some seconds, and return the last message of up to 500 topics, retained ones included.
 
-    Payloads are cut at 1 KiB; binary ones are hexadecimal.
+    Payloads are cut at 1 KiB; binary ones are hexadecimal. `retained` is null if no retained message was seen.
     """
     if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
         raise UsageError(f"{filter}: expected a topic filter such as line/#")
@@ -51,7 +51,7 @@ def browse(
 
 @operation("POST", "/topics", OPERATOR, slow=True)
 def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = False) -> dict[str, Any]:
-    """Publish one text message at QoS 1, and return whether any subscription matched."""
+    """Publish one text message at QoS 1."""
     if not _fits(topic) or "+" in topic or "#" in topic:
         raise UsageError(f"{topic}: expected a topic without wildcards")
     with _client(gateway) as client:
@@ -61,7 +61,7 @@ def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = Fals
         raise RefusedError(f"{topic}: not acknowledged within {_ANSWER_S:g} s")
     if answer.reason >= 0x80:
         raise RefusedError(f"{topic}: {describe(answer.reason)}")
-    return {"topic": topic, "matched": answer.reason == 0}
+    return {"topic": topic, "published": True}
 
 
 @final
@@ -120,7 +120,7 @@ def _row(packet: Publish, earlier: dict[str, Any] | None) -> dict[str, Any]:
     if len(start) < len(packet.payload):
         text = text.removesuffix("\ufffd")  # the cut may split a character
     is_text = "\ufffd" not in text and "".join(text.split()).isprintable()
-    was_retained = earlier is not None and earlier["retained"]
+    was_retained = earlier["retained"] if earlier else None
     return {
         "topic": packet.topic.decode(errors="replace"), "bytes": len(packet.payload), "binary": not is_text,
         "payload": text if is_text else start.hex(), "messages": 1 + (earlier["messages"] if earlier else 0),

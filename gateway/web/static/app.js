@@ -84,6 +84,16 @@
     addEventListener("pageshow", open);
   }
 
+  // In the capture phase, so that it comes before a form's own handler.
+  document.addEventListener(
+    "submit",
+    (event) => {
+      const question = event.target.dataset.confirm;
+      if (question && !confirm(question)) event.preventDefault();
+    },
+    true,
+  );
+
   const here = document.querySelector("nav [aria-current]");
   if (here) here.scrollIntoView({ block: "nearest", inline: "center" });
 

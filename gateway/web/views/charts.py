@@ -22,6 +22,11 @@ class Chart(NamedTuple):
     def box(self) -> str:
         return f"0 0 {WIDTH} {HEIGHT}"
 
+    @property
+    def top_label(self) -> str:
+        """The value at the top of the vertical axis, which for a flat line at 0 is 1."""
+        return f"{self.top or 1:,.0f}" if self.top >= 10 else f"{self.top or 1:.2g}"
+
 
 EMPTY: Final = Chart("", "", 0.0, "")
 

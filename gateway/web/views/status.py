@@ -1,6 +1,7 @@
 """Convert broker reports to template values."""
 
 import math
+from collections.abc import Sequence
 from typing import Any, Final
 
 from gateway.core.base import counters
@@ -47,7 +48,7 @@ STUCK_S: Final = 30  # shorter outages are not reported
 HARMLESS: Final = ("qos0_offline", "congested")  # QoS 0 promises nothing
 
 
-def state(report: Report | None, error: str) -> Values:
+def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) -> Values:
     """The one line at the top of every page, and how bad it is: good, warn or bad."""
     if report is None:
         return {"level": "bad", "text": f"No broker: {error}"}
@@ -66,6 +67,9 @@ def state(report: Report | None, error: str) -> Values:
         return {"level": "bad", "text": "Disk quota reached: publishers are paused"}
     if status.get("safe_mode"):
         return {"level": "bad", "text": f"Safe mode after {status['safe_mode']['crashes']} crashes: uplinks are paused"}
+    if doctor_errors:
+        errors = f"{len(doctor_errors)} error{'' if len(doctor_errors) == 1 else 's'}"
+        return {"level": "bad", "text": f"Doctor reports {errors}: see Flows"}
     if lost(report):
         return {"level": "warn", "text": f"{count(lost(report))} messages dropped since the start"}
     stuck = [row for row in status.get("uplinks", []) if row["state"] in STUCK and row["since_s"] >= STUCK_S]

@@ -12,8 +12,3 @@ def clock_of(ms: int) -> str:
         return (_EPOCH + timedelta(milliseconds=ms)).astimezone().strftime("%Y-%m-%d %H:%M:%S")
     except (OverflowError, ValueError, OSError):
         return str(ms)
-
-
-def stamp_of(ms: int) -> str:
-    """UTC, as a part of a file's name."""
-    return (_EPOCH + timedelta(milliseconds=ms)).strftime("%Y%m%dT%H%M%S.") + f"{ms % 1000:03}Z"

@@ -162,3 +162,11 @@ def test_every_reason_to_drop_a_message_has_words() -> None:
 )
 def test_percent(part: float, whole: float, shown: str) -> None:
     assert status.percent(part, whole) == shown
+
+
+def test_the_header_is_not_green_while_doctor_reports_errors() -> None:
+    assert status.state(report(), "")["level"] == "good"
+    assert status.state(report(), "", ["a flow is not buffered"]) == {
+        "level": "bad",
+        "text": "Doctor reports 1 error: see Flows",
+    }

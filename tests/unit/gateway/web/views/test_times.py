@@ -2,7 +2,7 @@
 
 import re
 
-from gateway.web.views.times import clock_of, stamp_of
+from gateway.web.views.times import clock_of
 
 
 def test_a_moment_is_a_date_and_a_time() -> None:
@@ -11,7 +11,3 @@ def test_a_moment_is_a_date_and_a_time() -> None:
 
 def test_what_no_calendar_has_is_a_number() -> None:
     assert clock_of(10**18) == str(10**18)
-
-
-def test_a_stamp_sorts_by_time_and_is_a_file_name() -> None:
-    assert stamp_of(1_700_000_000_123) == "20231114T221320.123Z"

@@ -1,0 +1,202 @@
+"""The pages that manage the gateway. Each form runs the same operation as the CLI."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, NamedTuple, final
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
+
+from gateway.auth.policy import ADMIN
+from gateway.core.base.acl import ROLES
+from gateway.manage.gateway import Caller
+from gateway.manage.operation import Download, Operation
+from gateway.manage.operations import (
+    backups,
+    certificates,
+    collectors,
+    login,
+    machine,
+    support,
+    updates,
+    uplinks,
+    users,
+)
+from gateway.provisioning import setup_code
+from gateway.settings.collector import PRODUCTS
+from gateway.web.access import Visitor, address_of
+from gateway.web.api import respond
+from gateway.web.callers import HttpError
+from gateway.web.guesses import BusyError
+from gateway.web.pages import Form, PageHandlers
+from gateway.web.runner import Outcome
+from gateway.web.site import Site
+from gateway.web.views.times import clock_of
+
+Values = dict[str, Any]
+ROWS_MAX: Final = 200  # of a list on a page
+
+
+class Action(NamedTuple):
+    """A form: its operation, the arguments from its fields, and the notice after success."""
+
+    operation: Operation[Any, Any]
+    arguments: Callable[[Form], Values] = lambda _: {}
+    done: str = ""  # formatted with the form's fields
+
+
+def _named(form: Form) -> Values:
+    return {"name": form.get("name", "")}
+
+
+def _user(form: Form) -> Values:
+    return _named(form) | {"password": form.get("password", ""), "role": form.get("role") or None}
+
+
+def _collector(form: Form) -> Values:
+    given = {"product": form.get("product", ""), "client_id": form.get("client_id", "").strip()}
+    return _named(form) | given | {"topics": _lines(form.get("topics", "")), "host": form["host"]}
+
+
+def _uplink(form: Form) -> Values:
+    row: Values = {key: form[key] for key in ("name", "user", "password", "ca", "cert", "key") if form.get(key)}
+    row["addresses"] = _lines(form.get("addresses", ""))
+    row["rules"] = [{"direction": way, "filter": one} for way in ("out", "in") for one in _lines(form.get(way, ""))]
+    return {"uplink": row}
+
+
+def _lines(text: str) -> list[str]:
+    return [line.strip() for line in text.splitlines() if line.strip()]
+
+
+ACTIONS: Final[dict[str, dict[str, Action]]] = {
+    "users": {
+        "add": Action(users.add, _user, "User {name} is saved."),
+        "remove": Action(users.remove, _named, "User {name} is removed."),
+    },
+    "collectors": {
+        "add": Action(collectors.add, _collector, "Collector {name} is added. Its password is shown only once."),
+        "remove": Action(collectors.remove, _named, "Collector {name} is removed. Its session keeps its queue."),
+    },
+    "uplinks": {
+        "add": Action(uplinks.add, _uplink, "Uplink {name} is added."),
+        "test": Action(uplinks.test, _named),
+        "pause": Action(uplinks.pause, _named, "Uplink {name} is paused."),
+        "resume": Action(uplinks.resume, _named, "Uplink {name} is resumed."),
+        "remove": Action(uplinks.remove, _named, "Uplink {name} is removed."),
+    },
+    "system": {
+        "backup": Action(backups.download),
+        "support": Action(support.bundle),
+        "restart": Action(machine.restart, done="The gateway service restarts now."),
+        "reboot": Action(machine.reboot, done="The gateway reboots now."),
+        "rollback": Action(updates.rollback, done="The previous version starts at the next boot."),
+    },
+}
+
+
+@final
+class ManagePages:
+    def __init__(self, site: Site, pages: PageHandlers) -> None:
+        self._site = site
+        self._pages = pages
+
+    def page(self, name: str) -> Callable[[Request, Visitor, Form], Awaitable[Response]]:
+        """Return the handler that shows a page on GET, and first runs the form's action on POST."""
+
+        async def handle(request: Request, visitor: Visitor, form: Form) -> Response:
+            caller, status = self._site.callers.of_visitor(request, visitor), 200
+            values: Values = {"fault": "", "warnings": [], "action": "", "result": None, "form": {}}
+            if request.method == "POST":
+                action = ACTIONS[name].get(form.get("action", ""))
+                if action is None:
+                    return PlainTextResponse("no such action\n", 400)
+                try:
+                    arguments = action.arguments(form | {"host": request.url.hostname or ""})
+                    outcome = await self._site.runner.run(action.operation, caller, arguments)
+                except HttpError as error:
+                    values |= {"fault": str(error), "form": form}
+                    status = error.status
+                else:
+                    if isinstance(outcome.result, Download):
+                        return respond(outcome)
+                    notice = action.done.format(name=form.get("name", ""))
+                    values |= {"notice": notice, "action": form["action"], **outcome._asdict()}
+            values |= await getattr(self, f"_{name}")(caller)
+            frame = self._pages.frame(visitor, name.capitalize(), f"/{name}", is_admin=caller.is_admin, **values)
+            return HTMLResponse(self._site.pages.page(name, frame), status)
+
+        return handle
+
+    async def topics(self, _: Request, visitor: Visitor, __: Form) -> Response:
+        return HTMLResponse(self._site.pages.page("topics", self._pages.frame(visitor, "Topics", "/topics")))
+
+    async def ca(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        found = await self._read(certificates.ca, self._site.callers.of_visitor(request, visitor))
+        if found is None:
+            return PlainTextResponse("this gateway has no certificate authority\n", 404)
+        return respond(Outcome(Download("ca.crt", iter([found["certificate"].encode()])), []))
+
+    async def setup(self, request: Request, visitor: Visitor, form: Form) -> Response:
+        """Exchange the setup code for the first admin user, and log that user in."""
+        access, fault, status = self._site.access, "", 200
+        if not access.role_of(setup_code.USER):
+            return RedirectResponse("/", 303)
+        if request.method == "POST":
+            try:
+                await self._first_admin(request, visitor, form)
+            except HttpError as error:
+                fault, status = str(error), error.status
+            else:
+                response = RedirectResponse("/users", 303)
+                access.remember(response, access.new_session(form["user"]), request.url.scheme == "https")
+                return response
+        values = {
+            "title": "Set up", "user": "", "token": access.form_token(visitor), "fault": fault, "form": form,
+            "needs_code": visitor.user != setup_code.USER,
+        }  # fmt: skip
+        return HTMLResponse(self._site.pages.page("setup", values), status)
+
+    async def _first_admin(self, request: Request, visitor: Visitor, form: Form) -> None:
+        if form.get("password") != form.get("again"):
+            raise HttpError(422, "The two passwords differ.")
+        if visitor.user != setup_code.USER:
+            code = form.get("code", "").strip().upper()
+            try:
+                known = await self._site.access.login(address_of(request), setup_code.USER, code)
+            except BusyError as error:
+                raise HttpError(429, str(error)) from None
+            if known is None:
+                raise HttpError(401, "Wrong setup code.")
+            visitor = known
+        arguments = {"user": form.get("user", ""), "password": form.get("password", "")}
+        await self._site.runner.run(login.setup, self._site.callers.of_visitor(request, visitor), arguments)
+
+    async def _read(self, operation: Operation[Any, Any], caller: Caller, **arguments: object) -> Any:
+        """Return None if this caller or this gateway cannot have the result."""
+        try:
+            return (await self._site.runner.run(operation, caller, arguments)).result
+        except HttpError:
+            return None
+
+    async def _users(self, caller: Caller) -> Values:
+        rows = await self._read(users.list_, caller) or []
+        return {"rows": rows[:ROWS_MAX], "more": max(0, len(rows) - ROWS_MAX), "roles": [*ROLES, ADMIN]}
+
+    async def _collectors(self, caller: Caller) -> Values:
+        return {"rows": (await self._read(collectors.list_, caller) or [])[:ROWS_MAX], "products": PRODUCTS}
+
+    async def _uplinks(self, caller: Caller) -> Values:
+        return {
+            "live": await self._site.view("uplinks"),
+            "names": [row["name"] for row in await self._read(uplinks.list_, caller) or []][:ROWS_MAX],
+            "files": await self._read(certificates.uploads, caller) or [],
+        }
+
+    async def _system(self, caller: Caller) -> Values:
+        changes = await self._read(support.audit_log, caller, lines=20) or []
+        return {
+            "ca": await self._read(certificates.ca, caller),
+            "update": await self._read(updates.status, caller),
+            "files": await self._read(certificates.uploads, caller) or [],
+            "changes": [row | {"time": clock_of(row["time_ms"] or 0)} for row in reversed(changes)],
+        }

@@ -1,0 +1,128 @@
+// Uploads, the topic browser and the test publish. They call the management API with the page's session.
+"use strict";
+(() => {
+  const token = document.querySelector("[data-token]").dataset.token;
+  const TOPICS_MAX = 500;
+
+  const call = (method, url, body, progress) =>
+    new Promise((resolve, reject) => {
+      const request = new XMLHttpRequest();
+      request.open(method, url);
+      request.setRequestHeader("X-CSRF-Token", token);
+      request.responseType = "json";
+      if (progress) request.upload.onprogress = (event) => progress((100 * event.loaded) / (event.total || 1));
+      request.onerror = () => reject(new Error("No connection to the gateway"));
+      request.onload = () =>
+        request.status === 200
+          ? resolve(request.response.result)
+          : reject(new Error(request.response?.error ?? `HTTP status ${request.status}`));
+      request.send(body);
+    });
+
+  const show = (element, text, failed) => {
+    element.textContent = text;
+    element.className = failed ? "bad" : "soft";
+  };
+
+  const onSubmit = (form, work) =>
+    form.addEventListener("submit", async (event) => {
+      if (event.defaultPrevented) return; // not confirmed
+      event.preventDefault();
+      const status = form.querySelector("[role=status]");
+      const button = form.querySelector("button");
+      button.disabled = true;
+      try {
+        show(status, await work(status));
+      } catch (error) {
+        show(status, error.message, true);
+      }
+      button.disabled = false;
+    });
+
+  for (const form of document.querySelectorAll("form[data-upload]")) {
+    onSubmit(form, async (status) => {
+      const file = form.querySelector("input").files[0];
+      const bar = form.querySelector("progress");
+      const url = form.dataset.upload.replace("{name}", encodeURIComponent(file.name.replaceAll(" ", "-")));
+      bar.hidden = false;
+      try {
+        const result = await call("PUT", url, file, (percent) => {
+          bar.value = percent;
+          show(status, percent < 100 ? "Uploading" : "Verifying and installing; this can take minutes");
+        });
+        return form.dataset.done.replace(/\{(\w+)\}/g, (_, key) => result[key]);
+      } finally {
+        bar.hidden = true;
+      }
+    });
+  }
+
+  const watch = document.getElementById("watch");
+  if (!watch) return;
+  const body = document.querySelector(".topics tbody");
+  const watching = document.getElementById("watching");
+  let run = 0;
+
+  const cell = (row, tag, text, label) => {
+    const element = row.appendChild(document.createElement(tag));
+    element.textContent = text;
+    if (label) Object.assign(element, { className: "num" }).dataset.label = label;
+    return element;
+  };
+
+  const draw = (topics) => {
+    const rows = [...topics.keys()].sort().map((topic) => {
+      const found = topics.get(topic);
+      const row = document.createElement("tr");
+      const name = Object.assign(cell(row, "th", `${topic} `), { scope: "row" });
+      if (found.retained) cell(name, "span", "retained").className = "tag";
+      cell(cell(row, "td", found.binary ? "hex " : ""), "code", found.payload).parentNode.className = "payload";
+      cell(row, "td", found.bytes, "Bytes");
+      cell(row, "td", found.messages, "Messages");
+      return row;
+    });
+    body.replaceChildren(...rows);
+  };
+
+  // Each request subscribes for a few seconds. Only the first one asks for the retained messages.
+  const follow = async (filter) => {
+    const mine = ++run;
+    const topics = new Map();
+    let more = false;
+    draw(topics);
+    for (let first = true; mine === run; first = false) {
+      try {
+        const query = new URLSearchParams({ filter, retained: first, seconds: first ? 0.5 : 2 });
+        const result = await call("GET", `/api/v1/topics?${query}`);
+        if (mine !== run) return;
+        for (const row of result.topics) {
+          const old = topics.get(row.topic);
+          if (old) Object.assign(row, { messages: row.messages + old.messages, retained: row.retained ?? old.retained });
+          if (old || topics.size < TOPICS_MAX) topics.set(row.topic, row);
+          else more = true;
+        }
+        more ||= result.more;
+        if (result.topics.length) draw(topics);
+        show(watching, `Watching ${filter}: ${topics.size} topics${more ? "; narrow the filter to see the others" : ""}`);
+      } catch (error) {
+        if (mine === run) show(watching, error.message, true);
+        return;
+      }
+      while (document.hidden) await new Promise((resolve) => setTimeout(resolve, 1000));
+    }
+  };
+
+  watch.addEventListener("submit", (event) => {
+    event.preventDefault();
+    follow(watch.elements.filter.value);
+  });
+  follow("#");
+
+  const publish = document.getElementById("publish");
+  onSubmit(publish, async () => {
+    const { topic, payload, retain } = publish.elements;
+    const message = { topic: topic.value, payload: payload.value, retain: retain.checked };
+    await call("POST", "/api/v1/topics", JSON.stringify(message));
+    return `Published to ${topic.value}`;
+  });
+})();

@@ -1,0 +1,107 @@
+"""A new gateway is set up and managed in Chromium alone."""
+
+import re
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.appliance.journal import Version
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
+from tests.browser import chromium
+from tests.browser.conftest import visit
+from tests.browser.test_page import see, serious
+from tests.harness import Broker
+from tests.managed import PASSWORD, managed
+from tests.page import wait_for
+from tests.signed import authority, bundle, needs_rauc
+from tests.wire import Wire
+
+
+@needs_rauc
+@pytest.mark.timeout(900)
+def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
+    pages = visit(browser, 360, None, bypass_csp=True)  # for axe; the pages' own scripts are checked in test_page.py
+    page, axe = next(pages), chromium.axe()
+    page.on("dialog", lambda dialog: dialog.accept())
+
+    def submit(button: str, fields: dict[str, str], expected: str) -> None:
+        for label, text in fields.items():
+            page.get_by_label(label, exact=True).fill(text)
+        page.get_by_role("button", name=button, exact=True).click()
+        see(page, expected)
+
+    def leave_for(tab: str) -> None:
+        if not isinstance(axe, str):
+            serious(page, axe, page.url)
+        page.get_by_role("navigation").get_by_role("link", name=tab).click()
+        page.get_by_role("heading", name=tab, exact=True).wait_for()
+
+    def downloaded(control: Any) -> Path:
+        with page.expect_download() as download:
+            control.click()
+        return Path(download.value.path())
+
+    with managed() as gateway, Broker(tmp_path / "central") as central:
+        page.goto(f"http://127.0.0.1:{gateway.http}/")
+        page.get_by_role("link", name="Set it up").click()
+        admin = {"Admin's user name": "boss", "New password": PASSWORD, "Repeat the password": PASSWORD}
+        submit("Create the admin", {"Setup code": "AAAA-AAAA-AAAA", **admin}, "Wrong setup code")
+        submit("Create the admin", {"Setup code": gateway.code, **admin}, "Accounts")
+        submit("Save the user", {"Name": "plc", "Password": "device password"}, "User plc is saved")
+
+        leave_for("Collectors")
+        page.get_by_label("Product").select_option("telegraf")
+        submit("Add the collector", {"Name": "historian", "Topic filters": "line/#"}, "shown only once")
+        password = re.search(r'password = "(.+)"', page.locator("pre").inner_text())[1]
+
+        leave_for("Uplinks")
+        fields = {"Name": "central", "Addresses": f"mqtt://127.0.0.1:{central.port}", "Topics to send": "line/#"}
+        submit("Add the uplink", fields, "Uplink central is added")
+        submit("Test central", {}, "steps passed")
+
+        leave_for("Topics")
+        port = gateway.broker.port
+        with (
+            Wire.connect(central.port, "far") as far,
+            Wire.connect(port, "historian", username="historian", password=password.encode()) as historian,
+            Wire.connect(port, "plc", username="plc", password=b"device password") as plc,
+        ):
+            for wire in (far, historian):
+                wire.subscribe("line/#", qos=0)
+            page.get_by_label("Retain").check()
+            submit("Publish", {"Topic to publish": "line/test", "Payload": "<b>hello</b>"}, "Published to line/test")
+            assert [wire.take(1)[0]["payload"] for wire in (far, historian)] == [b"<b>hello</b>"] * 2
+            submit("Watch", {"Topic filter": "line/#"}, "Watching line/#")
+            page.get_by_role("row", name=re.compile("line/test retained <b>hello</b>")).wait_for()
+            live = page.get_by_role("row", name=re.compile("line/speed 1200"))
+            wait_for(lambda: (plc.publish_done("line/speed", b"1200", qos=1), live.count())[1], "no live row")
+
+        leave_for("Uplinks")
+        wait_for(
+            lambda: (page.get_by_role("button", name="Remove central").click(), page.get_by_text("No uplinks").count())[
+                1
+            ],
+            "not removed",
+        )
+
+        leave_for("System")
+        assert downloaded(page.get_by_role("link", name="Download ca.crt")).read_bytes() == gateway.ca.read_bytes()
+        with tarfile.open(downloaded(page.get_by_role("button", name="Download a backup"))) as backup:
+            assert "manifest.json" in backup.getnames()
+        page.get_by_label("PEM file").set_input_files(gateway.ca)
+        submit("Upload the file", {}, "certs/ca.crt")
+        new = Version("1.3.0", SCHEMA, MIGRATIONS[-1][1])
+        for keys, expected in ((authority(tmp_path / "theirs"), "signature"), (gateway.keys, "1.3.0 is installed")):
+            file = bundle(tmp_path / f"{keys.name}.raucb", keys, new, root=b"new root")
+            page.get_by_label("Signed bundle").set_input_files(file)
+            submit("Install the update", {}, expected)
+        assert (gateway.system.root / "dev/sdx3").read_bytes().startswith(b"new root")
+
+        leave_for("Users")
+        submit("Remove plc", {}, "User plc is removed")
+        leave_for("Overview")
+        assert page.locator(".hero .axis.x").first.inner_text().endswith("now")
+        page.goto("about:blank")
+    next(pages, None)

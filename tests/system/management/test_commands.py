@@ -1,0 +1,211 @@
+"""Every command either works on a remote gateway, with only a saved login, or is local by nature."""
+
+import json
+import shlex
+import subprocess
+import sys
+import zipfile
+from importlib.resources import files
+from pathlib import Path
+
+import pytest
+from typer.main import get_command
+
+from gateway.appliance.journal import Version
+from gateway.cli.main import app
+from gateway.cli.reach import LOCAL
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
+from tests.command import Forebay, commands
+from tests.harness import REPO, beside_env, free_port
+from tests.managed import PASSWORD, Managed
+from tests.root_service import commands as system_commands
+from tests.root_service import wait_for
+from tests.signed import bundle, needs_rauc
+from tests.wire import Wire
+
+LOCAL_BY_NATURE = {
+    "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
+    "config import", "profile check", "sparkplug decode", "login", "logout", "gateways",
+}  # fmt: skip
+AS_ADMIN = "--user admin --password-file password"
+# In order: the arguments, the allowed exit codes, and a text that only the gateway can have supplied.
+WALK = [
+    ("status", "0", "listeners"),
+    ("doctor", "014", "For an outage"),
+    ("board", "0", "board"),
+    ("size --rate 1 --write", "0", "saved and applied"),
+    ("config set mqtt.max_inflight=77", "0", "saved and applied"),
+    ("config get mqtt.max_inflight", "0", "77"),
+    ("config show mqtt.max_inflight", "0", "mqtt.max_inflight = 77"),
+    ("config unset mqtt.max_inflight", "0", "-max_inflight = 77"),
+    ("config history", "0", "Z-0"),
+    ("config rollback", "0", "+max_inflight = 77"),
+    ("config check", "0", "etc/forebay/forebay.toml"),
+    ("config diff --json", "0", "{}"),
+    ("user add plc --role device --password-file password", "0", "plc: added"),
+    ("user role plc operator", "0", "plc: operator"),
+    ("user list", "0", "admin (admin)"),
+    ("user ban eve", "0", "eve: banned"),
+    ("user bans", "0", "username eve"),
+    ("user unban eve", "0", "no longer banned"),
+    ("acl allow write a/# --user plc", "0", "a/#"),
+    ("acl deny write b/# --user plc", "0", "b/#"),
+    ("acl check write b/1 --user plc", "1", "denied"),
+    ("acl list", "0", "deny write"),
+    ("acl remove 1", "0", "removed"),
+    ("token add script", "0", "forebay-"),
+    ("token list", "0", "script (read-only)"),
+    ("token revoke script", "0", "revoked"),
+    ("cert init", "1", "already contains a certificate authority"),
+    ("cert ca ca.crt", "0", "fingerprint"),
+    ("cert issue press", "0", "certificate press.crt, key press.key"),
+    ("cert renew press --out renewed", "0", "renewed/press.key"),
+    ("cert download press --out again", "0", "again/press.key"),
+    ("cert list", "0", "press"),
+    ("cert upload ca.crt", "0", "certs/ca.crt"),
+    ("cert uploads", "0", "certs/ca.crt"),
+    ("cert revoke press", "0", "2 certificates revoked"),
+    ("collector add telegraf historian -t line/#", "0", "password"),
+    ("collector list", "0", "historian"),
+    ("collector remove historian", "0", "removed"),
+    (f"sub line/# --id reader --persistent --count 1 {AS_ADMIN}", "0", "retained value"),
+    (f"pub line/1 hello --qos 1 {AS_ADMIN}", "0", ""),
+    ("sessions list", "0", "reader"),
+    ("sessions show reader", "0", "line/#"),
+    ("queue peek reader", "0", "hello"),
+    ("queue export reader queue.jsonl", "0", "1 messages"),
+    (f"queue replay queue.jsonl --yes {AS_ADMIN}", "0", "1 messages published"),
+    ("queue drop reader --yes", "0", "2 messages dropped"),
+    ("sessions reassign reader plc", "0", "reassigned"),
+    ("sessions remove reader", "0", "removed"),
+    (f"collect line/# --into line.jsonl --count 0 {AS_ADMIN}", "0", ""),
+    (
+        "uplink add cloud mqtts://127.0.0.1:{closed} --out out/# --tls-cert press.crt --tls-key press.key",
+        "0",
+        "applied",
+    ),
+    ("uplink list", "0", "cloud"),
+    ("uplink test cloud", "1", "FAILED"),
+    ("uplink pause cloud", "0", "paused"),
+    ("uplink resume cloud", "0", "resumed"),
+    ("uplink drain cloud", "0", "empty"),
+    ("uplink remove cloud", "0", "removed"),
+    (f"sparkplug simulate --nodes 1 --duration 1 {AS_ADMIN}", "0", ""),
+    (f"sparkplug check --duration 1 {AS_ADMIN}", "01", ""),
+    ("sparkplug nodes", "0", "Simulation/node-1"),
+    ("sparkplug ladder", "0", "Simulation/node-1"),
+    ("sparkplug rebirth Simulation/node-1", "01", "Simulation/node-1"),
+    ("sparkplug upgrade Simulation/node-1", "1", "Simulation/node-1: "),
+    ("sparkplug probe Simulation/other --yes", "1", "gw: "),
+    ("profile add mine.toml", "0", "mine: added"),
+    ("profile list", "0", "custom"),
+    ("profile show mine", "0", "profiles/mine.toml"),
+    ("profile match Simulation/node-1", "01", ""),
+    ("profile remove mine", "0", "removed"),
+    ("safe-mode show", "0", "not in safe mode"),
+    ("safe-mode leave", "1", "gw: the broker is not in safe mode"),
+    ("user remove plc", "0", "removed"),
+    ("logs", "0", "a line of the journal"),
+    ("audit", "0", "the user admin from 127.0.0.1: users.remove"),
+    ("support-bundle", "0", "written"),
+    ("time show", "0", "synchronised"),
+    ("time set 2030-01-01T00:00:00Z", "0", "set to 2030"),
+    ("network set --hostname line-5", "0", "confirmed"),
+    ("network show", "0", "line-5"),
+    ("network confirm", "01", ""),
+    ("update check new.raucb", "0", "version 1.3.0"),
+    ("update rollback", "1", "gw: "),
+    ("update install new.raucb", "0", "version 1.3.0 boots next"),
+    ("update status", "0", "pending   1.3.0"),
+    ("backup gw.backup", "0", "valid"),
+    ("restore cut.backup --yes", "1", "cut.backup: "),  # a whole restore: test_transfers.py
+    ("restart", "0", "restarting"),
+    ("reboot --yes", "0", "rebooting"),
+]
+ENDLESS = {"sessions watch", "sparkplug watch", "sparkplug republish"}  # they share the options of walked commands
+
+
+def path_of(line: str, known: set[str]) -> str:
+    words = line.split()
+    return " ".join(words[:2]) if " ".join(words[:2]) in known else words[0]
+
+
+def test_each_command_is_walked_or_local(forebay: Forebay) -> None:
+    every = {path.removeprefix("forebay ") for path, _ in commands(get_command(app))}
+    local = {path for path in every if path in LOCAL_BY_NATURE or path.split()[0] in LOCAL_BY_NATURE}
+    assert set(LOCAL) == LOCAL_BY_NATURE
+    assert every - local - ENDLESS == {path_of(line, every) for line, _, _ in WALK}
+    for path in local:
+        code, _, err = forebay("--url", "https://127.0.0.1:1", *path.split())
+        assert code == 2 and "only works locally" in err, path
+
+
+@needs_rauc
+@pytest.mark.timeout(900)
+def test_the_walk(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text(PASSWORD)
+    (tmp_path / "cut.backup").write_bytes(b"x" * 1000)
+    for folder in ("renewed", "again"):
+        (tmp_path / folder).mkdir()
+    profile = (files("firmware_profiles") / "devices/wago-pfc.toml").read_text()
+    (tmp_path / "mine.toml").write_text(profile.replace('name = "wago-pfc"', 'name = "mine"'))
+    bundle(tmp_path / "new.raucb", gateway.keys, Version("1.3.0", SCHEMA, MIGRATIONS[-1][1]))
+    entry = {"__REALTIME_TIMESTAMP": "1", "__CURSOR": "c", "MESSAGE": "a line of the journal", "PRIORITY": "6"}
+    (gateway.system.root / "fakes/journalctl.out").write_text(json.dumps(entry) + "\n")
+    with Wire.connect(gateway.broker.port, "plc", username="admin", password=PASSWORD.encode()) as wire:
+        wire.publish_done("line/0", b"retained value", qos=1, retain=True)
+    failures = []
+    for line, codes, text in WALK:
+        code, out, err = forebay("--gateway", "gw", *shlex.split(line.replace("{closed}", str(free_port()))))
+        if str(code) not in codes or text not in out + err:
+            failures.append(f"{line}: exit {code}: {out[-300:]} {err[-300:]}")
+    assert not failures, "\n".join(failures)
+    assert not (tmp_path / "var").exists(), "no command fell back to this machine"
+    wait_for(lambda: any("reboot" in line for line in system_commands(gateway.system)))
+    with zipfile.ZipFile(tmp_path / "forebay-support.zip") as archive:
+        assert {"status.json", "doctor.json", "settings.json", "logs.json", "audit.json"} <= set(archive.namelist())
+
+
+def test_the_support_bundle_and_the_audit_log_hold_no_secret(
+    gateway: Managed, forebay: Forebay, tmp_path: Path
+) -> None:
+    def run(*words: str, stdin: bytes = b"") -> str:
+        result = forebay("--gateway", "gw", *words, stdin=stdin)
+        assert result.code == 0, result
+        return result.out
+
+    remote = f"mqtt://127.0.0.1:{free_port()}"
+    run("uplink", "add", "up", remote, "--out", "a/#", "--user", "u", "--password-file", "-", stdin=b"uplink-secret")
+    run("user", "add", "plc", "--password-file", "-", stdin=b"device-secret")
+    run("config", "set", "application_log.nats.servers=nats://user:url-secret@127.0.0.1:1")
+    made = [
+        run("token", "add", "t").strip(),
+        json.loads(run("collector", "add", "other", "c", "-t", "#", "--json"))["password"],
+    ]
+    with Wire.connect(gateway.broker.port, "plc", username="plc", password=b"device-secret") as wire:
+        wire.publish_done("a/1", b"payload-secret", qos=1, retain=True)
+    run("support-bundle")
+    with zipfile.ZipFile(tmp_path / "forebay-support.zip") as archive:
+        text = "".join(archive.read(name).decode() for name in archive.namelist())
+    assert "uplinks.add" in text and "nats.servers" in text
+    text += run("audit") + gateway.broker.log()
+    for secret in ("-secret", PASSWORD, gateway.code, "PRIVATE KEY", "$argon2", *made):
+        assert secret not in text
+
+
+def test_the_client_needs_nothing_of_linux(gateway: Managed, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text(PASSWORD)
+    (tmp_path / "card.toml").write_text('hostname = "line-4"\n')
+    for line in (
+        "--help",
+        "config check -c card.toml",
+        shlex.join(gateway.login("other", "--user", "admin")),
+        "--gateway other backup gw.backup",
+        "--gateway other uplink add up mqtt://127.0.0.1:1 --out a/#",
+        f"--gateway other collect line/# --into line.jsonl --count 0 {AS_ADMIN}",
+    ):
+        done = subprocess.run(
+            [sys.executable, "-P", str(REPO / "tests/not_linux.py"), *shlex.split(line)], input=PASSWORD, cwd=tmp_path,
+            capture_output=True, text=True, env=beside_env(), check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, f"{line}: {done.stderr}"
