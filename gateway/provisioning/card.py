@@ -93,14 +93,13 @@ def parse(data: bytes) -> Card:
 
     def rows(key: str, reader: Callable[[str, Any], T]) -> list[T]:
         found: list[T] = []
-        names: list[object] = []
-        for where, row in _rows(key, table.get(key, []), card.errors):
-            name = row.get("name") if isinstance(row, dict) else None
-            if name is not None and name in names:
+        given = list(_rows(key, table.get(key, []), card.errors))
+        names = [row.get("name") if isinstance(row, dict) else None for _, row in given]
+        for (where, row), name in zip(given, names, strict=True):
+            if name is not None and names.count(name) > 1:
                 card.errors.append(f"{where}.name: {name!r} appears twice")
             elif (parsed := read(where, row, partial(reader, where))) is not None:
                 found.append(parsed)
-            names.append(name)
         return found
 
     unknown = [key for key in table if key not in _SECTIONS]

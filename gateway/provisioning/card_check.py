@@ -1,6 +1,7 @@
 """Check a card file on any machine, by provisioning a temporary gateway from it."""
 
 import contextlib
+import re
 import shutil
 import tempfile
 import time
@@ -15,14 +16,19 @@ from gateway.util import typed_toml
 from gateway.util.text import TextError
 
 _CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "user", "settings"} - {key.partition(".")[0] for key in TABLE}
+_CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|user|settings)\])|\A{\\rtf")
 
 
 def is_card(path: Path) -> bool:
     """Return whether the file has keys that only a card can have, as opposed to a settings file."""
     try:
-        table = typed_toml.parse(read_card(path)).table
-    except (OSError, TextError):
+        data = read_card(path)
+    except OSError:
         return False
+    try:
+        table = typed_toml.parse(data).table
+    except TextError:  # guess, so that the card's reader names the cause
+        return _CARD_LINE.search(data.replace(b"\0", b"")) is not None
     collectors = table.get("collector")
     with_password = isinstance(collectors, list) and any(isinstance(c, dict) and cards.SECRET in c for c in collectors)
     return with_password or any(key.lower() in _CARD_ONLY for key in table)

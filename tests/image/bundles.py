@@ -28,6 +28,8 @@ HASTE: Final = {
     "forebay-confirm.service.d/haste.conf": "[Service]\nExecStart=\n"
     "ExecStart=/opt/forebay/bin/forebay update confirm --wait 30 --config /etc/forebay/forebay.toml\n",
     "forebay-console@.service.d/haste.conf": "[Unit]\nConditionPathExists=/no/person\n",
+    # these tests choose among the stick's bundles themselves
+    "forebay-usb-update.service.d/manual.conf": "[Unit]\nConditionPathExists=/no/automatic/update\n",
 }
 # it runs, and cannot write its store
 SICK: Final = {"forebay.service.d/sick.conf": "[Service]\nReadOnlyPaths=/var/lib/forebay\n"}

@@ -120,6 +120,11 @@ def test_a_wrong_part_is_named_and_costs_only_itself(text: str, said: str) -> No
     assert [row["name"] for row in card.uplinks] == (["other"] if good else [])
 
 
+def test_a_name_that_appears_twice_applies_neither_row() -> None:
+    card = parse(b'[[user]]\nname = "a"\npassword = "12345678"\n' * 2)
+    assert card.users == [] and card.errors == [f"user {n}.name: 'a' appears twice" for n in (1, 2)]
+
+
 def test_passwords_go_and_all_else_stays() -> None:
     left = wiped(FULL, lambda key, table: False)
     assert b"secret" not in left

@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
@@ -51,8 +52,15 @@ def test_a_card_is_checked_without_being_changed(card: Path) -> None:
     card.write_text(text)
     assert [line.partition(":")[0] for line in problems(card)] == ["settings log.level", "user a"]
     assert card.read_text() == text
-    card.write_text('data_dir = "var"\n')
-    assert not is_card(card)
+    for text, expected in (('data_dir = "var"', False), ("# hostname = a\nx", False), ("hostname = line-4", True)):
+        card.write_text(text)
+        assert is_card(card) is expected
+
+
+def test_config_check_reads_a_card_on_windows(card: Path) -> None:
+    command = [sys.executable, Path(__file__).parents[4] / "not_linux.py", "config", "check", "--config", card]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.stdout.startswith("Card file is valid"), done.stderr
 
 
 @needs_tools
