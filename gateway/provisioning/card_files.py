@@ -33,7 +33,7 @@ class CardFile(NamedTuple):
     fault: str = ""
 
     def is_secret(self, key: str) -> bool:
-        return self.data is not None and (b"PRIVATE KEY" in self.data or SECRET in key or "credentials" in key)
+        return self.data is not None and (b"PRIVATE KEY" in self.data or SECRET in key or key.endswith("creds"))
 
     def stored(self, data_dir: Path) -> Path:
         return data_dir / FOLDER / f"card-{self.name.replace('/', '-')}"

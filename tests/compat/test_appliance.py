@@ -1,0 +1,102 @@
+"""A flashed gateway's card, users, network and backups survive an update and a rollback."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+from gateway.appliance import backups
+from gateway.auth.certificates import read_chain
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.provisioning.host import Host, read_host
+from gateway.provisioning.network import Network, Wifi
+from gateway.settings.table import Sources, load
+from gateway.store.admin.backup import take
+from gateway.store.db.migrations import create
+from tests.harness import gateway_root
+
+BOOT = """
+import contextlib, json, pathlib, time
+from gateway.provisioning.applying import apply
+from gateway.provisioning.effects import Places
+top = pathlib.Path.cwd()
+places = Places(top / "fat", top / "own", top / "etc/forebay.toml", top / "data")
+outcome = apply(places, contextlib.nullcontext, int(time.time() * 1000), str(time.time_ns()))
+print(json.dumps([outcome.errors, outcome.applied, bool(outcome.code)]))
+"""
+CARD = """hostname = "line-4"
+[network]
+address = "192.0.2.5/24"
+[wifi]
+ssid = "plant"
+password = "radio-secret"
+[user]
+name = "plc"
+password = "plc-secret"
+[[uplink]]
+name = "cloud"
+addresses = ["mqtt://127.0.0.1:9"]
+user = "gateway"
+password = "uplink-secret"
+rules = [{ direction = "out", filter = "line4/#" }]
+"""
+
+
+def run(code: Path, folder: Path, *words: str) -> str:
+    env = {**os.environ, "PYTHONPATH": str(code)}
+    done = subprocess.run([sys.executable, *words], cwd=folder, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def boot(code: Path, folder: Path) -> list[object]:
+    """Return the errors, whether the card was applied, and whether there is a setup code."""
+    return list(json.loads(run(code, folder, "-c", BOOT)))
+
+
+def flashed(released: Path, folder: Path) -> None:
+    for name in ("fat", "own", "data"):
+        (folder / name).mkdir()
+    (folder / "own/machine-id").write_text("0" * 32)
+    (folder / "fat/forebay.toml").write_text(CARD)
+    assert boot(released, folder) == [[], True, False]
+
+
+def test_update_card_edit_and_rollback(released: Path, tmp_path: Path) -> None:
+    flashed(released, tmp_path)
+    card, network = tmp_path / "fat/forebay.toml", tmp_path / "own/network/10-forebay.network"
+    before, authority = network.read_text(), read_chain(tmp_path / "data/ca/ca.crt")
+    assert boot(gateway_root(), tmp_path) == [[], False, True]
+    assert Access(tmp_path / "data/access.toml").admins == {"setup"}, "the operator did not become an admin"
+    assert read_chain(tmp_path / "data/ca/issued/gateway.crt")[1:] == authority
+    card.write_text(card.read_text().replace("line-4", "line-5"))
+    assert boot(gateway_root(), tmp_path) == [[], True, True]
+    assert boot(released, tmp_path) == [[], False, False]
+    assert "line-5.local" in run(released, tmp_path, "-m", "gateway", "cert", "list", "--json", "--dir", "data/ca")
+    assert boot(gateway_root(), tmp_path) == [[], False, True]
+    assert network.read_text() == before
+    assert read_host(tmp_path / "own") == Host("line-5", Network("192.0.2.5/24"), Wifi("plant", "radio-secret"))
+    assert tomllib.loads((tmp_path / "etc/forebay.toml").read_text())["uplink"][0]["password"] == "uplink-secret"
+    assert Passwords(tmp_path / "data/passwd").verify("plc", b"plc-secret")
+
+
+def test_backups_in_both_directions(released: Path, tmp_path: Path) -> None:
+    flashed(released, tmp_path)
+    config, data = tmp_path / "etc/forebay.toml", tmp_path / "data"
+    create(data / "forebay.db")
+    run(released, tmp_path, "-m", "gateway", "backup", "old.backup", "-c", str(config))
+    settings, users = load(Sources(config), {}), (data / "passwd").read_bytes()
+    shutil.rmtree(data)
+    data.mkdir()
+    assert backups.verify_upload(tmp_path / "old.backup", settings).machine is None
+    backups.restore_upload(tmp_path / "old.backup", settings)
+    assert (data / "passwd").read_bytes() == users
+    files, machine = {data / "passwd": data / "passwd"}, read_host(tmp_path / "own").as_tables(secrets=True)
+    take(data, files, tmp_path / "new.backup", "new", "now", lambda done, total: None, machine)
+    shutil.rmtree(data)
+    run(released, tmp_path, "-m", "gateway", "restore", "new.backup")
+    assert (data / "passwd").read_bytes() == users
