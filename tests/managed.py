@@ -74,10 +74,12 @@ def managed(card: str = "", with_root_service: bool = True) -> Iterator[Managed]
         system = system_in(machine_root(top / "root"))
         https, http, mqtts = free_port(), free_port(), free_port()
         (system.places.fat / "forebay.toml").write_text(
-            f'{card}\n[listeners]\ntls = ["127.0.0.1:{mqtts}"]\n'
-            f'[http]\nlisten = ["127.0.0.1:{http}"]\nlisten_tls = ["127.0.0.1:{https}"]\nlogin = "always"\n'
+            f'{card}\n[settings.listeners]\ntls = ["127.0.0.1:{mqtts}"]\n'
+            f'[settings.http]\nlisten = ["127.0.0.1:{http}"]\nlisten_tls = ["127.0.0.1:{https}"]\nlogin = "always"\n'
         )
-        assert apply(system.places, contextlib.nullcontext, read_clocks().wall_ms, "first").errors == []
+        errors = apply(system.places, contextlib.nullcontext, read_clocks().wall_ms, "first").errors
+        assert not errors, errors
+        shutil.rmtree(system.config.with_name("forebay.toml.history"), ignore_errors=True)  # it has the default ports
         shutil.copy(authority(top / "keys") / "ca.crt", system.root / "etc/rauc/keyring.pem")
         if with_root_service:
             if shutil.which("rauc"):

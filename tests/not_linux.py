@@ -60,6 +60,8 @@ def importing(name, scope=None, *rest, real=__import__, **more):
 
 
 if __name__ == "__main__":
+    pair, unix = socket.socketpair, socket.AF_UNIX
+    socket.socketpair = lambda: pair(unix)  # for asyncio
     for module, names in MISSING.items():
         for name in names.split():
             delattr(module, name)

@@ -143,7 +143,7 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
     if reached is None:
         raise NoBrokerError("the gateway did not answer again; it may have taken the address of the one in the backup")
     if outcome.get("state") == "failed":
-        raise RefusedError(f"the restore failed, and nothing was changed: {outcome['error']}")
+        raise RefusedError(f"the restore failed: {outcome['error']}")
     for line in outcome.get("actions") or ():
         typer.echo(shown(line))
     if reached is stranger:

@@ -123,6 +123,7 @@ def _save_history(path: Path, stamp: str) -> None:
     folder = _folder(path)
     folder.mkdir(mode=0o700, exist_ok=True)
     copy_owner(folder, path)
+    stamp = max([stamp, *(old.stem.rpartition("-")[0] for old in history(path))])  # the clock may have been set back
     number = 1
     while (kept := folder / f"{stamp}-{number:02}.toml").exists():  # several changes within one second
         number += 1

@@ -49,8 +49,6 @@ class Guard:
                 self._site.runner.reached()
                 if visitor.user == setup_code.USER and access.role_of(visitor.user) == ADMIN:
                     return RedirectResponse("/setup", 303)
-            if not open:
-                await self._site.check_findings()
             form: Form = {}
             if request.method == "POST":
                 try:
@@ -63,6 +61,8 @@ class Guard:
                 form = found
                 if not access.is_own_form(visitor, form.pop("token", "")):
                     return PlainTextResponse("invalid or expired form: reload the page\n", 403)
+            if not open:
+                await self._site.check_findings()
             response = await page(request, visitor, form)
             if visitor.fresh and "set-cookie" not in response.headers:
                 access.remember(response, visitor, request.url.scheme == "https")

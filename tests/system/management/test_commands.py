@@ -89,9 +89,13 @@ WALK = [
     ("uplink pause cloud", "0", "paused"),
     ("uplink resume cloud", "0", "resumed"),
     ("uplink drain cloud", "0", "empty"),
+    ("uplink presets", "0", "aws-iot"),
+    ("uplink dead-letters cloud --json", "0", "[]"),
+    ("uplink replay cloud", "0", "0 dead letters"),
+    ("queue requeue $dead/cloud", "1", "gw: no session for $dead/cloud"),
     ("uplink remove cloud", "0", "removed"),
     (f"sparkplug simulate --nodes 1 --duration 1 {AS_ADMIN}", "0", ""),
-    (f"sparkplug check --duration 1 {AS_ADMIN}", "01", ""),
+    (f"sparkplug check Simulation/node-1 --duration 1 {AS_ADMIN}", "01", ""),
     ("sparkplug nodes", "0", "Simulation/node-1"),
     ("sparkplug ladder", "0", "Simulation/node-1"),
     ("sparkplug rebirth Simulation/node-1", "01", "Simulation/node-1"),
@@ -177,7 +181,8 @@ def test_the_support_bundle_and_the_audit_log_hold_no_secret(
     remote = f"mqtt://127.0.0.1:{free_port()}"
     run("uplink", "add", "up", remote, "--out", "a/#", "--user", "u", "--password-file", "-", stdin=b"uplink-secret")
     run("user", "add", "plc", "--password-file", "-", stdin=b"device-secret")
-    run("config", "set", "application_log.nats.servers=nats://user:url-secret@127.0.0.1:1")
+    row = f'name = "two", addresses = ["{remote}"], user = "u", password = "set-secret"'
+    run("config", "set", f'uplink=[{{{row}, rules = [{{direction = "in", filter = "b"}}]}}]')
     made = [
         run("token", "add", "t").strip(),
         json.loads(run("collector", "add", "other", "c", "-t", "#", "--json"))["password"],
@@ -187,7 +192,7 @@ def test_the_support_bundle_and_the_audit_log_hold_no_secret(
     run("support-bundle")
     with zipfile.ZipFile(tmp_path / "forebay-support.zip") as archive:
         text = "".join(archive.read(name).decode() for name in archive.namelist())
-    assert "uplinks.add" in text and "nats.servers" in text
+    assert "uplinks.add" in text and "config.change" in text
     text += run("audit") + gateway.broker.log()
     for secret in ("-secret", PASSWORD, gateway.code, "PRIVATE KEY", "$argon2", *made):
         assert secret not in text

@@ -1,7 +1,6 @@
 """Logging in, roles, fleets, and changes that could lock their author out."""
 
 import json
-import socket
 import stat
 from pathlib import Path
 
@@ -104,11 +103,9 @@ def test_a_change_to_the_listener_stays_only_if_the_gateway_is_reachable(gateway
     good = config.read_text()
     code, _, err = change("tls.cert=missing.pem")
     assert code == 1 and "missing.pem" in err and config.read_text() == good
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        taken.shutdown(socket.SHUT_RDWR)  # bound, but refusing
-        code, _, err = change(f"http.listen_tls=127.0.0.1:{taken.getsockname()[1]}")
-        assert code == 1 and "They revert" in err
-        gateway.broker.kill9()  # the pending change is on disk
-        gateway.broker.start()
-        wait_for(lambda: forebay("--gateway", "gw", "status").code == 0, "the change was not reverted", 90)
+    code, _, err = change(f"http.listen_tls=192.0.2.1:{port}")  # this machine cannot bind that address
+    assert code == 1 and "They revert" in err
+    gateway.broker.kill9()  # the pending change is on disk
+    gateway.broker.start()
+    wait_for(lambda: forebay("--gateway", "gw", "status").code == 0, "the change was not reverted", 90)
     assert f"127.0.0.1:{port}" in config.read_text()

@@ -116,3 +116,10 @@ def test_a_file_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
         read(tmp_path)
     with pytest.raises(SettingsError, match="cannot be written"):
         check(tmp_path / "nowhere" / "x.toml", "")
+
+
+def test_the_history_keeps_its_order_when_the_clock_is_set_back(tmp_path: Path) -> None:
+    path = tmp_path / "forebay.toml"
+    for number, stamp in enumerate(("2030", "2031", "2027"), 1):
+        write(path, f"sys_interval = {number}\n", stamp)
+    assert [old.read_text() for old in history(path)] == ["sys_interval = 1\n", "sys_interval = 2\n"]

@@ -42,7 +42,7 @@ async def test_a_change_is_shown_before_it_is_made(tmp_path: Path) -> None:
         assert "The changes are active." in saved.text
         assert rig.config.read_text() == FILE.replace("40", "50")
         assert {"cmd": "reload"} in rig.asked
-        assert "settings mqtt.max_inflight changed from the status page by 127.0.0.1" in rig.text.getvalue()
+        assert 'config.change set={"mqtt.max_inflight": 50} by a local browser' in rig.text.getvalue()
 
 
 async def test_what_counts_from_the_next_start_is_said(tmp_path: Path) -> None:

@@ -93,7 +93,7 @@ async def test_a_session_is_ended_after_a_question(tmp_path: Path) -> None:
         said = await rig.post("/session/end", form={"id": "orphan"})
         assert (said.status, said.headers["location"]) == (303, "/sessions")
         assert {"cmd": "remove", "client_id": "orphan"} in rig.asked
-        assert "session of orphan ended from the status page by 127.0.0.1" in rig.text.getvalue()
+        assert 'sessions.remove client_id="orphan" by a local browser from 127.0.0.1' in rig.text.getvalue()
 
 
 async def test_what_the_broker_refuses_is_told(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ async def test_a_rebirth_is_asked_for_and_logged_with_who_did(tmp_path: Path) ->
         said = await rig.post("/node/rebirth", form={"id": "g/e 1"}, **FAR)
         assert (said.status, said.headers["location"]) == (303, "/node?id=g/e%201&asked=1")
         assert {"cmd": "sparkplug_rebirth", "node": "g/e 1"} in rig.asked
-        assert "rebirth of g/e 1 requested from the status page by ann from 10.0.0.5" in rig.text.getvalue()
+        assert 'nodes.rebirth node="g/e 1" by the user ann from 10.0.0.5' in rig.text.getvalue()
 
 
 async def test_a_form_without_end_is_refused(tmp_path: Path) -> None:
