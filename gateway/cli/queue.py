@@ -32,6 +32,7 @@ from gateway.cli.common.terminal import YesOption, confirm, json_text, shown, st
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.status import JsonOption, say, size
 from gateway.client import Client, RefusedError
+from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import PREFIX
 from gateway.manage.operations import queues, sessions
 from gateway.mqtt.packets import Properties
@@ -175,8 +176,10 @@ def replay(
     retry: RetryOption = 60,
     as_json: JsonOption = False,
 ) -> None:
-    """Publish exported messages in order and wait for their acknowledgements."""
-    messages = list(_messages(file, prefix))
+    """Publish exported messages in order and wait for their acknowledgements. Sparkplug commands are dropped."""
+    exported = list(_messages(file, prefix))
+    messages = [one for one in exported if not is_command(one.topic.encode(errors="replace"))]
+    expired = len(exported) - len(messages)
     if not yes:
         confirm(f"Publish {len(messages)} messages at {host}:{port}?")
     password = password_of(user, password_file)
@@ -190,7 +193,10 @@ def replay(
             await link.close(end_session=True)
 
     run_client(work())
-    say(as_json, f"{file}: {len(messages)} messages published", file=file, published=len(messages))
+    text = f"{file}: {len(messages)} messages published"
+    if expired:
+        text += f", {expired} Sparkplug commands dropped as expired"
+    say(as_json, text, file=file, published=len(messages), **({"expired": expired} if expired else {}))
 
 
 async def _publish_all(link: Client, messages: list[Exported]) -> None:

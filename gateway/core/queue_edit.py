@@ -9,7 +9,8 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DISCARDED
+from gateway.core.base.commands import is_command
+from gateway.core.base.counters import DISCARDED, EXPIRED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, source_of
@@ -40,6 +41,7 @@ class Edit:
         self.reading: bool = False
         self.moving: list[tuple[Backlog, Message, Message]] = []  # originals, with their uncommitted copies
         self.count: int = 0
+        self.expired: int = 0  # Sparkplug commands, which are dropped instead of requeued
         self.error: str = ""
 
     def selects(self, first: int, last: int) -> bool:
@@ -160,7 +162,11 @@ def apply(core: Core, edit: Edit, b: Backlog, m: Message, now: i64) -> None:
         edit.count += 1
         return
     original = original_of(source, m)
-    if original is not None:
+    if original is not None and is_command(original.topic):
+        if take_entry(core, b, m, now):
+            core.ledger.drop(b.sid, EXPIRED, 1)
+            edit.expired += 1
+    elif original is not None:
         edit.moving.append((b, m, enqueue(core, source, original)))
 
 

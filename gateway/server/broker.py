@@ -243,6 +243,7 @@ class Broker:
             clocks.synced,
         )
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
+        self._router.bridge.begin_era(snapshot.meta, _era(clocks.boot_id, path), now)
         alive = snapshot.meta.get(ALIVE_KEY)
         self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
         self._replay_rows = stored_rows(snapshot.bridge)
@@ -437,6 +438,14 @@ class Broker:
             self._log.defect(str(context.get("message")), error)
         else:
             self._log.noise("event loop", f"event loop: {context.get('message')}")
+
+
+def _era(boot_id: str, database: Path) -> str:
+    """Identify this boot and this database file, which a restore replaces; "" if either is unknown."""
+    try:
+        return f"{boot_id} {database.stat().st_ino}" if boot_id else ""
+    except OSError:
+        return ""
 
 
 def _kind(line: str) -> str:

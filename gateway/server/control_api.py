@@ -137,7 +137,7 @@ class Commands:
         edit = editor.edit
         if edit is None or edit.session.client_id != client_id:
             raise CommandError(f"the queue of {client_id} is not being changed")
-        return {"done": edit.is_done(), "messages": edit.count, "error": edit.error or None}
+        return {"done": edit.is_done(), "messages": edit.count, "expired": edit.expired, "error": edit.error or None}
 
     def _report(self, command: dict[str, Any], now: int) -> Any:
         numbers = command.get("sessions", 0), command.get("log_after", 0)

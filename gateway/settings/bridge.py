@@ -63,8 +63,15 @@ class BridgeSettings(OutboundSettings):
         "bridge.command_expiry",
         Duration(0, 86400, ms=True),
         "30s",
-        "Expiry of an NCMD or DCMD queued for an offline node; 0 = same as other messages.",
+        "Age at which an NCMD or DCMD is dropped, in any queue and on uplinks; 0 = same as other messages.",
         "command_expiry_ms",
+    )
+    bridge_repeat_births: bool = setting(
+        "bridge.repeat_births",
+        Boolean(),
+        True,
+        "On each connection of a persistent session, send the births that define its data before that data.",
+        "repeat_births",
     )
     bridge_reorder_timeout: int = setting(
         "bridge.reorder_timeout",

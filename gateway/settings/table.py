@@ -50,6 +50,7 @@ from gateway.settings.replay import NODE_TOPICS
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
 from gateway.settings.sources import read
+from gateway.settings.uplink import inbound_only
 from gateway.system.boards import NONE
 
 POLICIES = {"drop_oldest": DROP_OLDEST, "drop_newest": DROP_NEWEST, "push_back": PUSH_BACK}
@@ -335,6 +336,9 @@ class Settings(CollectorSettings):
         limits.stands_in = self.primary_host_stand_in
         for row, sparkplug in self.sparkplug_uplinks:
             limits.withheld[SESSION_PREFIX + row.name] = [NODE_TOPICS, *state_topics(sparkplug.primary_host)]
+        for row in self.uplink:
+            if rules := inbound_only(row):
+                limits.inbound_only[SESSION_PREFIX + row.name] = [rule.here for rule in rules]
         limits.collectors = [rule.client_id for rule in self.collector]
         if limits.waiting_bytes_max:  # a commit exists in several copies on its way to the disk
             limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 32, 1 << 20))

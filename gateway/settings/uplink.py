@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.uplink_config import Rule, looping
+from gateway.core.base.uplink_config import Rule, host_rules, looping
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
 from gateway.settings.replay import ReplaySettings, SparkplugRow, SparkplugTable
@@ -300,12 +300,27 @@ def _check_together(uplink: UplinkRow, at: str) -> None:
     if (uplink.ca or uplink.cert or uplink.insecure) and not any(remote.tls for remote in uplink.addresses):
         addresses = [str(remote) for remote in uplink.addresses]
         raise RowError(f"{at}.addresses", addresses, "mqtts:// or wss://, since TLS options are set")
-    if uplink.version != VERSIONS["5"] and (pair := looping(list(uplink.rules))):
+    if uplink.version != VERSIONS["5"] and (pair := looping(_ordinary_rules(uplink))):
         raise RowError(
             f"{at}.version",
             "3.1.1",
             f'"5", whose No Local option prevents a routing loop, or other rules: {pair}',
         )
+
+
+def inbound_only(uplink: UplinkRow) -> list[Rule]:
+    """Return the rules whose topics are never sent out, because MQTT 3.1.1 would bring them back."""
+    return [] if uplink.version == VERSIONS["5"] else host_rules(list(uplink.rules))
+
+
+def _ordinary_rules(uplink: UplinkRow) -> list[Rule]:
+    exempt = inbound_only(uplink)
+    return [rule for rule in uplink.rules if rule not in exempt]
+
+
+def _loop_between(one: UplinkRow, other: UplinkRow) -> str:
+    first, second = _ordinary_rules(one), _ordinary_rules(other)
+    return looping(first + second) or looping(first + inbound_only(other)) or looping(second + inbound_only(one))
 
 
 def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
@@ -318,7 +333,7 @@ def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
             other.client_id,
             f"a different client id from {one.name}, which uses the same broker",
         )
-    if VERSIONS["3.1.1"] in (one.version, other.version) and (pair := looping([*one.rules, *other.rules])):
+    if VERSIONS["3.1.1"] in (one.version, other.version) and (pair := _loop_between(one, other)):
         allowed = f"rules that do not overlap those of {one.name}: both use the same broker, and one uses 3.1.1"
         raise RowError(f".{other.name}.rules", pair, allowed)
 

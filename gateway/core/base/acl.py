@@ -6,6 +6,7 @@ rule order does not matter. Anything that no rule allows is denied.
 
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import overlap
@@ -66,6 +67,7 @@ class Rights:
         self.readable: list[str] = []
         self.unreadable: list[str] = []
         self.revoked: bool = False  # the user was removed
+        self.decoded_prefix: str = ""  # below it, a reader must also be allowed to read the Sparkplug source
         self._whole: dict[str, bool] = {}
         for rule in rules:
             filters = filters_of(rule, username, client_id)
@@ -84,7 +86,12 @@ class Rights:
 
     def may_read(self, topic: str) -> bool:
         """Check a delivery; a Sparkplug certificate is checked against its birth's topic."""
-        return self.may_subscribe(topic, False)
+        return self.may_subscribe(topic, False) and self._may_read_sources(topic, False)
+
+    def _may_read_sources(self, filter: str, shared: bool) -> bool:
+        if not self.decoded_prefix:
+            return True
+        return all(self._allows(source, shared) for source in sources_of(self.decoded_prefix, filter))
 
     def may_subscribe(self, filter: str, shared: bool) -> bool:
         """Check that one rule allows the whole filter and that none denies all of it.
@@ -92,6 +99,9 @@ class Rights:
         Denied topics within the filter are withheld at delivery. Members of a shared subscription may have different
         permissions, so there any overlapping denial refuses the filter.
         """
+        return self._allows(filter, shared) and (not shared or self._may_read_sources(filter, True))
+
+    def _allows(self, filter: str, shared: bool) -> bool:
         asked = filter[len(CERTIFICATES) :] if filter.startswith(CERTIFICATES) else filter
         for denied in self.unreadable:
             if covers(denied, asked) or covers(denied, filter):

@@ -82,8 +82,11 @@ class Limits:
         self.bridge: bool = True
         self.own_topics: list[str] = []  # on which only the gateway itself publishes
         self.withheld: dict[str, list[str]] = {}  # by uplink session: filters that only its Sparkplug replay forwards
+        self.inbound_only: dict[str, list[str]] = {}  # by uplink session: filters that it does not send
         self.host_topics: list[str] = []  # the STATE topics of the primary host that connects to this gateway
         self.stands_in: bool = False  # only that host receives what it publishes on them
+        self.repeat_births: bool = True
+        self.decoded_prefix: str = ""  # of the decoded topics; "" = none
         self.bridge_elide: bool = False
         self.bridge_death_time: bool = False
         self.command_expiry_ms: int = 30_000  # of NCMD and DCMD that wait for their node; 0 = none

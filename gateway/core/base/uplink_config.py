@@ -2,6 +2,8 @@
 
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.acl import covers
+from gateway.core.base.commands import COMMANDS, STATES
 from gateway.core.base.limits import NEVER
 from gateway.core.base.topics import matches, overlap
 
@@ -179,6 +181,29 @@ def looping(rules: list[Rule]) -> str:
                     return f"{out.direction} {out.filter}"
                 return f"{out.direction} {out.filter} and {back.direction} {back.filter}"
     return ""
+
+
+def host_rules(rules: list[Rule]) -> list[Rule]:
+    """Return the "in" rules for Sparkplug commands and STATE that only narrow wider "out" rules.
+
+    On MQTT 3.1.1 their topics are not sent out, so they form no loop with these rules.
+    """
+    outs = [rule for rule in rules if rule.direction != IN]
+    return [
+        rule
+        for rule in rules
+        if rule.direction == IN and _is_from_host(rule) and not any(_conflicts(out, rule) for out in outs)
+    ]
+
+
+def _is_from_host(rule: Rule) -> bool:
+    return any(covers(filter, rule.here) for filter in COMMANDS + STATES)
+
+
+def _conflicts(out: Rule, back: Rule) -> bool:
+    if not overlap(out.here, back.here) and not overlap(out.there, back.there):
+        return False
+    return _is_from_host(out) or out.local != back.local or out.remote != back.remote
 
 
 def rule_for(rules: list[Rule], topic: str, outwards: bool) -> Rule | None:

@@ -9,6 +9,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.commands import is_command
 from gateway.core.base.counters import ACL, DISK, EXPIRED
 from gateway.core.base.identity import Identity, quoted
 from gateway.core.log.quota_shares import admits_delayed
@@ -80,12 +81,14 @@ def run(core: Core, due: i64, now: i64) -> i64:
         heappop(d.order)
         packed = d.rows.pop(id)
         d.bytes -= len(packed)
-        _, client_id, m = unpack_delayed(packed)
+        at, client_id, m = unpack_delayed(packed)
         m.promised = True
         core.commit.delayed[id] = None
         core.commit.urgent = True
         topic = m.topic.decode()
-        if may_publish_now(core, client_id, delayed_publisher(packed), topic):
+        if core.limits.bridge and 0 < core.limits.command_expiry_ms < now - at and is_command(m.topic):
+            core.ledger.drop(0, EXPIRED, 1)  # it became due while the gateway was down
+        elif may_publish_now(core, client_id, delayed_publisher(packed), topic):
             publish(core, m, core.sessions.get(client_id), now)
         else:
             core.log_lines.append(

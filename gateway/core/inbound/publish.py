@@ -51,7 +51,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         raise ProtocolError("empty topic without an alias")
     if p.subscription_identifiers is not None:
         raise ProtocolError("a client must not send subscription identifiers")  # [MQTT-3.3.4-6]
-    if len(core.uplinks.mark) and uplink_filter.consumes(core, c, s, topic, p):
+    if len(core.uplinks.mark) and uplink_filter.consumes(core, c, s, topic, p, now):
         return
     route = c.routes.get(topic)
     if route is None or route.generation != core.trie.generation:

@@ -413,6 +413,7 @@ class Client:
         self.alias_out_max: i64 = 0
         self.routes: dict[bytes, Route] = {}
         self.nodes: list[Node] = []  # Sparkplug nodes that were born on it
+        self.births: dict[Source, int] = {}  # ingest ids of the Sparkplug births that were sent to it
         self.acks: Fifo[PendingAck] = Fifo()  # PUBACK, in the order of the PUBLISHes
         self.recs: Fifo[PendingAck] = Fifo()  # PUBREC
         self.routed: i64 = 0  # deliveries of its PUBLISHes since it was last paused

@@ -1,5 +1,6 @@
 """The state of Sparkplug edge nodes, derived from their messages: topics, births and sequence numbers."""
 
+from bisect import bisect_right
 from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
@@ -101,8 +102,21 @@ class Node:
         self.hashes: list[int] | None = None  # of QoS 1 and 2 payloads, by sequence number
         self.epochs: list[int] = []
         self.sources: list[Source] = []
+        self.birth_sources: dict[str, Source] = {}  # by device; "" is the node's own
         self.tap: Tap | None = None
         self.outdated: bool = False  # the primary host has earlier births of it
+
+    def births_at(self, device: str, offset: int) -> "list[tuple[Source, Birth]]":
+        """Return the NBIRTH that was in force at a log offset, and the device's DBIRTH if one had followed it."""
+        found: list[tuple[Source, Birth]] = []
+        since = 0
+        for name in ["", device] if device else [""]:
+            source = self.birth_sources.get(name)
+            birth = None if source is None else source.birth_at(offset)
+            if source is not None and birth is not None and birth.id >= since:
+                found.append((source, birth))
+                since = birth.id
+        return found
 
     def stays(self) -> bool:
         """Tell whether the node is connected or has a birth, which protects it from eviction."""
@@ -137,6 +151,14 @@ class Source:
         self.unreadable: i64 = 0
         self.rebirth: bool = False  # of an NBIRTH: it has Node Control/Rebirth
 
+    def birth_at(self, offset: int) -> "Birth | None":
+        """Return the birth that was in force at a log offset."""
+        births = self.births
+        if births and births[-1].id <= offset:
+            return births[-1]
+        at = bisect_right(births, offset, key=birth_id)
+        return births[at - 1] if at else None
+
     def count(self, qos: i64) -> None:
         if qos == 0:
             self.qos0 += 1
@@ -150,7 +172,7 @@ class Source:
 class Birth:
     """A birth, valid for its node's messages from ingest id ``id`` up to the next birth.
 
-    Only the current birth has its payload in RAM, since there can be any number of earlier ones.
+    The payload of a superseded birth may be empty, since only a limited amount of them is held in RAM.
     """
 
     def __init__(self, id: int, received: int, payload: bytes) -> None:
@@ -186,6 +208,10 @@ def parse(topic: str) -> tuple[int, str, str, str] | None:
     return TYPES.index(str(found.type)), found.id.group, found.id.node, found.device or ""
 
 
+def birth_id(birth: Birth) -> int:
+    return birth.id
+
+
 def last_heard(node: Node) -> int:
     return node.heard
 
@@ -201,6 +227,8 @@ class Nodes:
         self._told: bool = False
         self._refused: int = PATIENCE
         self.superseded: list[Source] = []  # birth topics that still have earlier births
+        self.superseded_bytes: int = 0  # of their payloads in RAM; an upper bound
+        self.commands_from: i64 = 0  # the commands below this log offset are of unknown age
         self.events: list[Event] = []
         self.scan = Scan()
         # services that read the stored messages
@@ -270,5 +298,7 @@ class Nodes:
             self.by_key[key] = node
         source = Source(node, kind, topic, device)
         node.sources.append(source)
+        if kind <= DBIRTH:
+            node.birth_sources[device] = source
         self.sources[topic] = source
         return source

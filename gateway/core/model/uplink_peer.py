@@ -43,6 +43,12 @@ class Remote:
         self.paced: bool = False  # the rate limit applies to every message
         self.max_payload: i64 = 0  # bytes, 0 = no limit
         self.topic_limits: TopicLimits | None = None
+        # the age of incoming commands
+        self.takes_commands: bool = False
+        self.received_at: i64 = 0  # of the last message
+        self.fresh_at: i64 = 0  # what arrives now was published after this time; 0 = it may be backlog
+        self.proof_ping: int = 0  # number of the pending PINGREQ that will advance it
+        self.proof_at: i64 = 0
         # acknowledgement timeout
         self.ack_timeout_ms: i64 = 0
         self.oldest_id: i64 = 0  # the oldest unacknowledged packet, 0 = none

@@ -49,7 +49,10 @@ def rights_for(core: Core, client_id: str, user: str, proof: int) -> Rights | No
     acl = core.limits.acl
     if acl is None:
         return None
-    return acl.of_unverified(user, client_id) if proof == UNVERIFIED else acl.of(user, client_id)
+    rights = acl.of_unverified(user, client_id) if proof == UNVERIFIED else acl.of(user, client_id)
+    if rights is not None:
+        rights.decoded_prefix = core.limits.decoded_prefix
+    return rights
 
 
 def rights_of(core: Core, s: Session) -> Rights | None:
@@ -119,6 +122,9 @@ def withholds(core: Core, s: Session, topic: str) -> bool:
     if s.is_host and not core.nodes.host_bypass:
         found = parse(topic)
         return found is not None and found[0] < COMMAND
+    inbound = core.limits.inbound_only.get(s.client_id)
+    if inbound is not None and any(filter_matches(filter, topic) for filter in inbound):
+        return True
     return replayed_by_uplink(core, s, topic)
 
 

@@ -9,6 +9,7 @@ from mypy_extensions import i64
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.session import Client, Session
+from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.send import write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL, V5
@@ -45,7 +46,7 @@ def retransmit_overdue(core: Core, c: Client, s: Session, now: i64) -> None:
         if now - d.sent_at < every or c.congested:
             continue
         packet_id: int = d.packet_id
-        if d.state == SENT and d.counted:
+        if d.state == SENT and d.counted and not is_late_command(core, d, now):
             d.sent_at = now
             write(core, c, d, True, now)
         elif d.state == RELEASED:

@@ -10,8 +10,9 @@ from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, PriorityQueue, Session
+from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
-from gateway.core.outbound.send import drop, retransmit_restored, send_qos0, start, write
+from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
 
@@ -195,7 +196,9 @@ def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
         pop(b)
         if d.state == SENT:
             retransmit_restored(core, s, c, d, now)
-    elif d.message.deadline and d.message.deadline < now:
+            if s.inflight.resend:  # the PUBREL of an expired command
+                return retransmit_inflight(core, s, c, now)
+    elif d.message.deadline and has_expired(core, d, now):
         drop(core, s, pop(b), EXPIRED, now)
     elif c.path == DEVICE and (limited := beyond_limits(core, b, d.message, now)):
         drop(core, s, pop(b), limited, now)
@@ -236,6 +239,9 @@ def retransmit_inflight(core: Core, s: Session, c: Client, now: i64) -> bool:
         d = s.inflight.by_id.get(packet_id)
         if d is None:
             s.inflight.resent()
+        elif d.state == SENT and is_late_command(core, d, now):
+            s.inflight.resent()
+            expire_inflight(core, s, d, now)
         elif d.state == SENT:
             if s.inflight.used >= c.window or c.jammed():
                 return False

@@ -4,15 +4,17 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import TOO_LARGE
+from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop
-from gateway.core.log.durable_queue import add_direct, push, settle
+from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
 from gateway.core.model.broker_state import IDS, STAGED_SEND, Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
 from gateway.core.outbound import uplink_send
+from gateway.core.outbound.birth_repeats import missing_births
+from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.flush_policy import coalesce
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
@@ -28,6 +30,8 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     """Put the PUBLISH on the connection; False when it is above the client's Maximum Packet Size [MQTT-3.1.2-24]."""
     m = d.message
     out = c.out
+    if m.received and core.limits.repeat_births:
+        repeat_births(core, c, d, now)
     if d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
         out.write_publish(m.topic, d.packet_id, m.middle() if c.version == V5 else b"", m.payload)
     elif c.remote is not None:
@@ -50,6 +54,20 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
         core.touch(c)
     count_sent(core, d)
     return True
+
+
+def repeat_births(core: Core, c: Client, d: Delivery, now: i64) -> None:
+    s = c.session
+    for birth in missing_births(core, c, d):
+        if write(core, c, birth, False, now) and s is not None:
+            s.matched += 1
+            s.settled += 1
+
+
+def expire_inflight(core: Core, s: Session, d: Delivery, now: i64) -> None:
+    """Drop a late command instead of retransmitting it."""
+    forget_inflight(core, s, d)
+    drop(core, s, d, EXPIRED, now)
 
 
 def send_qos0(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
@@ -245,6 +263,9 @@ def retransmit_restored(core: Core, s: Session, c: Client, d: Delivery, now: i64
     b = d.backlog
     assert b is not None
     b.held.add(d)
+    if is_late_command(core, d, now):
+        expire_inflight(core, s, d, now)
+        return
     d.sent_at = now
     s.inflight.remove(d)
     if write(core, c, d, True, now):

@@ -15,6 +15,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Group, Session, Target
+from gateway.core.outbound.expiry import has_expired
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_qos0, start
@@ -61,7 +62,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
     while True:
         while b.ram:
             d = b.ram.head()
-            if d.message.deadline and d.message.deadline < now:
+            if d.message.deadline and has_expired(core, d, now):
                 pop(b)
                 core.ledger.drop(g.sid, EXPIRED, 1)
                 d.message.dropped = True

@@ -19,8 +19,9 @@ from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.core.outbound import uplink_rate
+from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import drop, start, write
+from gateway.core.outbound.send import drop, expire_inflight, start, write
 from gateway.core.outbound.uplink_send import dead_letter
 from gateway.core.outbound.uplink_verdict import DOUBT_MAX, PROBES, TRIES, describe, is_poison
 
@@ -275,14 +276,16 @@ def retry(core: Core, s: Session, c: Client, p: Progress, x: Suspect, now: i64) 
     d = x.delivery
     b = d.backlog
     assert b is not None
-    if has_id(s, d):
+    if has_id(s, d) and is_late_command(core, d, now):
+        expire_inflight(core, s, d, now)
+    elif has_id(s, d):
         d.sent_at = now
         if write(core, c, d, True, now):
             s.inflight.occupy(d)
         else:
             s.inflight.remove(d)
             drop(core, s, d, TOO_LARGE, now)
-    elif d.message.deadline and d.message.deadline < now:
+    elif d.message.deadline and has_expired(core, d, now):
         drop(core, s, d, EXPIRED, now)
     else:
         b.held.give_back(d)

@@ -1,9 +1,8 @@
 """What differs when sending on an uplink: remote topic, loop prevention, the remote's limits and dead letters."""
 
-from typing import Final
-
 from mypy_extensions import i64
 
+from gateway.core.base.commands import is_command
 from gateway.core.base.counters import LOOP, NO_RULE, REFUSED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop, hops
 from gateway.core.base.topics import matches
@@ -14,8 +13,6 @@ from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
-
-COMMANDS: Final = ("spBv1.0/+/NCMD/#", "spBv1.0/+/DCMD/#")
 
 
 def accepts(c: Client, remote: Remote, d: Delivery, now: i64) -> bool:
@@ -43,7 +40,7 @@ def write(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
     if m.props and c.version == V5 and hops(m.props) >= remote.hops_max:
         return False
     props = add_hop(m.forwarded(), remote.mark) if c.version == V5 and not bare(d) else remote.mark
-    retain = d.retain and remote.retains
+    retain = d.retain and remote.retains and not is_command(m.topic)  # the remote would hold it for ever
     frame = encode_publish(c.version, topic, m.payload, d.qos, retain, dup, d.packet_id, props, m.expiry_s(now))
     if c.max_packet and len(frame) > c.max_packet:
         return False
@@ -79,7 +76,7 @@ def may_resend(core: Core, s: Session, topic: str, m: Message) -> bool:
     uplink = s.uplink
     if uplink is None or any(matches(rule.here, topic) for rule in uplink.in_rules()):
         return False
-    if any(matches(filter, topic) for filter in COMMANDS) or m.topic in core.uplinks.progress_of(s).rejected_retained:
+    if is_command(m.topic) or m.topic in core.uplinks.progress_of(s).rejected_retained:
         return False
     return m.seq == 0 or all(b.count == 0 or m.seq < b.lowest(core.log.next_seq) for b in s.backlogs())
 

@@ -226,7 +226,7 @@ def intern_targets(core: Core, route: Route) -> None:
 
 def is_closed(limits: Limits, name: str) -> bool:
     """Tell whether a topic is closed to direct publishing: $delayed, $SYS, certificates and the gateway's own."""
-    if name.startswith(DELAYED):
+    if name.startswith(DELAYED) or (limits.decoded_prefix and name.startswith(limits.decoded_prefix + "/")):
         return True
     ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridge status
     return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics

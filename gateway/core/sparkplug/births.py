@@ -5,6 +5,7 @@ therefore stored for as long as any queue has a message from that range.
 """
 
 from collections.abc import Iterable
+from itertools import pairwise
 from typing import Final
 
 from mypy_extensions import i64
@@ -17,12 +18,13 @@ from gateway.core.model import quota
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import Corrupt, Reader, u64
-from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Source
+from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Source, birth_id
 from gateway.core.routing.fanout import deliver_own
 from gateway.core.routing.route_cache import route_of
 from sparkplug.aware import certificate
 
 KEY: Final = "birth "  # a row is "birth ID TOPIC"
+SUPERSEDED_BYTES_MAX: Final = 4_194_304  # of payloads in RAM
 
 
 def row_key(source: Source, birth: Birth) -> str:
@@ -46,7 +48,7 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
         births[-1] = birth
     else:
         if births:
-            births[-1].payload = b""
+            core.nodes.superseded_bytes += len(births[-1].payload)
         births.append(birth)
         if len(births) == 2:
             core.nodes.superseded.append(source)
@@ -115,6 +117,26 @@ def prune(core: Core, now: i64) -> None:
         if len(births) > 1:
             left.append(source)
     core.nodes.superseded = left
+    if core.nodes.superseded_bytes > SUPERSEDED_BYTES_MAX:
+        limit_payloads(core)
+
+
+def limit_payloads(core: Core) -> None:
+    """Free the payloads of superseded births beyond the limit, except those in force at the head of a queue."""
+    end: i64 = core.log.next_seq
+    heads = {(int(b.lowest(end)), int(b.unsent(end))) for b in all_backlogs(core) if b.count}
+    total = 0
+    for source in core.nodes.superseded:
+        for birth, successor in pairwise(source.births):
+            size = len(birth.payload)
+            if size and total + size > SUPERSEDED_BYTES_MAX and not in_force(birth.id, successor.id, heads):
+                birth.payload = b""
+            total += len(birth.payload)
+    core.nodes.superseded_bytes = total
+
+
+def in_force(since: int, until: int, heads: set[tuple[int, int]]) -> bool:
+    return any(since <= unsent and lowest < until for lowest, unsent in heads)
 
 
 def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None:
@@ -138,18 +160,12 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             core.commit.bridge[key] = None
             core.commit_lazily(now)
             continue
-        birth = Birth(int(id), received, b"")
+        birth = Birth(int(id), received, r.take(r.end - r.at))
         birth.cost = quota.row_cost(len(key) + len(data))
         core.quota.births.used += birth.cost
         core.log.skip_to(birth.id)
         births = source.births
-        if not births or birth.id > births[-1].id:
-            if births:
-                births[-1].payload = b""
-            birth.payload = r.take(r.end - r.at)
-            births.append(birth)
-        else:
-            births.insert(0, birth)
+        births.append(birth)
     for source in core.nodes.sources.values():
         births = source.births
         if not births:
@@ -157,6 +173,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         births.sort(key=birth_id)
         if len(births) > 1:
             core.nodes.superseded.append(source)
+            core.nodes.superseded_bytes += sum([len(one.payload) for one in births[:-1]])
         payload = births[-1].payload
         certify(core, source, payload)
         scan = core.nodes.scan
@@ -177,7 +194,3 @@ def forget_births(core: Core, now: i64) -> None:
         node.expected = -1
         node.missing.clear()
     core.nodes.superseded = []
-
-
-def birth_id(birth: Birth) -> int:
-    return birth.id

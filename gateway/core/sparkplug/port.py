@@ -1,5 +1,6 @@
 """The core's interface to the Sparkplug bridge."""
 
+from collections.abc import Mapping
 from typing import final
 
 from gateway.core.model.broker_state import Core
@@ -7,6 +8,7 @@ from gateway.core.model.message import Message
 from gateway.core.model.sparkplug_nodes import Event, Node
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
+from gateway.core.sparkplug import stored_commands
 from gateway.core.sparkplug.ingest import command_deadline
 
 
@@ -14,6 +16,10 @@ from gateway.core.sparkplug.ingest import command_deadline
 class BridgePort:
     def __init__(self, core: Core) -> None:
         self._core = core
+
+    def begin_era(self, meta: Mapping[str, int | str], era: str, now: int) -> None:
+        """Expire the stored commands, unless the last start had the same ``era``: this boot and database file."""
+        stored_commands.begin_era(self._core, meta, era, now)
 
     def take_events(self) -> list[Event]:
         events = self._core.nodes.events

@@ -7,8 +7,10 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.commands import COMMANDS
 from gateway.core.base.limits import Limits
 from gateway.core.base.loop_prevention import ORIGIN
+from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import (
     CONNECTED,
     DENIED,
@@ -20,6 +22,7 @@ from gateway.core.base.uplink_config import (
     Login,
     Uplink,
 )
+from gateway.core.inbound import remote_commands
 from gateway.core.log.durable_queue import forget_id, requeue
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
@@ -179,6 +182,9 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
 
 def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now: i64) -> None:
     """Attach the session to this connection; reset its protocol state if the remote has none."""
+    assert s.uplink is not None
+    remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
+    remote.fresh_at = 0 if present else now
     remote.present = present and s.user == remote.login.remote
     if not remote.present:
         reset_session(core, s, remote.progress)
@@ -205,6 +211,7 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
     """Handle a packet that only servers send. Raises PacketError for any other."""
     if p.type == PINGRESP:
         remote.pongs += 1
+        remote_commands.on_pingresp(remote)
         return
     if p.type == UNSUBACK:
         assert isinstance(p, Unsuback)
@@ -276,7 +283,9 @@ def check(core: Core, now: i64) -> None:
             if now - c.opened > late:
                 close(core, c, "timed out waiting for CONNACK", KEEP_ALIVE_TIMEOUT, now)
             continue
-        if remote.keep_alive_ms and (now - remote.pinged) * 1000 >= remote.keep_alive_ms * PING_SHARE:
+        if remote_commands.begin_proof(core, c, remote, now) or (
+            remote.keep_alive_ms and (now - remote.pinged) * 1000 >= remote.keep_alive_ms * PING_SHARE
+        ):
             ack_timeout.ping(core, c, remote, now)
         if ack_timeout.is_overdue(core, s, c, remote, now):
             remote.failure = SILENT

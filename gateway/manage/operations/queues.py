@@ -53,6 +53,8 @@ def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int]
             raise RefusedError(f"{client_id}: still in progress after {state['messages']} messages; check the disk")
         time.sleep(_POLL_S)
         state = gateway.ask("queue_edit", client_id=client_id)
+    if state.get("expired"):
+        gateway.warn(f"{client_id}: {state['expired']} Sparkplug commands were dropped as expired")
     if state["error"]:
         raise RefusedError(f"{client_id}: {state['error']} ({state['messages']} messages were done)")
     return int(state["messages"])

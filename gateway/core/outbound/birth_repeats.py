@@ -1,0 +1,55 @@
+"""Find the Sparkplug births that a persistent session needs before a message, and has not had on this connection.
+
+A collector that restarts has lost its aliases. The repeats are sent at QoS 0 and are not queued, since a new
+connection gets them again.
+"""
+
+from typing import Final
+
+from gateway.core.base.ingest_properties import is_late
+from gateway.core.base.topics import matches
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
+from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Source
+from gateway.core.outbound.client_policy import is_internal, withholds
+from gateway.mqtt.user_properties import encode_pair
+
+MARKS: Final = encode_pair(b"forebay-late", b"1") + encode_pair(b"forebay-repeated", b"1")
+
+
+def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
+    """Return what to send before this ingested message, and note it as sent."""
+    m = d.message
+    b = d.backlog
+    s = c.session
+    if b is None or b.external or s is None or m.single or c.remote is not None or len(c.mark):
+        return []
+    source = core.nodes.source_of(m.topic.decode())
+    if source is None or source.kind > DDATA:
+        return []
+    if source.kind <= DBIRTH and not is_late(m.tail):
+        c.births[source] = m.seq
+        passing = source.birth_at(m.seq)
+        if passing is not None and passing.id == m.seq and not passing.payload:  # it is now at the head of this queue
+            passing.payload = m.payload
+            core.nodes.superseded_bytes += len(m.payload)
+    found: list[Delivery] = []
+    if source.kind != NBIRTH:
+        for owner, birth in source.node.births_at(source.device if source.kind == DDATA else "", m.seq):
+            if c.births.get(owner, -1) != birth.id:
+                c.births[owner] = birth.id
+                add_repeat(core, s, d, owner, birth, found)
+    return found
+
+
+def add_repeat(core: Core, s: Session, d: Delivery, source: Source, birth: Birth, found: list[Delivery]) -> None:
+    """Add a repeat if the session subscribes to the birth and may read it."""
+    topic = source.topic
+    if not birth.payload or is_internal(s.client_id) or withholds(core, s, topic):
+        return
+    subs = [sub for sub in core.trie.match(topic) if sub.sid == s.sid]
+    group = d.group
+    if subs or (group is not None and matches(group.filter, topic)):
+        ids = [sub.identifier for sub in subs if sub.identifier] if subs else d.identifiers
+        found.append(Delivery(Message(topic.encode(), birth.payload, 0, False, MARKS), 0, False, ids or None, None))
