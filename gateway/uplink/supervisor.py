@@ -32,7 +32,7 @@ from gateway.uplink.login import client_id_of, login_of, refusal, rule_problem, 
 from gateway.uplink.remembered import SavedState
 from gateway.util.log import Log
 
-UNKNOWN_PROTOCOL_V3: Final = 1  # CONNACK return code
+UNKNOWN_LEVEL_CODES: Final = (1, 2)  # with which a 3.1.1 CONNACK may answer the bridge bit
 LOOK_MS: Final = 5_000  # poll interval for files and counters
 
 
@@ -170,7 +170,7 @@ class Supervisor:
 
     def _on_refused(self, code: int, now: int) -> None:
         text, lasting = refusal(code, self.row.version)
-        if self._login.bridge and code == UNKNOWN_PROTOCOL_V3:
+        if self._login.bridge and code in UNKNOWN_LEVEL_CODES:
             self._fallbacks.drop_bridge_bit(self._login, True, now)
             self._course.retry("", now, random.random())
         elif self._login.status_topic and code in WILL_CODES:
@@ -223,7 +223,9 @@ class Supervisor:
         if not self._course.linked:
             if self._login.bridge:
                 self._fallbacks.drop_bridge_bit(self._login, False, now)
-            self._failed(text, now, False)
+                self._course.retry("", now, random.random())
+            else:
+                self._failed(text, now, False)
             return
         self._log_once(f"{self.address}: {text}")
         if event.blamed:
@@ -265,6 +267,8 @@ class Supervisor:
         elif action == course.LEAVE:
             self._disconnect(now)
         elif action == course.GIVE_UP:
+            if self._login.bridge:
+                self._fallbacks.drop_bridge_bit(self._login, False, now)
             self._disconnect(now)
             self._failed(f"CONNECT: no answer within {course.HANDSHAKE_MS // 1000} s", now, False)
         elif action == course.BEAT:

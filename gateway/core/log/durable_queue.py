@@ -205,12 +205,17 @@ def release(core: Core, b: Backlog, segment: Segment, n: int, size: i64, now: i6
     core.commit_lazily(now)
 
 
-def requeue(core: Core, b: Backlog, d: Delivery) -> None:
-    """Return an inflight delivery to its original position in the queue."""
+def recall(b: Backlog, d: Delivery) -> None:
+    """Make a sent delivery unsent again; the caller sends it anew or requeues it."""
     b.held.give_back(d)
     b.ordered = False
-    d.state = 0
+    d.state = WAITING
     d.packet_id = 0
+
+
+def requeue(core: Core, b: Backlog, d: Delivery) -> None:
+    """Return an inflight delivery to its original position in the queue."""
+    recall(b, d)
     if d.message.abandoned:  # the window may hold only messages that can be read again
         core.ledger.drop(b.sid, DISK, 1)
         settle_offset(core, b, d.message, False, 0)

@@ -226,12 +226,14 @@ class Delayed:
 
 @final
 class Admission:
-    """Pending authentications and the broker-wide publish rate limit."""
+    """Pending authentications, the broker-wide publish rate limit, and session counts."""
 
     def __init__(self) -> None:
         self.pending: list[Client] = []  # waiting for authentication
         self.asked: i64 = 0  # total number of requests
         self.meter: Meter | None = None
+        self.sessions_max: int = 0  # since the start
+        self.sessions_expired: int = 0
 
 
 @final

@@ -72,6 +72,9 @@ class Inflight:
     def schedule_resend(self, packet_id: int) -> None:
         self.resend.append(packet_id)
 
+    def cancel_resend(self, packet_ids: set[int]) -> None:
+        self.resend = Fifo([packet_id for packet_id in self.resend if packet_id not in packet_ids])
+
     def resent(self) -> None:
         self.resend.popleft()
 

@@ -63,7 +63,7 @@ class Progress:
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
         self.accepted: int = 0  # messages
         self.accepted_offset: i64 = 0  # the last of them
-        self.credit: bool = True  # a message may be dead-lettered without another one to compare it with
+        self.condemned: int = 0  # messages dead-lettered since the last acceptance
         self.echoes: int = 0  # heartbeats that returned
         self.rate = AdaptiveRate()
         self.early_ends: int = 0  # connections in a row that ended right after the status message or heartbeat

@@ -10,11 +10,10 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import EXPIRED, REFUSED, TOO_LARGE
-from gateway.core.base.fifo import Fifo
 from gateway.core.base.identity import quoted
-from gateway.core.log.durable_queue import forget_inflight, requeue
+from gateway.core.log.durable_queue import forget_inflight, recall, requeue
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT, WAITING
+from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
@@ -53,7 +52,7 @@ def failed(core: Core, s: Session, p: Progress, d: Delivery, kind: int, why: str
     x.failures += 1
     x.unproven = True
     x.due = False
-    if is_poison(p, x, has_probe(s, p)):
+    if is_poison(p, x, has_probe(s, p), s.uplink is not None and s.uplink.dead_topic != ""):
         condemn(core, s, p, x)
     elif x is not first(p):
         if kind == THROTTLED:
@@ -112,9 +111,10 @@ def condemn(core: Core, s: Session, p: Progress, x: Suspect) -> None:
         core.dirty_session(s)
     if d.retain and len(p.rejected_retained) < SUSPECTS_MAX:
         p.rejected_retained.add(d.message.topic)
-    p.credit = False
+    p.condemned += 1
     p.early_ends = 0
     p.stuck_since = 0
+    p.rejecting = False
     p.rounds = 0
     p.unchecked = max(p.unchecked - 1, 0)
     if x.kind == THROTTLED:
@@ -159,7 +159,7 @@ def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> Non
     p.accepted += 1
     p.accepted_offset = d.message.seq
     p.rate.count += 1
-    p.credit = True
+    p.condemned = 0
     if p.doubt and p.accepted % DOUBT_FADES == 0:
         p.doubt -= 1
     if not p.isolating and not p.stuck_since and not p.last_chance:
@@ -208,7 +208,7 @@ def attached(s: Session, p: Progress) -> None:
     prune(p)
     withheld = {int(x.delivery.packet_id) for x in p.suspects.values() if has_id(s, x.delivery)}
     if withheld:
-        s.inflight.resend = Fifo([packet_id for packet_id in s.inflight.resend if packet_id not in withheld])
+        s.inflight.cancel_resend(withheld)
 
 
 def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
@@ -231,10 +231,9 @@ def advance(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None
     p = remote.progress
     if not p.isolating or c.closing:
         return
-    if s.inflight.used:
-        c.window = 0
-        return
     c.window = 0
+    if s.inflight.used:
+        return
     p.single = False
     if p.until or remote.on_trial or (remote.asked and now - c.opened < SUBACK_MS):
         return
@@ -288,10 +287,7 @@ def retry(core: Core, s: Session, c: Client, p: Progress, x: Suspect, now: i64) 
     elif d.message.deadline and has_expired(core, d, now):
         drop(core, s, d, EXPIRED, now)
     else:
-        b.held.give_back(d)
-        b.ordered = False
-        d.state = WAITING
-        d.packet_id = 0
+        recall(b, d)
         if not start(core, s, c, d, now):
             b.held.add(d)  # no packet id yet; the next tick tries again
             return

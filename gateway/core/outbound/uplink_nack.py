@@ -9,7 +9,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, THROTTLED
+from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, THROTTLED, Progress
 from gateway.core.outbound import uplink_isolation, uplink_rate
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_isolation import PAUSE_MS
@@ -23,8 +23,8 @@ def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reas
     b = d.backlog
     assert b is not None  # an uplink has no queue in memory
     remove_inflight(core, s, d)
-    core.uplinks.count(s, reason)
     kind = kind_of_ack(reason)
+    count_refusal(core, s, p, d, kind, reason)
     if kind == THROTTLED:
         uplink_rate.lower(s, p.rate, now)
     if not d.held:  # evicted while inflight
@@ -51,6 +51,13 @@ def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reas
         pump(core, s, now)
 
 
+def count_refusal(core: Core, s: Session, p: Progress, d: Delivery, kind: int, code: int) -> None:
+    """Count a permanent refusal once per message, however often the isolation repeats it."""
+    offset: int = d.message.seq
+    if kind != PERMANENT or (offset not in p.suspects and offset not in p.last_chance):
+        core.uplinks.count(s, code)
+
+
 def connection_ended(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
     """Draw conclusions from the messages that were inflight; call before the window is cleared."""
     p = remote.progress
@@ -67,7 +74,7 @@ def connection_ended(core: Core, s: Session, c: Client, remote: Remote, now: i64
         uplink_rate.lower(s, p.rate, now)
     if single and len(sent) == 1:
         if remote.code:
-            core.uplinks.count(s, remote.code)
+            count_refusal(core, s, p, sent[0], kind, remote.code)
         s.inflight.disconnected()
         uplink_isolation.failed(core, s, p, sent[0], kind, why, now)
         remote.blamed = not (p.until and p.rejecting)

@@ -31,6 +31,7 @@ PROOFS: Final = {PERMANENT: 1, TEMPORARY: 12, THROTTLED: 8, CLOSED: 5, SILENT: 2
 LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT: 2}  # if the queue has no more proof
 PROBES: Final = {PERMANENT: 32, TEMPORARY: 4, THROTTLED: 2, CLOSED: 8, SILENT: 2}  # later messages tried per round
 DOUBT_MAX: Final = 12
+UNPROVEN_MAX: Final = 4  # messages in a row that go to a dead-letter topic without proof
 CROWD_MAX: Final = 4  # extra proofs required while other messages fail too
 
 
@@ -58,10 +59,15 @@ def describe(why: str) -> str:
     return f"{reason_name(int(why, 16))}, {why}"
 
 
-def is_poison(p: Progress, x: Suspect, more: bool) -> bool:
-    """Judge a suspect that has just failed again. ``more``: the queue has untried messages to compare it with."""
+def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
+    """Judge a suspect that has just failed again.
+
+    ``more``: the queue has untried messages to compare it with. ``to_topic``: a program reads the dead letters, and
+    expects a few refused messages without waiting for other traffic.
+    """
     if x.kind == PERMANENT:
-        if x.proofs:
+        few = to_topic and not more and p.condemned + len(p.suspects) <= UNPROVEN_MAX
+        if x.proofs or (few and x.failures > 1 and x is next(iter(p.suspects.values()))):
             return True
     elif x.proofs >= PROOFS[x.kind] + p.doubt + min(len(p.suspects) - 1, CROWD_MAX):
         return True
@@ -72,7 +78,7 @@ def is_poison(p: Progress, x: Suspect, more: bool) -> bool:
 
 def is_lone_poison(p: Progress, x: Suspect) -> bool:
     """Judge the only queued message by weaker evidence. This happens once, until a message is accepted again."""
-    if not p.credit or len(p.suspects) > 1 or p.rejecting:
+    if p.condemned or len(p.suspects) > 1 or p.rejecting:
         return False
     if x.kind == PERMANENT:
         return x.why != why_of(NOT_AUTHORIZED) or p.accepted > 0 or p.echoes > 0

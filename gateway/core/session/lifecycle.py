@@ -258,6 +258,7 @@ def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
     s = Session(sid, client_id)
     core.sessions[client_id] = s
     core.by_sid[sid] = s
+    core.admission.sessions_max = max(core.admission.sessions_max, len(core.by_sid))
     if durable:
         s.backlog = Backlog(sid, core.log.next_seq - 1, s)
         s.packet_ids.start_at(0)
@@ -481,4 +482,5 @@ def session_due(core: Core, sid: int, now: i64) -> None:
         core.timer(s.deadline, SESSION_TIMER, s.sid)
         return
     core.log_lines.append(f"session of {s.client_id} has expired")
+    core.admission.sessions_expired += 1
     end_session(core, s, now)

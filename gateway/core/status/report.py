@@ -280,6 +280,8 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
         "clients/active": str(connected),
         "clients/disconnected": str(total - connected),
         "clients/inactive": str(total - connected),
+        "clients/maximum": str(core.admission.sessions_max),
+        "clients/expired": str(core.admission.sessions_expired),
         "bytes/received": str(n["bytes_received"]),
         "bytes/sent": str(n["bytes_sent"]),
         "messages/received": str(n["packets_received"]),

@@ -94,3 +94,19 @@ def test_uplinks_are_told_as_they_come() -> None:
     assert (refused.code, refused.setting) == ("uplink_refused", "forebay uplink test cloud")
     denied = only(scene(uplinks=({**row, "denied": {"line/#": 0x87}},)))
     assert denied.code == "uplink_denied" and "line/#" in denied.what
+
+
+@pytest.mark.parametrize(
+    ("fields", "code"),
+    [
+        ({"state": "stalled", "blocked": "rejects every message", "rejecting": True}, "uplink_rejected"),
+        ({"state": "stalled", "blocked": "no acknowledgement"}, "uplink_blocked"),
+        ({"warnings": ["rejects the status topic"]}, "uplink_topic_rejected"),
+        ({"throttled_rate": 50}, "uplink_throttled"),
+        ({"dead_letters": 2}, "uplink_dead_letters"),
+    ],
+)
+def test_an_uplink_that_does_not_move_has_its_cause_named(fields: dict[str, Any], code: str) -> None:
+    found = only(scene(uplinks=({"name": "cloud", "state": "forwarding", "address": "mqtt://b:1883", **fields},)))
+    assert found.code == code
+    assert fields.get("blocked", "") in found.why

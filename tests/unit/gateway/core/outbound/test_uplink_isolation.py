@@ -157,3 +157,10 @@ def test_known_limits_are_applied_without_asking_the_remote() -> None:
     drain(remote)
     assert [(p.topic, p.qos) for p in remote.got] == [(b"t/a/b", 1)]
     assert (row(b)["dead_letters"], row(b)["drops"]) == (3, {"refused": 2, "too_large": 1})
+
+
+@pytest.mark.parametrize(("count", "dead"), [(3, 3), (50, 0)])
+def test_a_dead_letter_topic_gets_a_few_refused_messages_but_no_backlog(count: int, dead: int) -> None:
+    remote = rejecting(backlog(count, dead_topic="dead"), range(count), ("nack", 0x87))
+    remote.run(30)
+    assert (row(remote.b)["dead_letters"], row(remote.b)["refused"]) == (dead, {"0x87": count})

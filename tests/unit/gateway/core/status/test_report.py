@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.core.status.report import sys_values
 from tests.core_rig import broker, connect, core_of, fill
 from tests.pressure_rig import offline, status
 
@@ -173,3 +174,14 @@ def test_every_sent_packet_is_counted():
     reader.take()
     # two CONNACKs, SUBACK, PINGRESP, PUBREC, PUBCOMP, PUBLISH, PUBREL
     assert status(b)["counters"]["packets_sent"] == 8
+
+
+def test_sys_topics_mean_what_they_do_in_mosquitto() -> None:
+    b = broker()
+    connect(b, "brief", expiry=1).disconnect()
+    connect(b, "p").put("t", b"1", 1, retain=True)
+    b.advance(3000)
+    values = sys_values(b.router.core, "", b.now)
+    assert (values["clients/total"], values["clients/maximum"], values["clients/expired"]) == ("1", "2", "1")
+    assert values["store/messages/count"] == values["messages/stored"] != "0"
+    assert int(values["messages/sent"]) > 0

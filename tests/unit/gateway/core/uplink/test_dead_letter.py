@@ -3,8 +3,6 @@
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
-from gateway.core.model.uplink_progress import PERMANENT
-from gateway.core.outbound.uplink_verdict import LAST_TRIES
 from gateway.core.pressure.eviction import is_declared
 from gateway.core.routing.authorize import connect_refusal
 from gateway.mqtt.packets import Connect, Publish
@@ -24,11 +22,10 @@ def with_dead_letter() -> Uplink:
 
 
 def refuse_until_the_last_time(b: MemoryBroker, peer: Peer, code: int) -> int:
-    """Refuse the only queued message until one more refusal dead-letters it; return its packet id."""
-    for _ in range(LAST_TRIES[PERMANENT] - 1):
-        peer.puback(peer.expect(Publish).packet_id, code)
-        while not peer.link.inbox:
-            b.advance(1000)
+    """Refuse the only queued message once, so that another refusal dead-letters it; return its packet id."""
+    peer.puback(peer.expect(Publish).packet_id, code)
+    while not peer.link.inbox:
+        b.advance(1000)
     return peer.expect(Publish).packet_id
 
 

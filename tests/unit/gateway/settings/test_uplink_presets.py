@@ -1,0 +1,55 @@
+"""Presets supply defaults, and every fact has a source."""
+
+import tomllib
+
+import pytest
+
+from gateway.settings.entry import RowError
+from gateway.settings.uplink import FIELDS, Uplinks, parsed
+from gateway.settings.uplink_kinds import Remote
+from gateway.settings.uplink_presets import PRESETS
+from gateway.uplink import dial
+from gateway.uplink.login import uplink_of
+
+ROW = {"name": "u", "addresses": ["mqtts://h"], "rules": [{"direction": "out", "filter": "#"}]}
+
+
+@pytest.mark.parametrize("name", PRESETS)
+def test_own_keys_win_and_survive_being_shown(name: str) -> None:
+    assert all(
+        fact.source.startswith("https://") and (not fact.key or fact.key in FIELDS) for fact in PRESETS[name].facts
+    )
+    row = parsed(ROW | {"preset": name, "retain": True, "max_rate": "unlimited"}, "")
+    assert (row.retain, row.max_rate) == (True, 0)
+    assert Uplinks().parse(tomllib.loads("uplink = " + Uplinks().show([row]))["uplink"]) == [row]
+
+
+@pytest.mark.parametrize(
+    "keys", [{"preset": "aws"}, {"preset": []}, {"proxy": "socks5://h"}, {"proxy": "http://u:secret@h"}]
+)
+def test_a_wrong_value_is_named_without_its_password(keys: dict[str, object]) -> None:
+    with pytest.raises(RowError, match=next(iter(keys))) as caught:
+        parsed(ROW | keys, "")
+    assert "secret" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("topic", "allowed"),
+    [
+        ("a" + "/a" * 7, True),
+        ("a" + "/a" * 8, False),
+        ("$aws/rules/r" + "/a" * 8, True),
+        ("$SYS/a", False),
+        ("ä" * 129, False),
+    ],
+)
+def test_aws_topics(topic: str, allowed: bool) -> None:
+    limits = uplink_of(parsed(ROW | {"preset": "aws-iot"}, "")).topic_limits
+    assert limits is not None
+    assert (limits.violation(topic) == "") is allowed
+
+
+@pytest.mark.parametrize(("port", "alpn"), [(443, ("x-amzn-mqtt-ca",)), (8883, ())])
+def test_aws_gets_its_alpn_on_port_443(monkeypatch: pytest.MonkeyPatch, port: int, alpn: tuple[str, ...]) -> None:
+    monkeypatch.setattr(dial, "client_context", lambda *_, **options: options["alpn"])
+    assert dial.tls_context(parsed(ROW | {"preset": "aws-iot"}, ""), Remote("mqtts", "h", port, "")) == alpn
