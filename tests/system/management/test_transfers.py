@@ -100,7 +100,7 @@ def test_a_backup_comes_back_with_its_queue(gateway: Managed, forebay: Forebay) 
 
     def systemd() -> None:
         wait_for(lambda: commands(gateway.system))
-        gateway.broker.terminate()
+        gateway.broker.sigterm()
         stopped.touch()
         wait_for(lambda: "restart forebay" in commands(gateway.system)[-1])
         gateway.broker.start()
