@@ -74,8 +74,8 @@ def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
             submit("Publish", {"Topic to publish": "line/test", "Payload": "<b>hello</b>"}, "Published to line/test")
             assert [wire.take(1)[0]["payload"] for wire in (far, historian)] == [b"<b>hello</b>"] * 2
             submit("Watch", {"Topic filter": "line/#"}, "Watching line/#")
-            page.get_by_role("row", name=re.compile("line/test retained <b>hello</b>")).wait_for()
-            live = page.get_by_role("row", name=re.compile("line/speed 1200"))
+            page.get_by_role("row", name="line/test retained <b>hello</b>").wait_for()
+            live = page.get_by_role("row", name="line/speed 1200")
             wait_for(lambda: (plc.publish_done("line/speed", b"1200", qos=1), live.count())[1], "no live row")
 
         leave_for("Uplinks")

@@ -181,8 +181,8 @@ def test_the_support_bundle_and_the_audit_log_hold_no_secret(
     remote = f"mqtt://127.0.0.1:{free_port()}"
     run("uplink", "add", "up", remote, "--out", "a/#", "--user", "u", "--password-file", "-", stdin=b"uplink-secret")
     run("user", "add", "plc", "--password-file", "-", stdin=b"device-secret")
-    row = f'name = "two", addresses = ["{remote}"], user = "u", password = "set-secret"'
-    run("config", "set", f'uplink=[{{{row}, rules = [{{direction = "in", filter = "b"}}]}}]')
+    row = {"name": "two", "addresses": [remote], "user": "u", "password": "set-secret"}
+    run("config", "set", f"uplink={json.dumps([row | {'rules': [{'direction': 'in', 'filter': 'b'}]}])}")
     made = [
         run("token", "add", "t").strip(),
         json.loads(run("collector", "add", "other", "c", "-t", "#", "--json"))["password"],
