@@ -18,7 +18,7 @@ FILE: Final = "audit.log"
 FILE_BYTES_MAX: Final = 1 << 20
 OLD_FILES: Final = 4
 _DETAILS_CHARS_MAX: Final = 2000
-_SECRET: Final = re.compile(r"(password|passphrase|secret|token|psk|code)$")
+_SECRET: Final = re.compile(r"(password|passphrase|secret|token|psk|code|payload)$")
 
 
 def record(gateway: Gateway, operation: str, arguments: Mapping[str, Any]) -> None:

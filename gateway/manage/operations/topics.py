@@ -12,6 +12,7 @@ from gateway.core.base.topics import check_filter
 from gateway.manage.control import ControlConnection
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
+from gateway.manage.held import Held
 from gateway.manage.operation import CHUNK_BYTES, Range, operation
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
@@ -22,31 +23,39 @@ TOPICS_MAX: Final = 500
 PREVIEW_BYTES: Final = 1024
 _ANSWER_S: Final = 10.0
 _TOPIC_BYTES_MAX: Final = 65_535
+_watches: Final[Held["_Client"]] = Held("topic browser", 16, 15.0)
 
 
-@operation("GET", "/topics", OPERATOR, slow=True)
-def browse(
-    gateway: Gateway, filter: str = "#", seconds: Annotated[float, Range(0.1, 10)] = 1, retained: bool = True
-) -> dict[str, Any]:
-    """Subscribe for some seconds, and return the last message of up to 500 topics, retained ones included.
+@operation("POST", "/topics/watch", OPERATOR, audited=False)
+def watch(gateway: Gateway, filter: str = "#") -> dict[str, Any]:
+    """Subscribe to a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
+    if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
+        raise UsageError(f"{filter}: expected a topic filter such as line/#")
+    return {"id": _watches.open(_client(gateway, filter))}
+
+
+@operation("GET", "/topics/watch", OPERATOR, slow=True)
+def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1) -> dict[str, Any]:
+    """Wait, and return the last message of up to 500 topics since the previous request, retained ones included.
 
     Payloads are cut at 1 KiB; binary ones are hexadecimal. `retained` is null if no retained message was seen.
     """
-    if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
-        raise UsageError(f"{filter}: expected a topic filter such as line/#")
     rows: dict[bytes, dict[str, Any]] = {}
     more = False
-    with _client(gateway) as client:
-        client.send(Subscribe(1, [Filter(filter, 0, False, True, 0 if retained else 2)]))
+    with _watches.use(id) as client:
         for packet in client.packets(seconds):
-            if isinstance(packet, Suback) and packet.reasons[0] >= 0x80:
-                raise RefusedError(f"{filter}: {describe(packet.reasons[0])}")
             if isinstance(packet, Publish):
                 if packet.topic in rows or len(rows) < TOPICS_MAX:
                     rows[packet.topic] = _row(packet, rows.get(packet.topic))
                 else:
                     more = True
     return {"topics": [rows[topic] for topic in sorted(rows)], "more": more}
+
+
+@operation("DELETE", "/topics/watch", OPERATOR, audited=False)
+def unwatch(gateway: Gateway, id: str) -> None:
+    """End a subscription."""
+    _watches.close(id)
 
 
 @operation("POST", "/topics", OPERATOR, slow=True)
@@ -97,12 +106,18 @@ class _Client:
 
 
 @contextmanager
-def _client(gateway: Gateway) -> Iterator[_Client]:
+def _client(gateway: Gateway, filter: str = "") -> Iterator[_Client]:
+    """Connect as the caller, and subscribe if there is a filter."""
     with ControlConnection(gateway.control_socket) as control:
         client = _Client(control.become_mqtt())
-        client.send(Connect(V5, f"forebay-api-{secrets.token_hex(6)}", True, 60, gateway.caller.user or None))
+        client.send(Connect(V5, f"forebay-{secrets.token_hex(8)}", True, 0, gateway.caller.user or None))
         if next(client.packets(_ANSWER_S), None) is None:
             raise RefusedError(f"the broker did not answer within {_ANSWER_S:g} s")
+        if filter:
+            client.send(Subscribe(1, [Filter(filter, 0, retain_as_published=True)]))
+            answer = next(client.packets(_ANSWER_S), None)
+            if isinstance(answer, Suback) and answer.reasons[0] >= 0x80:
+                raise RefusedError(f"{filter}: {describe(answer.reasons[0])}")
         try:
             yield client
         finally:

@@ -84,17 +84,17 @@
     body.replaceChildren(...rows);
   };
 
-  // Each request subscribes for a few seconds. Only the first one asks for the retained messages.
   const follow = async (filter) => {
     const mine = ++run;
     const topics = new Map();
     let more = false;
     draw(topics);
-    for (let first = true; mine === run; first = false) {
-      try {
-        const query = new URLSearchParams({ filter, retained: first, seconds: first ? 0.5 : 2 });
-        const result = await call("GET", `/api/v1/topics?${query}`);
-        if (mine !== run) return;
+    try {
+      const { id } = await call("POST", "/api/v1/topics/watch", JSON.stringify({ filter }));
+      const url = `/api/v1/topics/watch?id=${id}`;
+      for (;;) {
+        const result = await call("GET", url);
+        if (mine !== run) return await call("DELETE", url);
         for (const row of result.topics) {
           const old = topics.get(row.topic);
           if (old) Object.assign(row, { messages: row.messages + old.messages, retained: row.retained ?? old.retained });
@@ -104,11 +104,9 @@
         more ||= result.more;
         if (result.topics.length) draw(topics);
         show(watching, `Watching ${filter}: ${topics.size} topics${more ? "; narrow the filter to see the others" : ""}`);
-      } catch (error) {
-        if (mine === run) show(watching, error.message, true);
-        return;
       }
-      while (document.hidden) await new Promise((resolve) => setTimeout(resolve, 1000));
+    } catch (error) {
+      if (mine === run) show(watching, error.message, true);
     }
   };
 

@@ -37,6 +37,10 @@ def test_schemathesis_finds_no_server_error(forebay: Forebay, tmp_path: Path) ->
         assert len({entry["operation"] for entry in changes}) > 3, "the requests were authenticated"
 
 
+def browse(remote, filter):
+    return remote.call(topics.read, remote.call(topics.watch, filter)["id"], 3)["topics"]
+
+
 def test_the_topic_browser_and_test_publish_obey_the_acl(gateway: Managed, forebay: Forebay) -> None:
     for line in ("user add ann --role operator --password-file -", "acl deny readwrite secret/# --user ann"):
         assert forebay("--gateway", "gw", *line.split(), stdin=PASSWORD.encode()).code == 0
@@ -50,11 +54,12 @@ def test_the_topic_browser_and_test_publish_obey_the_acl(gateway: Managed, foreb
             ann.call(topics.publish, "secret/recipe", "0", retain=True)
         ann.call(topics.publish, "line/text", "héllo", retain=True)
         assert wire.take(3)[-1]["topic"] == "line/text"
-    rows = {row["topic"]: row for row in ann.call(topics.browse, "#", 3)["topics"]}
+    rows = {row["topic"]: row for row in browse(ann, "#")}
     assert {topic: (row["payload"][:8], row["bytes"], row["retained"]) for topic, row in rows.items()} == {
         "line/raw": ("00ff00ff", 2000, True),
         "line/text": ("héllo", 6, True),
     }
     with pytest.raises(RefusedError, match=r"(?i)not authorized"):
-        ann.call(topics.browse, "secret/#", 3)
-    assert [row["payload"] for row in admin.call(topics.browse, "secret/#", 3)["topics"]] == ["42"]
+        browse(ann, "secret/#")
+    assert [row["payload"] for row in browse(admin, "secret/#")] == ["42"]
+    assert not re.search("forebay-[0-9a-f]{16}", forebay("--gateway", "gw", "doctor").out), "a browser is no collector"

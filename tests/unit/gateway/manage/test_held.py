@@ -1,0 +1,33 @@
+import contextlib
+import threading
+
+import pytest
+
+from gateway.manage.errors import RefusedError
+from gateway.manage.held import Held
+
+
+@contextlib.contextmanager
+def resource(closed: threading.Event):
+    yield "open"
+    closed.set()
+
+
+def test_it_closes_when_its_caller_has_gone() -> None:
+    held, closed = Held("probe", 1, 0.05), threading.Event()
+    id = held.open(resource(closed))
+    assert closed.wait(30)
+    with pytest.raises(RefusedError, match="the probe has ended"), held.use(id):
+        pass
+
+
+def test_the_number_is_limited() -> None:
+    held, closed = Held("probe", 1, 600), threading.Event()
+    id = held.open(resource(closed))
+    with held.use(id) as value:
+        assert value == "open"
+    with pytest.raises(RefusedError, match="1 probes are open"):
+        held.open(resource(closed))
+    held.close(id)
+    assert closed.is_set()
+    held.close(held.open(resource(closed)))
