@@ -85,6 +85,14 @@ def show_scale(figures: Figures, out: TextIO) -> None:
             f"\n  bytes written for each message, by how many uplinks: {written}",
             file=out,
         )
+    for one in figures["scale"].get("replay", {}).values():
+        print(
+            f"\n{one['backlog']:,} Sparkplug messages of {one['nodes']} nodes replayed at {one['rate']:,.0f}/s,"
+            f" {one['cpu_us']:.0f} us of CPU for each, peak RSS {one['peak_rss'] / 1e6:.0f} MB;"
+            f"\n  all born after {one['births_s']:.1f} s; {one['live_arrived']:,} of {one['live']:,} new messages live,"
+            f" p50 {one['live_p50_ms']} ms old, at most {one['live_max_ms']} ms",
+            file=out,
+        )
     show_engines(figures["scale"].get("engines", {}), out)
     if figures.get("commits"):
         shown = ", ".join(f"{group}: {one['each']:,.0f}" for group, one in figures["commits"].items())

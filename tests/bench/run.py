@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tests.bench import applications, engines, scale, sweep, uplinks
+from tests.bench import applications, engines, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench, Figures, interpreted_modules
 from tests.bench.report import show
 from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, Row, selected
@@ -26,6 +26,7 @@ SCALES = (
     "apps",
     "drain",
     "uplinks",
+    "replay",
     "commits",
     "gil",
     "payloads",
@@ -114,6 +115,9 @@ def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool
         note("uplinks")
         count = 200_000 if quick else 1_000_000
         found["scale"]["uplinks"] = {FOREBAY: {**uplinks.drain(bench, count), **uplinks.disk(bench, count // 10)}}
+    if "replay" in names and FOREBAY in kinds:
+        note("replay")
+        found["scale"]["replay"] = {FOREBAY: replay.catch_up(bench, 60 if quick else 600)}
     if "engines" in names and FOREBAY in kinds:
         note("engines")
         found["scale"]["engines"] = engines.measure(bench, 20_000 if quick else 100_000)

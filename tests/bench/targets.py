@@ -142,6 +142,9 @@ TARGETS: Final = [
     _scale("drain", "drain: messages/s", "rate", 50_000, True),
     Target("uplink: drain / that of a local subscriber", lambda f: uplink_ratio(f, "uplink", "local"), 0.8),
     Target("uplinks: bytes written, 3 / 1", lambda f: uplink_ratio(f, "written_3", "written_1"), 1.1, False),
+    _scale("replay", "Sparkplug replay: history, messages/s", "rate", 5000, True),
+    _scale("replay", "Sparkplug replay: oldest live value, ms", "live_max_ms", 2000),
+    _scale("replay", "Sparkplug replay: peak RSS, MB", "peak_rss", 150, unit=1e6),
     Target("drain: live p99 beside it, ms", lambda f: drain_p99_ms(f), 5, False),
     Target("drain at half speed: live p99 beside it / before", paced_ratio),
     *(Target(f"queued in commits of {group}: RSS, MB for 1,000,000", partial(million_mb, group), 150, False)

@@ -49,7 +49,9 @@ class EdgeSession:
             if not (ready and self._host.online):
                 return
             self._started = True
-            node.start(self.bd_seq, site.utc(), link.max_bytes)
+            node.start(
+                self.bd_seq, site.utc(), min(filter(None, (link.max_bytes, self._upstream.row.max_payload)), default=0)
+            )
         if link.buffered > BUFFER_BYTES_MAX or (link.waiting_ms or 0) > LIVE_MS:
             node.suspend()
         elif ready:

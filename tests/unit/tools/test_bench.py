@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.limits import Limits
-from tests.bench import applications, commits, dressed, logins, micro_core, scale, sweep, uplinks
+from tests.bench import applications, commits, dressed, logins, micro_core, replay, scale, sweep, uplinks
 from tests.bench.core_rig import Rig
 from tests.bench.measuring import Bench
 from tests.bench.report import show
@@ -91,6 +91,13 @@ def test_a_queue_is_filled_restarted_and_drained(bench: Bench) -> None:
     assert found["drain_rate"] > 0
     assert 200 < found["disk_each"] < 4000
     assert found["start_s"] > 0
+
+
+def test_a_sparkplug_backlog_is_replayed(bench: Bench) -> None:
+    found = replay.catch_up(bench, 3, nodes=5)
+    assert found["backlog"] == 3000
+    assert found["rate"] > 0
+    assert found["peak_rss"] > 0
 
 
 def test_an_uplink_is_drained_and_several_share_the_disk(bench: Bench) -> None:
