@@ -50,7 +50,9 @@ def merged(whole: PbMetric, part: PbMetric) -> PbMetric:
 
 
 def add_member_datatypes(part: Pb.Template, whole: Pb.Template) -> None:
-    """Give members the datatypes of the birth. Some nodes omit them in data, which Eclipse Tahu cannot decode."""
+    """Fill in the types of the birth. Some nodes omit them in data, which Eclipse Tahu cannot decode."""
+    if not part.template_ref and whole.template_ref and isinstance(whole.template_ref, str):
+        part.template_ref = whole.template_ref
     known = {member.name: member for member in whole.metrics}
     for member in part.metrics:
         born = known.get(member.name)

@@ -31,6 +31,12 @@ def add(
         str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the collector generates it.")
     ] = "",
     host: Annotated[str, typer.Option("--host", help="Address at which the collector reaches this gateway.")] = "",
+    host_id: Annotated[
+        str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
+    ] = "",
+    stand_in: Annotated[
+        bool, typer.Option("--stand-in", help="Keep the nodes of this primary host publishing while it is away.")
+    ] = False,
     outage: OutageOption = "8h",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
@@ -38,7 +44,9 @@ def add(
 ) -> None:
     """Create a collector's user, ACL rules and settings, and print its configuration. The password is shown once."""
     outage_s = seconds_of("--outage", outage)
-    added = gateway_at(config, data_dir).call(collectors.add, str(product), name, topics, client_id, host, outage_s)
+    added = gateway_at(config, data_dir).call(
+        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in
+    )
     if as_json:
         typer.echo(json.dumps(added, indent=2, ensure_ascii=False))
         return

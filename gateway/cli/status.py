@@ -64,6 +64,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         ("disk", _wear(answer["wear"])),
         ("store error", store["error"] or "none"),
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
+        *map(_replay, answer.get("replays", ())),
         *(_engine(answer["engine"]) if answer["engine"]["name"] != "sqlite" else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
         ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
@@ -106,6 +107,16 @@ def _uplink(row: dict[str, Any]) -> str:
     waits = f"{row['queue_messages'] + row['inflight']} messages queued"
     error = f", {row['error']}" if row["error"] else ""
     return f"{row['state']}, {waits}{error}"
+
+
+def _replay(row: dict[str, Any]) -> tuple[str, str]:
+    parts = [row["state"].replace("_", " "), f"{row['nodes_live']} of {row['nodes_alive']} nodes live"]
+    if row["backlog"]:
+        parts.append(f"about {row['backlog']} messages of history queued")
+    if row["dead_letters"]:
+        parts.append(f"{row['dead_letters']} dead letters")
+    name = f"Sparkplug {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
+    return name, ", ".join(filter(None, (*parts, row["error"])))
 
 
 def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:

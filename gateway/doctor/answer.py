@@ -28,6 +28,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         certificates=tuple(told.get("certificates", ())),
         store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
+        replays=tuple(told.get("replays", ())),
         engine=told.get("engine", {}),
     )
     return examine(snapshot, ask).as_dict()

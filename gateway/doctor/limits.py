@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor import certificates, engines, progress, store
+from gateway.doctor import certificates, engines, progress, replays, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -48,6 +48,7 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _drops(case, session)
     yield from _flush_and_clock(case)
     yield from progress.check(case)
+    yield from replays.check(case.snapshot.replays)
     yield from engines.check(case.snapshot.engine)
 
 

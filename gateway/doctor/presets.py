@@ -24,6 +24,7 @@ class Wanted:
     host: str
     port: int
     outage_s: int
+    host_id: str = ""  # of a Sparkplug primary host
 
 
 def rows(wanted: Wanted) -> dict[str, list[Mapping[str, Any]]]:
@@ -95,14 +96,27 @@ def _telegraf(wanted: Wanted, password: str) -> list[str]:
 
 
 def _ignition(wanted: Wanted, password: str) -> list[str]:
+    server = f"  server             tcp://{wanted.host}:{wanted.port}, user {wanted.name}, password {password}"
+    custom = [topic for topic in wanted.topics if not (wanted.host_id and is_sparkplug(topic))]
+    lines = ["Ignition, MQTT Engine:", server]
+    if custom:
+        lines += [
+            '  custom property    {"allowCustomNamespacesQos1":true}',
+            f"  custom namespace   subscriptions {', '.join(custom)}; QoS1 ticked; Clean Session unticked",
+            f"  Client ID          {wanted.client_id}",
+        ]
+    if not wanted.host_id:
+        return [*lines, "For outage data in MQTT Engine's Sparkplug namespace, add it with --topic 'spBv1.0/#'."]
     return [
-        "Ignition, MQTT Engine:",
-        '  custom property    {"allowCustomNamespacesQos1":true}',
-        f"  server             tcp://{wanted.host}:{wanted.port}, user {wanted.name}, password {password}",
-        f"  custom namespace   subscriptions {', '.join(wanted.topics)}; QoS1 ticked; Clean Session unticked",
-        f"  Client ID          {wanted.client_id}",
-        "Sparkplug namespaces of MQTT Engine have no persistent session: they rely on live data and rebirths.",
+        *lines,
+        f"  Primary Host ID    {wanted.host_id}, with Primary Host Enabled ticked",
+        "  Sparkplug B        namespace enabled; Store Historical Events ticked",
+        "The gateway queues Sparkplug data while this host is offline, and then sends it as historical values.",
     ]
+
+
+def is_sparkplug(topic: str) -> bool:
+    return topic.startswith("spBv1.0/")
 
 
 def _node_red(wanted: Wanted, password: str) -> list[str]:

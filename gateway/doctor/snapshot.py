@@ -140,6 +140,7 @@ class Snapshot:
     certificates: tuple[Mapping[str, Any], ...] = ()  # as in the status
     store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
+    replays: tuple[Mapping[str, Any], ...] = ()  # as in the status
     engine: Mapping[str, Any] = field(default_factory=dict)  # of the log of the applications, where that is not here
 
 

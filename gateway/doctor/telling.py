@@ -29,6 +29,7 @@ def told(
         "store": status["store"],
         "certificates": status.get("certificates", []),
         "uplinks": status["uplinks"],
+        "replays": status.get("replays", ()),
         "engine": status.get("engine", {}),
     }
 

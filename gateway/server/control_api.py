@@ -55,7 +55,7 @@ class Commands:
             name = VOUCHED if command.get("vouched") else "control socket"
             return peer.become(cast(asyncio.Protocol, Connection(self._turn, name, True)))
         lists = {
-            "status": self._reporter.status, "sessions": self._router.sessions, "uplinks": self._uplinks.rows,
+            "status": self._reporter.status, "sessions": self._router.sessions, "uplinks": self._reporter.uplinks,
             "bans": self._access.bans,
         }  # fmt: skip
         if isinstance(name, str) and name in lists:

@@ -69,6 +69,11 @@ class Reporter:
             "log": self._log.after(log_after),
         }
 
+    def uplinks(self, now: int) -> list[dict[str, Any]]:
+        """Return the rows of ``forebay uplink list``, each with the status of its Sparkplug replay or None."""
+        replays = {row["uplink"]: row for row in self._replays()}
+        return [{**row, "sparkplug": replays.get(row["name"])} for row in self._uplinks(now)]
+
     def _status(self, now: int, stats: StoreStats) -> dict[str, Any]:
         status = self._router.status(now)
         store = status["store"]

@@ -104,6 +104,20 @@ UPLINK_GAUGES: Final = (
 )
 
 
+REPLAY_UP: Final = ("live", "replaying")
+REPLAY_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily], str, str, str], ...]] = (
+    (GaugeMetricFamily, "up", "1 while the Sparkplug host can receive.", "up"),
+    (GaugeMetricFamily, "nodes_live", "Edge nodes whose live values reach the host.", "nodes_live"),
+    (GaugeMetricFamily, "nodes_failing", "Edge nodes whose upstream connection fails.", "nodes_failing"),
+    (GaugeMetricFamily, "backlog_messages", "Estimated messages of history that are not sent yet.", "backlog"),
+    (GaugeMetricFamily, "history_age_seconds", "Age of the history that is being sent.", "history_age_s"),
+    (GaugeMetricFamily, "dead_letters", "Messages in the replay's dead-letter queue.", "dead_letters"),
+    (CounterMetricFamily, "live_messages", "Data messages sent live.", "sent_live"),
+    (CounterMetricFamily, "history_messages", "Data messages sent as history, repeats included.", "sent_history"),
+    (CounterMetricFamily, "refused_messages", "Messages that could not be forwarded in full.", "refused"),
+    (CounterMetricFamily, "commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"),
+)
+
 ENGINE_GAUGES: Final = (
     ("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
     ("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
@@ -134,6 +148,7 @@ class Exposition(Collector):
                 yield GaugeMetricFamily(PREFIX + name, help, value=value / divisor)
         yield from self._sessions()
         yield from self._uplinks()
+        yield from self._replays()
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
@@ -207,6 +222,15 @@ class Exposition(Collector):
             for reason, count in sorted(row.get("drops", {}).items()):
                 dropped.add_metric([row["name"], reason], count)
         yield dropped
+
+    def _replays(self) -> Iterator[Metric]:
+        """Yield the metrics of the Sparkplug replays, if any. The uplink is empty for a directly connected host."""
+        rows = [{**row, "up": row["state"] in REPLAY_UP} for row in self._status.get("replays", ())]
+        for kind, name, help, key in REPLAY_METRICS if rows else ():
+            family = kind(f"{PREFIX}sparkplug_replay_{name}", help, labels=["uplink", "primary_host"])
+            for row in rows:
+                family.add_metric([row["uplink"] or "", row["primary_host"] or ""], row[key])
+            yield family
 
     def _engine(self) -> Iterator[Metric]:
         """Yield the metrics of an external log engine, if any."""

@@ -86,7 +86,7 @@ class Host(threading.Thread):
 
     def run(self) -> None:
         decoder = Decoder(0, 4)
-        while data := self._wire.sock.recv(1 << 20):
+        while data := self._receive():
             decoder.feed(data)
             now = utc_ms()
             while (packet := decoder.next()) is not None:
@@ -101,6 +101,12 @@ class Host(threading.Thread):
         self._wire.sock.shutdown(socket.SHUT_RDWR)
         self.join()
         self._wire.close()
+
+    def _receive(self) -> bytes:
+        try:
+            return self._wire.sock.recv(1 << 20)
+        except ConnectionError:  # after close()
+            return b""
 
     def _count(self, metric: Pb.Metric, now: int) -> None:
         at = int(metric.double_value)

@@ -128,7 +128,9 @@ class Pump:
         """Return this replay's row of the status."""
         turn, nodes = self.site.turn, self.replay.nodes.values()
         row = self._port.row(self.stream.name, turn.now())
-        behind = sum(node.position < node.backlog_end for node in nodes)
+        behind = [node for node in nodes if node.position < node.backlog_end]
+        queued = row.get("queue_messages", 0)
+        assert isinstance(queued, int)
         view = {} if self.destination is None else self.destination.view()
         sending = bool(behind) and self.destination is not None and self.destination.available
         return {
@@ -140,15 +142,23 @@ class Pump:
             "nodes": len(nodes),
             "nodes_alive": sum(node.cache.alive for node in nodes),
             "nodes_live": sum(node.live for node in nodes),
-            "nodes_behind": behind,
+            "nodes_behind": len(behind),
+            "backlog": self._estimate_backlog(behind, queued),
             "history_age_s": max(self.site.utc() - self._history_at, 0) // 1000 if sending and self._history_at else 0,
-            "queued": row.get("queue_messages", 0),
+            "queued": queued,
             "dropped": max(self._port.lost(self.stream.name), 0),
             "sent_live": self.replay.sent_live,
             "sent_history": self.replay.sent_history,
             "refused": self._dead_lettered,
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
         }
+
+    def _estimate_backlog(self, behind: list[NodeReplay], queued: int) -> int:
+        """Estimate the unsent part of the queue from its offsets. The rest is kept for the replay window."""
+        if not behind:
+            return 0
+        unsent = sum(node.backlog_end - node.position for node in behind) // len(self.replay.nodes)
+        return min(max(queued * unsent // max(self.replay.head - self.stream.start, 1), len(behind)), queued)
 
     async def _run(self) -> None:
         while True:

@@ -85,6 +85,9 @@ class Replays:
 
     def _pump(self, name: str, options: Options) -> Pump:
         pump = self._pumps.get(name) or self._retired.pop(name, None)
+        if pump is not None and name not in self._pumps and not self._site.turn.router.streams.exists(name):
+            pump.checkpoints.delete()  # its queue was removed, so its cache is outdated
+            pump = None
         if pump is None:
             keys = [key for key in self._rows if key.startswith(prefix_of(name))]
             pump = Pump(self._site, name, options, {key: self._rows.pop(key) for key in keys})

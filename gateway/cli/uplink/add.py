@@ -16,8 +16,11 @@ from gateway.cli.common.terminal import shown
 from gateway.cli.common.transfer import open_upload
 from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import certificates, uplinks
+from gateway.settings.replay import KEYS
 from gateway.settings.uplink import FIELDS
 from gateway.settings.uplink_presets import PRESETS, publish_prefix
+
+SPARKPLUG = "sparkplug."  # the prefix of its keys in --set
 
 Filters = list[str] | None
 
@@ -41,6 +44,12 @@ def add(
     both: Annotated[
         Filters, typer.Option("--both", metavar="FILTER", help="Forward these topics in both directions.")
     ] = None,
+    sparkplug: Annotated[
+        bool, typer.Option("--sparkplug", help="Forward Sparkplug edge nodes, with outage data as history.")
+    ] = False,
+    primary_host: Annotated[
+        str, typer.Option(metavar="ID", help="With --sparkplug: send only while this host is online.")
+    ] = "",
     local_prefix: Annotated[str, typer.Option(help="Topic prefix on the local broker, for all rules.")] = "",
     remote_prefix: Annotated[str, typer.Option(help="Topic prefix on the remote broker.")] = "",
     qos: Annotated[int, typer.Option(min=0, max=2, help="Maximum QoS.")] = 1,
@@ -73,8 +82,13 @@ def add(
                 given["remote_prefix"] = required
             rules.append(rule | {key: value for key, value in given.items() if value})
     row: dict[str, object] = {"name": name, "addresses": addresses, **others, "rules": rules}
-    if not rules:
-        raise UsageError("no rule: expected --out, --in or --both with a topic filter")
+    table = _sparkplug_table(sets or []) | ({"primary_host": primary_host} if primary_host else {})
+    if table and not sparkplug:
+        raise UsageError("--primary-host and --set sparkplug.KEY: expected --sparkplug too")
+    if sparkplug:
+        row = {key: value for key, value in row.items() if key != "rules" or rules} | {"sparkplug": table}
+    elif not rules:
+        raise UsageError("no rule: expected --out, --in or --both with a topic filter, or --sparkplug")
     if password := password_of(user or None, password_file):
         row["password"] = password.decode(errors="surrogateescape")
     if user:
@@ -108,10 +122,24 @@ def _uploaded(gateway: Target, files: dict[str, Path | None]) -> Iterator[dict[s
         raise
 
 
+def _sparkplug_table(sets: list[str]) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for item in sets:
+        name, equals, text = item.partition("=")
+        if name.startswith(SPARKPLUG):
+            key = name.removeprefix(SPARKPLUG)
+            if not equals or key not in KEYS:
+                raise UsageError(f"--set: {name}: expected {SPARKPLUG}KEY=VALUE with one of the keys {', '.join(KEYS)}")
+            found[key] = KEYS[key][1].from_text(text)
+    return found
+
+
 def _others(sets: list[str]) -> dict[str, object]:
     found: dict[str, object] = {}
     for item in sets:
         key, equals, text = item.partition("=")
+        if key.startswith(SPARKPLUG):
+            continue
         if not equals or key not in FIELDS or key in ("name", "addresses", "rules"):
             keys = ", ".join(key for key in FIELDS if key not in ("name", "addresses", "rules"))
             raise UsageError(f"--set: {key}: expected KEY=VALUE with one of the keys {keys}")

@@ -47,6 +47,8 @@ def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as
         table.add_column(heading, justify="right" if right else "left", overflow="fold")
     for row in rows:
         table.add_row(*map(shown, _cells(row)))
+        if row.get("sparkplug"):
+            table.add_row(*map(shown, _sparkplug_cells(row["sparkplug"])))
     stdout().print(table)
 
 
@@ -63,6 +65,13 @@ def _cells(row: Row) -> list[str]:
         str(sum(row["drops"].values())),
         row["error"] or "; ".join(row.get("warnings", ())) or row["last_error"] or "",
     ]
+
+
+def _sparkplug_cells(replay: Row) -> list[str]:
+    nodes = f"{replay['nodes_live']} of {replay['nodes_alive']} nodes live"
+    lost = str(replay["dropped"] + replay["refused"])
+    state = replay["state"].replace("_", " ")
+    return ["  Sparkplug", state, nodes, str(replay["backlog"]), "", "", "", "", lost, replay["error"] or ""]
 
 
 @app.command()
@@ -127,7 +136,7 @@ def _row(gateway: Target, name: str) -> Row:
 
 
 def _left(row: Row) -> int:
-    left: int = row["queue_messages"] + row["inflight"]
+    left: int = row["queue_messages"] + row["inflight"] + (row.get("sparkplug") or {}).get("backlog", 0)
     return left
 
 

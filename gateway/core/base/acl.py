@@ -36,6 +36,7 @@ class Rule(NamedTuple):
 DEVICE: Final = "device"
 APPLICATION: Final = "application"
 OPERATOR: Final = "operator"
+SPARKPLUG_HOST: Final = "sparkplug-host"
 
 _COMMANDS: Final = ("spBv1.0/+/NCMD/#", "spBv1.0/+/DCMD/#")
 _STATES: Final = ("spBv1.0/STATE/#", "STATE/#")
@@ -48,6 +49,10 @@ ROLES: Final[dict[str, list[Rule]]] = {
         *[Rule(True, READ, topic) for topic in ("%u/#", "+/%u/#")],  # never %c: the client chooses its id
     ],
     APPLICATION: [Rule(True, READ, "#")],
+    SPARKPLUG_HOST: [
+        *[Rule(True, READ, topic) for topic in ("spBv1.0/#", "STATE/#")],
+        *[Rule(True, WRITE, topic) for topic in _COMMANDS + _STATES],
+    ],
     OPERATOR: [
         Rule(True, READ | WRITE, "#"),
         Rule(True, READ, "$SYS/#"),

@@ -7,18 +7,20 @@ from typing import Annotated, Any
 from gateway.auth.passwords import AuthError, Passwords, check_user
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
-from gateway.core.base.acl import READ, Rule
+from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.topics import check_filter, split_share
 from gateway.core.outbound.client_policy import rule_of
-from gateway.doctor.presets import Wanted, client_config, is_ours, limits, rows
+from gateway.doctor.presets import Wanted, client_config, is_ours, is_sparkplug, limits, rows
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import save
+from gateway.settings.bridge import state_topics
 from gateway.settings.collector import PRODUCTS
 from gateway.settings.file import check, planned, read
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import Settings
+from sparkplug.topic import TopicError, check_id
 
 
 @operation("GET", "/collectors", READ_ONLY)
@@ -37,15 +39,21 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 @operation("POST", "/collectors", ADMIN)
 def add(
     gateway: Gateway, product: str, name: str, topics: list[str], client_id: str = "", host: str = "",
-    outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] = 28_800,
+    outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] = 28_800, host_id: str = "", stand_in: bool = False,
 ) -> dict[str, Any]:  # fmt: skip
-    """Create a collector's user, ACL rules and settings. Return its password, once, and its configuration."""
+    """Create a collector's user, ACL rules and settings. Return its password, once, and its configuration.
+
+    Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`.
+    """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
     address, port = _address(settings)
-    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s)
+    if not host_id and product == "ignition" and any(map(is_sparkplug, topics)):
+        host_id = name
+    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s, host_id)
     low = {key: value for key, value in limits(product).items() if settings.limits().max_inflight < value}
-    text = with_rows(path, planned(path, low) if low else read(path), rows(wanted))
+    changes = {**low, **_host_settings(gateway, wanted, stand_in)}
+    text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
     check(path, text)
     passwords = Passwords(settings.passwords)
     if name in passwords.names():
@@ -77,7 +85,12 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
     rule = next((rule for rule in settings.collector if rule.name == name), None)
     if rule is None:
         raise UsageError(f"{name}: no such collector; forebay collector list shows them")
-    saved = save(gateway, without_rows(path, read(path), is_ours(name, rule.client_id)))
+    host = settings.primary_host_id
+    was_host = (
+        bool(host) and Rule(True, READ | WRITE, state_topics(host)[0], name) in Access(settings.access_file).rules
+    )
+    text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
+    saved = save(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
     passwords = Passwords(settings.passwords)
     if name in passwords.names():
         passwords.remove(name)
@@ -99,19 +112,50 @@ def _validate(settings: Settings, product: str, name: str, topics: list[str], cl
             raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")
 
 
+def _host_settings(gateway: Gateway, wanted: Wanted, stand_in: bool) -> dict[str, object]:
+    """Return the settings that give a primary host the data it has missed."""
+    settings = gateway.settings
+    if not wanted.host_id:
+        if stand_in:
+            raise UsageError("--stand-in: expected a primary host: ignition with a Sparkplug topic, or --host-id")
+        return {}
+    try:
+        check_id("the host id", wanted.host_id)
+    except TopicError as error:
+        raise UsageError(f"{error}: expected --host-id with text without + / #") from None
+    if not any(map(is_sparkplug, wanted.topics)):
+        raise UsageError("--host-id: expected a Sparkplug topic too, such as --topic 'spBv1.0/#'")
+    if not settings.bridge_enabled:
+        gateway.warn(f"{wanted.name} gets no outage data, because bridge.enabled = false")
+    elif settings.primary_host_id not in ("", wanted.host_id):
+        gateway.warn(f"{wanted.name} gets no outage data, because the primary host is {settings.primary_host_id}")
+    else:
+        return {"primary_host.id": wanted.host_id, **({"primary_host.stand_in": True} if stand_in else {})}
+    return {}
+
+
 def _report_fault(gateway: Gateway, saved: dict[str, Any]) -> None:
     if saved["fault"]:
         gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
 
 
 def _allow(settings: Settings, wanted: Wanted) -> None:
-    """Grant read access to its topics. A user with its own rules is denied everything else."""
+    """Grant read access to its topics. A user with its own rules is denied everything else.
+
+    A primary host may also publish its STATE, and commands to the groups that it reads.
+    """
+    rules = [Rule(True, READ, split_share(topic)[1], wanted.name) for topic in wanted.topics]
+    rules += [Rule(True, READ | WRITE, topic, wanted.name) for topic in state_topics(wanted.host_id)]
+    everything = bool(wanted.host_id) and "spBv1.0/#" in wanted.topics
+    for topic in filter(is_sparkplug, wanted.topics) if wanted.host_id and not everything else ():
+        group, _, *node = [*topic.split("/")[1:], "#"][:3]
+        scope = f"{node[0]}/#" if node and node[0] != "#" else "#"
+        rules += [Rule(True, WRITE, f"spBv1.0/{group}/{kind}/{scope}", wanted.name) for kind in ("NCMD", "DCMD")]
     access = Access(settings.access_file)
     with access.change():
-        for topic in wanted.topics:
-            rule = Rule(True, READ, split_share(topic)[1], wanted.name)
-            if rule not in access.rules:
-                access.rules.append(rule)
+        access.rules += [rule for rule in dict.fromkeys(rules) if rule not in access.rules]
+        if everything:
+            access.roles[wanted.name] = SPARKPLUG_HOST
 
 
 def _forbid(settings: Settings, name: str) -> None:
@@ -120,6 +164,8 @@ def _forbid(settings: Settings, name: str) -> None:
         if any(rule.username == name for rule in access.rules):
             access.removed.add(name)  # without its rules, its session or certificate would be unrestricted
         access.rules = [rule for rule in access.rules if rule.username != name]
+        if access.roles.get(name) == SPARKPLUG_HOST:
+            del access.roles[name]
 
 
 def _address(settings: Settings) -> tuple[str, int]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
-from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -53,8 +53,9 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]
     """Remove an uplink. If it has queued messages, `discard` must allow their deletion."""
     path = gateway.settings_file
     uplink_named(gateway.settings.uplink, name)
-    if not discard and (queued := _backlog(gateway, name)):
-        raise RefusedError(f"{name} has {queued} queued messages: run forebay uplink drain {name}, or use --discard")
+    history = _sparkplug_backlog(gateway, name)
+    if not discard and (waiting := (_backlog(gateway, name) or 0) + history):
+        raise RefusedError(f"{name} has {waiting} queued messages: run forebay uplink drain {name}, or use --discard")
     saved = save(gateway, without_rows(path, read(path), {"uplink": lambda row: row.get("name") == name}))
     if saved["fault"]:
         raise RefusedError(f"{path}: saved, but the running broker could not apply it: {saved['fault']}")
@@ -65,7 +66,9 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]
     else:
         with contextlib.suppress(RefusedError):  # it had no session
             gateway.ask("remove", client_id=SESSION_PREFIX + name)
-    return {"name": name, "removed": True, "discarded": queued}
+        with contextlib.suppress(RefusedError):  # it had no Sparkplug replay, or an empty one
+            gateway.ask("remove", client_id=f"{STREAM_PREFIX}uplink/{name}")
+    return {"name": name, "removed": True, "discarded": queued + history}
 
 
 @operation("POST", "/uplinks/pause", OPERATOR, control="uplink_pause")
@@ -116,6 +119,15 @@ def _backlog(gateway: Gateway, name: str) -> int | None:
     except RefusedError:
         return 0
     return int(row["queue_messages"] + row["inflight"])
+
+
+def _sparkplug_backlog(gateway: Gateway, name: str) -> int:
+    """Estimate the history that an uplink's Sparkplug replay has not sent yet."""
+    try:
+        rows = gateway.ask("uplinks")
+    except (NoBrokerError, RefusedError):
+        return 0
+    return sum(row["sparkplug"]["backlog"] for row in rows if row["name"] == name and row.get("sparkplug"))
 
 
 def _client_id(gateway: Gateway, row: UplinkRow) -> str:

@@ -1,8 +1,10 @@
+import zlib
 from collections.abc import Sequence
 
 import pytest
 
 from sparkplug.actions import Publish, Refused
+from sparkplug.compression import COMPRESSED
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, Template
 from sparkplug.node import Phase
@@ -10,6 +12,7 @@ from sparkplug.origin import Told, ToSource
 from sparkplug.payload import decode, encode
 from sparkplug.republish import Republisher
 from sparkplug.source import REBIRTH
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.state import State
 from sparkplug.state import encode as encode_state
 from sparkplug.topic import NodeId
@@ -321,3 +324,109 @@ def test_values_that_their_metric_cannot_hold_are_refused_alone() -> None:
     payload = encode(Payload(T0 + 1, [bad, Metric(None, 2, T0 + 1, DataType.Int32, 7)], 1))
     assert rig.take((topic("NDATA"), payload)) == [("DDATA/g:e", {"b": 7}, False)]
     assert rig.machine.refused == 1
+
+
+def test_compressed_payloads_are_inflated() -> None:
+    rig = Rig()
+    for name, payload in (nbirth(), data(T0 + 1, 1, 11)):
+        said = rig.take((name, encode(Payload(T0, [], None, COMPRESSED, zlib.compress(payload)))))
+    assert said == [("DDATA/g:e", {"speed": 11}, False)]
+
+
+@pytest.mark.parametrize(("code", "standard"), [(24, 0), (-2147483136, 0), (216, 192)])
+def test_a_vendor_quality_is_mapped_and_kept(code: int, standard: int) -> None:
+    rig = Rig()
+    rig.take(nbirth())
+    properties = Pb.PropertySet(keys=["Quality"], values=[Pb.PropertyValue(type=3, int_value=code % 2**32)])
+    payload = Pb(timestamp=T0, metrics=[Pb.Metric(alias=1, int_value=0, properties=properties)]).SerializeToString()
+    (sent,) = rig.machine.take(9, topic("NDATA"), payload, T0)
+    assert isinstance(sent, Publish)
+    found = decode(sent.payload).metrics[0].properties
+    assert found is not None
+    assert {key: one.value for key, one in found.values.items()} == {"Quality": standard, "VendorQuality": code}
+
+
+def with_template(id: NodeId) -> Message:
+    motor = Template("1", [Metric(name, datatype=DataType.Int32, value=1) for name in ("rpm", "amps")], [], "Motor")
+    members = [Metric("motor", datatype=DataType.Template, value=motor)]
+    definition = Metric("Pump", None, T0, DataType.Template, Template("1", members, is_definition=True))
+    return nbirth(
+        id=id, metrics=[definition, Metric("pump", 4, T0, DataType.Template, Template("1", members, [], "Pump"))]
+    )
+
+
+def test_a_rebirth_has_all_nested_members_with_their_datatypes() -> None:
+    rig = Rig()
+    rig.take(with_template(NodeId("g", "e")))
+    motor = Pb.Metric(name="motor", template_value=Pb.Template(metrics=[Pb.Metric(name="rpm", int_value=2**32 - 5)]))
+    update = Pb(timestamp=T0 + 1, metrics=[Pb.Metric(alias=4, template_value=Pb.Template(metrics=[motor]))])
+    rig.take((topic("NDATA"), update.SerializeToString()))
+    rig.machine.disconnected(rig.now)
+    pump = rig.connect()[1][1]["pump"]
+    assert isinstance(pump, Template) and isinstance(inner := pump.metrics[0].value, Template)
+    assert [(one.name, one.datatype, one.value) for one in inner.metrics] == [("rpm", 3, -5), ("amps", 3, 1)]
+
+
+def test_new_template_definitions_share_an_nbirth() -> None:
+    rig = Rig()
+    said = [one for n in range(20) for one in rig.take(with_template(NodeId("g", f"e{n}")))] + rig.tick(5000)
+    kinds = [name.partition("/")[0] for name, _, _ in said]
+    assert (kinds.count("NBIRTH"), kinds.count("DBIRTH")) == (2, 21)
+
+
+def test_a_device_that_is_born_again_gets_new_aliases() -> None:
+    rig = Rig()
+    for message in (nbirth(), ndeath(), nbirth(T0 + 5, bd_seq=1)):
+        rig.take(message)
+    assert list(rig.names.values()) == ["speed", "speed"]
+
+
+def test_the_replay_window_is_sent_again_when_the_host_returns() -> None:
+    rig = Rig(primary_host="h", replay_window_ms=10_000)
+
+    def host(online: bool) -> list[tuple[str, dict[str, object], bool]]:
+        return rig.said(rig.machine.message("spBv1.0/STATE/h", encode_state(State(online, rig.now)), rig.now))
+
+    host(True)
+    rig.take(nbirth())
+    for value in (11, 12):
+        rig.take(data(rig.now, value, value))
+        rig.settled()
+        rig.tick(6000)
+    host(False)
+    rig.machine.disconnected(rig.now)
+    rig.tick(60_000)
+    rig.connect()
+    assert host(True)[2:] == [("DDATA/g:e", {"speed": 12}, True)]
+
+
+def test_each_new_message_lets_one_of_the_backlog_pass_the_rate() -> None:
+    rig = Rig(rate=1)
+    rig.take(nbirth())
+    for n in range(1, 9):
+        rig.take(data(T0 + n, n, n), age=60_000)
+    for _ in range(5):
+        rig.machine.arrived()
+    assert len(rig.tick(1)) == 5
+
+
+def test_births_do_not_present_the_head_of_a_backlog_as_live() -> None:
+    rig = Rig(born=False)
+    rig.take(nbirth())
+    rig.take(data(T0 + 1, 1, 11), age=60_000)
+    assert rig.connect()[1] == ("DBIRTH/g:e", {"speed": 11}, True)
+    assert rig.tick(2000) == [("DBIRTH/g:e", {"speed": 11}, False)]
+
+
+def test_sources_die_with_the_gateway_and_return_with_their_next_value() -> None:
+    rig = Rig()
+    rig.take(nbirth())
+    assert rig.said(rig.machine.gateway_lost(rig.now)) == [("DDEATH/g:e", {}, False)]
+    assert rig.take(data(T0 + 1, 1, 11)) == [("DBIRTH/g:e", {"speed": 10}, False), ("DDATA/g:e", {"speed": 11}, False)]
+
+
+def test_a_clock_that_was_ahead_does_not_make_later_values_historical() -> None:
+    rig = Rig()
+    rig.take(nbirth())
+    rig.take(data(T0 + 3_600_000, 1, 11))
+    assert rig.take(data(T0 + 1, 2, 12)) == [("DDATA/g:e", {"speed": 12}, False)]

@@ -110,3 +110,27 @@ def test_a_running_broker_lets_it_in_at_once(forebay: Forebay, tmp_path: Path, f
         assert kept["persistent"], "though it asked for no session expiry"
         assert forebay("collector", "remove", "h", "-c", str(file)).code == 0
         Wire.connect(broker.port, "h", 4, code=4, **login).close()
+
+
+@pytest.mark.parametrize(("topic", "other_group"), [("spBv1.0/#", 0), ("spBv1.0/Plant/#", 1)])
+def test_ignition_becomes_the_primary_host(forebay: Forebay, file: Path, topic: str, other_group: int) -> None:
+    code, out, _ = forebay("collector", "add", "ignition", "ign", "-t", topic, "--host-id", "scada", "-c", str(file))
+    assert (code, "Primary Host ID    scada" in out) == (0, True)
+    assert tomllib.loads(file.read_text())["primary_host"] == {"id": "scada"}
+    for name, denied in (
+        ("spBv1.0/STATE/scada", 0),
+        ("spBv1.0/Plant/NCMD/n", 0),
+        ("spBv1.0/Plant/DCMD/n/d", 0),
+        ("spBv1.0/Yard/NCMD/n", other_group),
+        ("spBv1.0/Plant/NDATA/n", 1),
+    ):
+        assert forebay("acl", "check", "write", name, "--user", "ign", "-c", str(file)).code == denied, name
+    assert forebay("collector", "remove", "ign", "-c", str(file)).code == 0
+    assert not tomllib.loads(file.read_text()).get("primary_host")
+
+
+def test_ignition_without_a_sparkplug_topic_may_publish_nothing(forebay: Forebay, file: Path) -> None:
+    assert forebay("collector", "add", "ignition", "ign", "-t", "#", "--stand-in", "-c", str(file)).code == 2
+    assert forebay("collector", "add", "ignition", "ign", "-t", "#", "-c", str(file)).code == 0
+    assert "primary_host" not in file.read_text()
+    assert forebay("acl", "check", "write", "spBv1.0/g/NCMD/n", "--user", "ign", "-c", str(file)).code == 1

@@ -1,0 +1,34 @@
+"""The cards of the Sparkplug replays, which have the form of an uplink's."""
+
+from typing import Any, Final
+
+from gateway.util.units import count, span
+
+LEVELS: Final = {"live": "good", "replaying": "", "paused": ""}
+
+
+def title(row: dict[str, Any]) -> str:
+    return f"{row['uplink']} (Sparkplug)" if row["uplink"] else f"{row['primary_host']} (primary host)"
+
+
+def card(row: dict[str, Any]) -> dict[str, Any]:
+    facts = [
+        ("primary host", (row["primary_host"] or "none") + (", with a stand-in" if row["stand_in"] else "")),
+        ("nodes", f"{count(row['nodes_live'])} live of {count(row['nodes_alive'])} online"),
+        ("backlog", f"about {count(row['backlog'])}" if row["backlog"] else "none"),
+    ]
+    if row["history_age_s"]:
+        facts.append(("replaying", f"data of {span(row['history_age_s'] * 1000)} ago"))
+    facts += [
+        ("sent", f"{count(row['sent_live'])} live, {count(row['sent_history'])} historical"),
+        ("dead letters", count(row["dead_letters"])),
+        ("dropped", f"{count(row['dropped'])} messages, {count(row['commands_dropped'])} commands"),
+    ]
+    return {
+        "name": title(row),
+        "state": row["state"].replace("_", " "),
+        "waits": count(row["backlog"]),
+        "level": "warn" if row["error"] else LEVELS.get(row["state"], "warn"),
+        "error": row["error"] or "",
+        "facts": facts,
+    }

@@ -1,0 +1,181 @@
+"""The order of messages in the replay's main cases. tests/property/test_replay.py covers their combinations."""
+
+import pytest
+
+from sparkplug import replay as limits
+from sparkplug.model import PayloadError
+from sparkplug.node_replay import REWINDS_MAX, TOO_LARGE, NodeReplay
+from sparkplug.record import Record
+from sparkplug.replay import Replay
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import NodeId
+from tests.replay_rig import Source, StrictHost, rebirth_request
+from tests.sparkplug_rig import T0
+
+WRITE = Pb(metrics=[Pb.Metric(alias=2, long_value=1)]).SerializeToString()
+
+
+class Rig:
+    def __init__(self, live_first: bool = True) -> None:
+        self.replay = Replay(live_first, 10_000)
+        self.log: list[Record] = []
+        self.host = StrictHost()
+        self.source = Source("n", self._store, lambda: T0 + len(self.log))
+        self.source.births()
+
+    @property
+    def node(self) -> NodeReplay:
+        return self.replay.nodes[NodeId("g", "n")]
+
+    def _store(self, topic: str, payload: bytes) -> None:
+        self.log.append(Record(len(self.log) + 1, topic, payload, T0))
+        self.replay.take(self.log[-1], T0)
+        self.replay.head = len(self.log)
+
+    def sent(self) -> list[str]:
+        """Return the types of the new output, in lower case if its values are historical."""
+        kinds = []
+        for topic, payload in self.node.drain():
+            self.host.take(topic, payload)
+            kind = topic.split("/")[2]
+            kinds.append(kind.lower() if any(one.is_historical for one in Pb.FromString(payload).metrics) else kind)
+        return kinds
+
+    def catch_up(self) -> list[str]:
+        start = self.replay.history_start()
+        if start is not None:
+            self.replay.recall(self.log[start:], start, len(self.log), T0)
+        self.node.advance(T0)
+        return self.sent()
+
+    def after_delivery(self) -> "Rig":
+        """Deliver everything so far, let the replay window pass, and lose the link."""
+        self.node.start(0, T0)
+        self.catch_up()
+        self.node.ask()
+        self.node.confirmed(0)
+        self.node.host_seen(10_000)
+        self.node.rewind(False)
+        return self
+
+
+def test_in_order_sends_births_history_births() -> None:
+    rig = Rig(live_first=False).after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    rig.source.data()
+    assert rig.catch_up() == ["nbirth", "dbirth", "ddata", "ddata", "ddata", "NBIRTH", "DBIRTH"]
+    rig.source.data()
+    assert rig.sent() == ["DDATA"]
+    assert rig.host.live == rig.source.latest
+
+
+def test_live_first_sends_current_births_and_live_values_ahead_of_history() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    rig.source.data()
+    assert rig.sent() == ["NBIRTH", "DBIRTH", "DDATA"]
+    assert rig.host.live == rig.source.latest
+    assert rig.catch_up() == ["ddata", "ddata"]
+
+
+def test_history_of_a_changed_birth_goes_first_and_blocks_commands() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    rig.node.start(1, T0)
+    assert rig.node.outdated
+    with pytest.raises(PayloadError, match="other metrics"):
+        rig.node.command("plc", WRITE, T0)
+    assert rig.catch_up()[-2:] == ["NBIRTH", "DBIRTH"]
+    assert rig.host.got == set(rig.source.made)
+    assert rig.node.command("plc", WRITE, T0) == WRITE
+
+
+def test_a_node_that_died_in_the_outage_shows_no_live_value() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.death(None)
+    assert rig.node.wanted
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["nbirth", "dbirth", "ddata"]
+    assert rig.node.finished
+
+
+def test_a_dead_device_is_born_for_its_history_without_stopping_the_node() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.death("plc")
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "DDEATH"]
+
+
+def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -> None:
+    rig = Rig(live_first=False)
+    rig.replay.expecting = True
+    rig.source = Source("m", rig.source.publish, lambda: T0)
+    rig.source.births()
+    rig.source.data()
+    node = rig.replay.nodes[NodeId("g", "m")]
+    assert node.needed_from == 2
+    node.start(0, T0)
+    sent = [Pb.FromString(payload) for _, payload in node.drain()]
+    assert [(one.seq, one.metrics[0].is_historical) for one in sent] == [(0, False), (1, False), (2, False)]
+
+
+def test_a_rebirth_request_rewinds_but_not_for_ever() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    rig.source.data()
+    rig.sent()
+    answers = []
+    for _ in range(REWINDS_MAX + 1):
+        assert rig.node.command(None, rebirth_request(), T0) is None
+        answers.append(rig.catch_up())
+    assert answers == [["NBIRTH", "DBIRTH", "ddata"]] * REWINDS_MAX + [["NBIRTH", "DBIRTH"]]
+
+
+def test_sessions_shorter_than_the_window_make_progress() -> None:
+    rig = Rig()
+    rig.source.data(times=5)
+    for session in range(3):
+        rig.node.start(session, T0)
+        rig.catch_up()
+        rig.node.ask()
+        rig.node.confirmed(session * 6000)
+        rig.node.host_seen(session * 6000 + 5000)
+        rig.node.rewind(False)
+    assert rig.replay.floor() == len(rig.log)
+
+
+def test_what_exceeds_the_packet_size_is_refused_once_and_leaves_no_gap() -> None:
+    rig = Rig().after_delivery()
+    rig.source.send("DATA", "plc", [Pb.Metric(alias=2, bytes_value=bytes(500))])
+    rig.source.data()
+    for session in (1, 2):
+        rig.node.start(session, T0, max_bytes=300)
+        assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+        rig.node.rewind(False)
+    assert [(record.offset, why) for record, why in rig.node.refused] == [(3, TOO_LARGE)]
+
+
+def test_a_birth_beyond_the_limits_is_refused_with_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "BIRTH_BYTES_MAX", 400)
+    rig = Rig()
+    rig.source.layout["plc"] = {f"tag {alias}": alias for alias in range(2, 40)}
+    rig.source.birth("plc")
+    rig.source.data()
+    assert [record.offset for record, _ in rig.replay.refused + rig.node.refused] == [3, 4]
+
+
+def test_a_dead_node_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "NODES_MAX", 1)
+    rig = Rig().after_delivery()
+    other = Source("m", rig.source.publish, lambda: T0)
+    other.birth(None)
+    assert len(rig.replay.refused) == 1
+    rig.source.death(None)
+    other.birth(None)
+    assert (list(rig.replay.nodes), rig.replay.forgotten) == ([NodeId("g", "m")], [NodeId("g", "n")])
