@@ -143,3 +143,13 @@ class StrictHost:
     def _offline(self, selects: Callable[[str], bool]) -> None:
         self.online = {name for name in self.online if not selects(name)}
         self.live = {key: value for key, value in self.live.items() if not selects(key[0])}
+
+
+def status_row(**changes: object) -> dict[str, Any]:
+    """Return a row of ``status["replays"]``."""
+    counts = "nodes_failing nodes_behind backlog history_age_s queued dropped refused dead_letters commands_dropped"
+    return {
+        **dict.fromkeys(counts.split(), 0), "uplink": "wan", "primary_host": "scada", "stand_in": True, "state": "live",
+        "error": None, "session": "$sparkplug/uplink/wan", "nodes_alive": 2, "nodes_live": 2, "sent_live": 7,
+        "sent_history": 5, **changes,
+    }  # fmt: skip

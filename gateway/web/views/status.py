@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from gateway.core.base import counters
 from gateway.util.units import count, rate, size, span
+from gateway.web.views import replays
 from gateway.web.views.charts import Chart, chart
 from gateway.web.views.history import History
 from gateway.web.views.times import clock_of
@@ -75,6 +76,8 @@ def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) 
     stuck = [row for row in status.get("uplinks", []) if row["state"] in STUCK and row["since_s"] >= STUCK_S]
     if stuck:
         return {"level": "warn", "text": f"Uplink {stuck[0]['name']} is not forwarding: {stuck[0]['state']}"}
+    if problem := replays.problem(status.get("replays", [])):
+        return {"level": "warn", "text": problem}
     if store["max_bytes"] and store["used_bytes"] > FILL_WARNS * store["max_bytes"]:
         return {"level": "warn", "text": f"Disk quota {percent(store['used_bytes'], store['max_bytes'])} used"}
     if status["queue"]["messages"]:
@@ -131,7 +134,7 @@ def overview(report: Report, history: History) -> Values:
         "synchronised": status["clock"]["synchronised"],
         "version": status["version"], "kind": "compiled" if status["compiled"] else "interpreted",
         "uptime": span(status["uptime_s"] * 1000), "listeners": status["listeners"], "exact": status["exact"],
-        "nodes": report["sparkplug"], "uplinks": [_uplink(row) for row in status.get("uplinks", [])],
+        "nodes": report["sparkplug"], "uplinks": _uplink_cards(status),
     }  # fmt: skip
 
 
@@ -185,7 +188,11 @@ def session(row: Report, history: History) -> Values:
 
 
 def uplinks(report: Report) -> Values:
-    return {"uplinks": [_uplink(row) for row in report["status"].get("uplinks", [])]}
+    return {"uplinks": _uplink_cards(report["status"])}
+
+
+def _uplink_cards(status: Report) -> list[Values]:
+    return [*map(_uplink, status.get("uplinks", [])), *map(replays.card, status.get("replays", []))]
 
 
 def _uplink(row: Report) -> Values:

@@ -1,0 +1,22 @@
+from gateway.doctor.replays import check
+from tests.replay_rig import status_row
+
+
+def found(**changes: object) -> dict[str, str]:
+    return {finding.code: finding.what for finding in check([status_row(**changes)])}
+
+
+def test_a_working_replay_has_no_finding() -> None:
+    assert found() == {}
+
+
+def test_the_cause_of_a_wait_is_named() -> None:
+    assert "TCP: refused" in found(state="disconnected", error="TCP: refused")["replay_waiting"]
+    assert "scada has not published its STATE" in found(state="waiting_for_host")["replay_waiting"]
+    assert "scada has not published its STATE" in found(state="disconnected", uplink=None)["replay_waiting"]
+    assert "node g/n: not authorized" in found(error="node g/n: not authorized")["replay_error"]
+
+
+def test_settings_that_lose_data_and_dead_letters_are_reported() -> None:
+    assert list(found(primary_host=None, stand_in=False)) == ["replay_no_host"]
+    assert list(found(stand_in=False, dead_letters=2)) == ["replay_dead_letters", "replay_no_stand_in"]
