@@ -39,6 +39,7 @@ class NodeReplay:
     """``live_first``: live values overtake the backlog, unless that needs other births.
 
     The owner takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
+    ``host_missed`` is set by a rebirth request. The owner resets all three.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -51,6 +52,8 @@ class NodeReplay:
         self.bd_seq = -1  # of the last session
         self.refused: list[tuple[Record, str]] = []
         self.needs_birth = False
+        self.host_missed = False
+        self._unheard: list[str | None] = []  # the sources that only ``source_lost`` has declared dead
         self.sent_live = self.sent_history = 0
         self._session: Presenter | None = None
         self._dying = False  # the source died while live, which the host is told at once
@@ -128,6 +131,8 @@ class NodeReplay:
         self.seen = record.offset
         if record.received and now - record.received > LIVE_MS:
             self.suspend()
+        if self._unheard and not record.late:
+            self._hear_again(type)
         taken = intake.take(self.cache, record, type, device)
         if taken.fault:
             self._refuse(record, taken.fault)
@@ -193,8 +198,9 @@ class NodeReplay:
             self._on_death(device, now)
 
     def source_lost(self, now: int) -> None:
-        """Treat the node as dead, although no NDEATH has come."""
+        """Treat the node as dead, although no NDEATH has come. Its next live message revives it."""
         if self.cache.alive and not self._held:
+            self._unheard = [device for device, source in self.cache.sources.items() if source.alive]
             self.cache.died(None)
             self._on_death(None, now)
 
@@ -310,6 +316,13 @@ class NodeReplay:
 
     # Inside
 
+    def _hear_again(self, type: MessageType) -> None:
+        unheard, self._unheard = self._unheard, []
+        if type not in (MessageType.NBIRTH, MessageType.NDEATH):
+            self.needs_birth = True  # values may have been lost meanwhile
+            for device in self.cache.sources.keys() & unheard:
+                self.cache.sources[device].alive = True
+
     def _on_values(self, record: Record, device: str | None, kind: Kind, message: Pb, birth: Birth, now: int) -> None:
         offset, session = record.offset, self._session
         if self.safe >= self.last:
@@ -393,6 +406,7 @@ class NodeReplay:
 
     def _rebirth(self, session: Presenter, now: int) -> None:
         """A host asks because it has missed something. One that keeps asking gets only births."""
+        self.host_missed = True
         if self._rewinds < REWINDS_MAX:
             self._rewinds += 1
             self.rewind(True)

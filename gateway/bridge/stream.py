@@ -68,7 +68,7 @@ class Stream:
 
     async def read(self, after: int) -> Batch | None:
         """Return the next committed messages after an offset, or None if there are none. Raises StreamError."""
-        read = self._port.read(self.name, after, self._rows.pop(after, 0), READ_BYTES)
+        read = self._port.read(self.name, after, self._rows.get(after, 0), READ_BYTES)
         if read is None:
             return None
         self._turn.touch()
@@ -76,6 +76,7 @@ class Stream:
             await self.wait(1)
         self._news.set()  # the wait may have swallowed other news
         self._port.finish(read, self._turn.now())
+        self._rows.pop(after, None)
         if read.failed:
             raise StreamError(f"the stored messages after offset {after} cannot be read")
         if len(self._rows) > 8:

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Protocol, final
 
 from gateway.bridge.replay.checkpoint import INTERVAL_MS, Checkpoints
+from gateway.bridge.replay.pace import Pace
 from gateway.bridge.stream import Batch, Stream, StreamError
-from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
 from gateway.net.connection import Turn
 from gateway.util.log import Log
@@ -18,6 +18,7 @@ from sparkplug.replay import Replay
 TICK_MS: Final = 250
 GATHER_S: Final = 0.01  # between two reads of the live cursor, so that each takes several commits
 RETRY_S: Final = 1.0
+BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded then, so the nodes count as dead
 
 
 class Site(NamedTuple):
@@ -80,7 +81,8 @@ class Pump:
         self.error = ""
         self._port = site.turn.router.streams
         self._task: asyncio.Task[None] | None = None
-        self._limit: DrainLimit | None = None
+        self._pace = Pace(0, 0)
+        self._stored_at = site.turn.now()  # when the store last worked
         self._history: Batch | None = None  # read, and not sent yet
         self._history_at = 0  # arrival time of the last message that the history cursor has read
         self._current = False  # the live cursor is at the end of the stream
@@ -97,8 +99,7 @@ class Pump:
         before, self.options = self.options, options
         self.replay.configure(options.live_first, options.window_ms)
         self.checkpoints.interval_ms = min(max(options.window_ms, 1000), INTERVAL_MS)
-        limited = options.max_rate or options.max_bytes_per_s
-        self._limit = DrainLimit(options.max_rate, options.max_bytes_per_s) if limited else None
+        self._pace = Pace(options.max_rate, options.max_bytes_per_s)
         new = self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
         nodes = [node for node in self.site.turn.router.bridge.nodes() if _selects(options.nodes, node)]
         if new or not first:
@@ -217,7 +218,7 @@ class Pump:
             return idle_s
         if not destination.has_room():
             return GATHER_S
-        wait_ms = 0 if self._limit is None else self._limit.wait(turn.now())
+        wait_ms = self._pace.wait_ms(turn.now())
         if wait_ms:
             return min(wait_ms / 1000, idle_s)
         batch = self._history
@@ -236,10 +237,7 @@ class Pump:
         return 0
 
     def _spend(self, size: int) -> bool:
-        if self._limit is None:
-            return True
-        self._limit.spend(size)
-        return not self._limit.wait(self.site.turn.now())
+        return self._pace.spend(size, self.site.turn.now())
 
     def _serve(self) -> None:
         replay = self.replay
@@ -250,6 +248,9 @@ class Pump:
             if node.refused:
                 replay.refused += node.refused
                 node.refused = []
+            if node.host_missed:
+                node.host_missed = False
+                self._pace.host_missed(self.site.turn.now())
             if node.needs_birth:
                 node.needs_birth = False
                 self.site.ask(str(node.id))
@@ -271,9 +272,12 @@ class Pump:
         if not self._port.exists(self.stream.name):  # an operator removed the session
             self.stream.open(self.options.nodes, self.options.max_bytes, self.options.max_age_s)
         self._skip_dropped()
+        if not self.site.turn.router.host.store_fails():
+            self._stored_at = now
+        blind = now - self._stored_at > BLIND_MS
         for node in self.replay.nodes.values():
             node.tick(utc)
-            if self._is_suspect(node) and self._suspects[node] <= self._read_commit:
+            if blind or (self._is_suspect(node) and self._suspects[node] <= self._read_commit):
                 node.source_lost(utc)
         if self.destination is not None:
             self.destination.tick()

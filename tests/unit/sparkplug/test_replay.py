@@ -112,6 +112,16 @@ def test_a_dead_device_is_born_for_its_history_without_stopping_the_node() -> No
     assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "DDEATH"]
 
 
+def test_a_node_that_was_lost_without_a_death_returns_with_its_next_value() -> None:
+    rig = Rig().after_delivery()
+    rig.node.source_lost(T0)
+    assert not rig.node.wanted
+    rig.source.data()
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+    assert (rig.host.live, rig.node.needs_birth) == (rig.source.latest, True)
+
+
 def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -> None:
     rig = Rig(live_first=False)
     rig.replay.expecting = True

@@ -10,6 +10,7 @@ from prometheus_client.openmetrics import parser as openmetrics
 
 from gateway.web.metrics import ACKS, encode
 from gateway.web.views.status import REASONS
+from tests.replay_rig import status_row
 from tests.unit.gateway.web.reports import engine, report, session, uplink
 
 ROOT = Path(__file__).parents[4]
@@ -87,6 +88,15 @@ def test_uplinks_have_gauges_of_their_own() -> None:
     assert found["forebay_uplink_dropped_total{reason=retention,uplink=cloud}"] == 1
     assert found["forebay_uplink_drain_eta_seconds{uplink=hq}"] == 7
     assert "forebay_uplink_drain_eta_seconds{uplink=cloud}" not in found
+
+
+def test_a_sparkplug_replay_has_metrics() -> None:
+    given = report(pid=os.getpid())
+    given["status"]["replays"] = [status_row(), status_row(uplink=None, state="disconnected", backlog=9)]
+    found = {name: value for name, value in samples(encode(given, "", 100)[0]).items() if "_replay_" in name}
+    assert [value for name, value in found.items() if "_up{" in name] == [1, 0]
+    assert [value for name, value in found.items() if "backlog" in name] == [0, 9]
+    assert [value for name, value in found.items() if "history_messages_total" in name] == [5, 5]
 
 
 def test_an_engine_has_gauges_and_the_log_here_none() -> None:
