@@ -137,7 +137,9 @@ def documented() -> set[str]:
 
 
 def test_the_documentation_names_every_metric_and_no_other() -> None:
-    text = encode(report(pid=os.getpid()), "", 100)[0].decode()
+    given = report(pid=os.getpid())
+    given["status"]["replays"] = [status_row()]
+    text = encode(given, "", 100)[0].decode()
     families = re.findall(r"^# TYPE (\w+) \w+$", text, re.MULTILINE)
     # the format without type information beyond a line names the times of counters apart
     names = {name for name in families if not name.endswith("_created")}
