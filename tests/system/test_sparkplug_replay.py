@@ -220,7 +220,7 @@ async def test_what_cannot_be_forwarded_is_dead_lettered_and_reported(site: Site
     assert "alias 99" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan", "--json")
     findings = json.loads(await site.forebay("doctor", "--json", code=4))["findings"]
     assert "replay_dead_letters" in {one["code"] for one in findings}
-    assert [one["code"] for one in findings if "$sparkplug" in one["collector"] and one["severity"] != "note"] == []
+    assert [one["code"] for one in findings if "$sparkplug" in one["collector"]] == ["messages_dropped"]
 
 
 async def test_rules_do_not_carry_the_nodes_or_the_state_and_local_nodes_see_the_link(site: Site) -> None:
