@@ -1,6 +1,7 @@
 """Open an outbound connection: DNS, TCP, HTTP proxy, TLS and WebSocket."""
 
 import asyncio
+import contextlib
 import os
 import socket
 import ssl
@@ -36,6 +37,7 @@ class OpenConnection(asyncio.Protocol):
         self.lost = False
         self.error: Exception | None = None
         self.transport: asyncio.Transport | None = None
+        self.socket: Any = None  # the transport's view of it
         self._user: asyncio.Protocol | None = None
         self._early = bytearray()
 
@@ -48,6 +50,12 @@ class OpenConnection(asyncio.Protocol):
             user.data_received(bytes(self._early))
         if self.lost:
             user.connection_lost(self.error)
+
+    def without_send_timeout(self) -> None:
+        """Keep the connection however slowly the peer reads."""
+        if self.socket is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
+            with contextlib.suppress(OSError):  # already closed
+                self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
 
     def close(self) -> None:
         """Flush and close."""
@@ -123,6 +131,7 @@ async def dial(
     except asyncio.CancelledError:
         sock.close()
         raise
+    held.socket = transport.get_extra_info("socket")
     if context is not None:
         told("TLS", _secured(transport))
     if protocol is not held:

@@ -63,6 +63,7 @@ class Supervisor:
         self._held: OpenConnection | None = None  # the current connection
         self._login = Login(row.name, "", self.client_id)  # of this link
         self._fallbacks = Fallbacks()
+        self._isolating = False  # the core suspects a message of ending the last connection
         self._expiry_s = -1  # the session expiry that the remote has imposed, -1 = none
         self._wanted: set[str] = set()  # filters that it subscribes to
         self._own_disconnects = 0  # local disconnects whose events are still to come and will be ignored
@@ -228,6 +229,7 @@ class Supervisor:
                 self._failed(text, now, False)
             return
         self._log_once(f"{self.address}: {text}")
+        self._isolating = event.blamed
         if event.blamed:
             self._course.retry(self._last_error, now, random.random())
         else:
@@ -322,6 +324,8 @@ class Supervisor:
             self._fallbacks.apply(login, self._site.turn.now())
             self._files.changed()  # record the files that this connection uses
             held = await dial(self.row, remote)
+            if self._isolating:  # a large message may take long; the core's keep alive allows for its size
+                held.without_send_timeout()
         except DialError as e:
             self._dialling = None
             now = self._site.turn.now()

@@ -11,7 +11,7 @@ from gateway.mqtt.packets import Publish
 from tests.core_rig import connect, fill, session_of
 from tests.memory import MemoryBroker
 from tests.scripted_remote import CLOSE, IGNORE, ScriptedRemote, Verdict
-from tests.uplink_rig import dial, events, gateway, login, uplink
+from tests.uplink_rig import Peer, dial, events, gateway, login, uplink
 
 NACKS = [("nack", code) for code in (0x80, 0x83, 0x87, 0x90, 0x95, 0x97, 0x99, 0xEE)]
 DISCONNECTS = [("disconnect", code) for code in (0x00, 0x82, 0x83, 0x87, 0x90, 0x95, 0x97, 0x98)]
@@ -164,3 +164,18 @@ def test_a_dead_letter_topic_gets_a_few_refused_messages_but_no_backlog(count: i
     remote = rejecting(backlog(count, dead_topic="dead"), range(count), ("nack", 0x87))
     remote.run(30)
     assert (row(remote.b)["dead_letters"], row(remote.b)["refused"]) == (dead, {"0x87": count})
+
+
+def test_an_isolated_large_message_may_outlast_the_keep_alive() -> None:
+    b = backlog(0)
+    connect(b, "p").put("t", bytes(100_000), 1)
+    lasted = []
+    for _ in range(3):
+        peer = Peer(b.dial(login(keep_alive_s=4)))
+        peer.accept(True)
+        start = b.now
+        while not peer.link.closed:
+            b.advance(1000)
+        lasted.append((b.now - start) // 1000)
+    assert max(lasted[:2]) < 10
+    assert lasted[2] > 100
