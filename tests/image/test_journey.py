@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -139,7 +140,7 @@ def test_the_setup_code_is_used_up_and_ssh_is_off(plant: Plant) -> None:
     since = len(plant.first.said())
     plant.first.type("\n")
     assert "setup code" not in plant.first.wait_for(READY, since)
-    with socket.create_connection(("127.0.0.1", plant.first.ports[22]), 120) as ssh:
+    with socket.create_connection(("127.0.0.1", plant.first.ports[22]), 120) as ssh, suppress(ConnectionResetError):
         assert ssh.recv(100) == b""
 
 
