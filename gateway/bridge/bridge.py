@@ -17,6 +17,7 @@ from gateway.settings.table import Settings
 
 COUNTERS_MS: Final = 30_000  # between two rounds in which counters are stored
 LOOKING_MS: Final = 30_000  # a node's messages are kept so long after somebody asked for its values
+SWITCH_MS: Final = 1000  # for a device to apply a new QoS
 ROUND_MAX: Final = 200  # nodes of such a round that one tick may take
 
 
@@ -37,6 +38,7 @@ class Bridge:
         self._asking = Asking(port, self.observer)
         self._counters_at = 0
         self._round: list[Node] = []  # whose counters are still to be looked at
+        self._switching: dict[Node, int] = {}  # until when their data may predate a write
         self._looked_at: dict[str, tuple[Node, int]] = {}  # until when
 
     def configure(self, settings: Settings, now: int) -> None:
@@ -60,6 +62,9 @@ class Bridge:
         self._asking.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].tap = None
+        for node in [node for node, until in self._switching.items() if now >= until]:
+            del self._switching[node]
+            self.observer.mark(node)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
@@ -170,3 +175,4 @@ class Bridge:
             raise BridgeError(f"{key} is not connected, or not subscribed to commands")
         self._port.publish(topic, payload, 0, False, now)
         self.observer.mark(node)
+        self._switching[node] = now + SWITCH_MS

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.bridge.inflating import inflated
 from gateway.core.model.sparkplug_nodes import NBIRTH, Node
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
@@ -28,7 +29,7 @@ def write(node: Node, name: object, datatype: object, value: object, utc_ms: int
     births = [source.births[-1] for source in node.sources if source.kind == NBIRTH and source.births]
     try:
         if births:
-            born = next((one for one in decode(births[0].payload).metrics if one.name == name), None)
+            born = next((one for one in decode(inflated(births[0].payload)).metrics if one.name == name), None)
             if born is None:
                 raise WriteError(f"{node.key} has no metric {name} in its birth")
             if born.alias is not None:

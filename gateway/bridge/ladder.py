@@ -89,9 +89,14 @@ def _verdict(
     """The best founded verdict, and what it rests on."""
     firmware = facts.firmware if facts is not None else ""
     if probed is not None and probed.verdict != "unknown":
-        if not (firmware and probed.firmware and firmware != probed.firmware):
+        if firmware and probed.firmware and firmware != probed.firmware:
+            why.append(f"the probe of {probed.date} was on firmware {probed.firmware}, now it is {firmware}")
+        elif probed.verdict == "qos0_lossy" and facts is not None and facts.data_qos():
+            why.append(f"the probe of {probed.date} was at QoS 0")
+            if not facts.resends:
+                return "unknown", "nothing"
+        else:
             return probed.verdict, "probe"
-        why.append(f"the probe of {probed.date} was on firmware {probed.firmware}, now it is {firmware}")
     if facts is not None:
         qos = facts.data_qos()
         if qos and facts.resends:

@@ -2,6 +2,7 @@
 
 from typing import final
 
+from gateway.bridge.inflating import inflated
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import decode
 from sparkplug.topic import CERTIFICATES, MessageType, StateTopic, parse
@@ -41,7 +42,7 @@ class Names:
         key = f"{found.id.group}/{found.id.node}"
         born = self._births.get((key, found.device))
         types = born.types if born is not None and found.type not in _BIRTHS else {}
-        content = decode(payload, types=types)
+        content = decode(inflated(payload), types=types)
         if found.type in _BIRTHS:
             self._births[key, found.device] = _Born(content)
         elif born is not None:

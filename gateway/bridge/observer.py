@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, final
 
 from gateway.bridge.facts import LossWindow, NodeFacts
+from gateway.bridge.inflating import inflated
 from gateway.core.model.session import Client
 from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
 from sparkplug import state
@@ -299,10 +300,9 @@ def _total(node: Node) -> int:
 
 def _read_properties(facts: NodeFacts, payload: bytes) -> None:
     """Make, model and firmware, where the birth names them; others are not decoded."""
-    if b"Properties/" not in payload:
-        return
     try:
-        metrics = decode(payload).metrics
+        payload = inflated(payload)
+        metrics = decode(payload).metrics if b"Properties/" in payload else []
     except PayloadError:
         return
     for metric in metrics:

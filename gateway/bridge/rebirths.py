@@ -5,13 +5,15 @@ A rebirth restores current values, not history; so what stayed missing is record
 
 from typing import Final, final
 
+from gateway.bridge.inflating import MARK, inflated
 from gateway.bridge.observer import Observer
 from gateway.core.model.sparkplug_nodes import BORN, DIED, EARLY, FILLED, FORGOTTEN, GAP, LEFT, NBIRTH, Event, Node
 from gateway.core.sparkplug.port import BridgePort
 from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload
+from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import encode
 from sparkplug.rebirth import Rebirths
+from sparkplug.scan import Scan
 from sparkplug.source import REBIRTH
 
 _BURST: Final = 10  # requests at once
@@ -129,4 +131,12 @@ class Asking:
 def can_rebirth(node: Node) -> bool:
     """Whether its birth has the metric; a node without one answers no request."""
     births = [source for source in node.sources if source.kind == NBIRTH and source.births]
-    return not births or any(source.rebirth for source in births)
+    return not births or any(source.rebirth or _has_compressed_rebirth(source.births[-1].payload) for source in births)
+
+
+def _has_compressed_rebirth(birth: bytes) -> bool:
+    scan = Scan()
+    try:
+        return MARK in birth and scan.read(inflated(birth), True) and scan.rebirth
+    except PayloadError:
+        return False

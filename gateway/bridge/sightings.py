@@ -2,14 +2,19 @@
 
 import base64
 import hashlib
+import re
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
+from gateway.bridge.inflating import inflated
+from sparkplug.datatypes import INTEGERS, type_name
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode
 
 BIRTHS: Final = ("NBIRTH", "DBIRTH")
 DATA: Final = ("NDATA", "DDATA")
+
+_QOS_SETTING: Final = re.compile(r"(?i)(node control|config\w*|settings?)/(\w+/)*((mqtt|publish|data)[ _]?)*qos")
 
 
 @final
@@ -68,11 +73,13 @@ class Eyes:
     """Reads one node's events in their order; births say what aliases and datatypes mean.
 
     ``properties`` are the texts of its births ("Properties/Hardware Make"), ``aliases`` whether data came by alias.
+    ``qos_metric`` is the name and datatype of a node metric that looks like a QoS setting.
     """
 
     def __init__(self) -> None:
         self.properties: dict[str, str] = {}
         self.aliases = False
+        self.qos_metric: tuple[str, str] | None = None
         self._names: dict[tuple[str, int], str] = {}
         self._types: dict[str, dict[int | str, int]] = {}
 
@@ -92,7 +99,7 @@ class Eyes:
         data = base64.b64decode(event["payload"])
         device = parts[4] if len(parts) == 5 else ""
         try:
-            payload = decode(data, types=self._types.get(device))
+            payload = decode(inflated(data), types=self._types.get(device))
         except PayloadError:
             return None
         digest = hashlib.blake2b(topic.encode() + b"\0" + data, digest_size=16).digest()
@@ -128,6 +135,8 @@ class Eyes:
                 self._names[device, metric.alias] = name
             if isinstance(metric.value, str):
                 self.properties[name] = metric.value
+            elif not device and metric.datatype in INTEGERS and _QOS_SETTING.fullmatch(name):
+                self.qos_metric = name, type_name(metric.datatype)
 
     def _integers(self, device: str, payload: Payload) -> dict[str, tuple[int, ...]]:
         found: dict[str, list[int]] = {}

@@ -1,5 +1,6 @@
 """A node's place on the ladder, from the profiles that fit it and what was seen of it."""
 
+import dataclasses
 from collections.abc import Iterable
 
 from gateway.bridge.facts import NodeFacts
@@ -13,10 +14,13 @@ def known(profiles: Iterable[Profile], facts: NodeFacts) -> tuple[Profile | None
     The family's profile is preferred, since it tells what can be set; without one the probed one stands for it.
     """
     found = match(profiles, client_id=facts.client_id, make=facts.make, model=facts.model, topic=facts.node)
-    probed = next((one.profile for one in found if "topic" in one.by and one.profile.evidence.method == "probe"), None)
-    family = next((one.profile for one in found if one.profile is not probed), probed)
-    if probed is None:
+    probes = [one.profile for one in found if "topic" in one.by and one.profile.evidence.method == "probe"]
+    probed = max(probes, key=lambda one: (one.match.topic == (facts.node,), one.evidence.date), default=None)
+    family = next((one.profile for one in found if one.profile not in probes), probed)
+    if probed is None or family is None:
         return family, None
+    if probed.upgrade.ncmd is not None and family.upgrade.ncmd is None:
+        family = dataclasses.replace(family, upgrade=probed.upgrade)
     evidence = probed.evidence
     return family, Probed(evidence.verdict, evidence.date, evidence.firmware_seen or "")
 

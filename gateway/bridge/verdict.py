@@ -47,6 +47,8 @@ def _stores(outage: Outage | None) -> bool | None:
     """Whether it keeps what it makes while it is away."""
     if outage is None:
         return None
+    if outage.before_birth and not outage.historical:
+        return False  # the MQTT library's queue: a host discards data that precedes the birth
     if outage.made is not None and outage.missing is not None:
         return outage.late > 0 and outage.made - outage.missing >= KEPT * outage.made
     return True if outage.late and outage.historical else None
@@ -105,12 +107,18 @@ def _told(outage: Outage) -> str:
 
 
 def draft(
-    node: str, findings: Findings, judged: Judged, properties: dict[str, str], aliases: bool, date: str
+    node: str,
+    findings: Findings,
+    judged: Judged,
+    properties: dict[str, str],
+    aliases: bool,
+    date: str,
+    qos_metric: tuple[str, str] | None = None,
 ) -> dict[str, Any]:
     """A profile of this node as the values of its file; what the probe did not show is left out.
 
     ``properties`` are the texts of its births, ``aliases`` is whether its data came by alias, ``date`` is today, as in
-    2026-11-30.
+    2026-11-30. ``qos_metric`` is the name and datatype of its QoS setting.
     """
     texts = {name.lower(): value for name, value in properties.items() if value}
     make, model = texts.get(MAKE), texts.get(MODEL)
@@ -133,7 +141,7 @@ def draft(
         "match": {"topic": [_literal(node)]},
         **{name: kept for name, values in sections.items() if (kept := _known(values))},
         "evidence": evidence,
-        "upgrade": _upgrade(findings, judged),
+        "upgrade": _upgrade(findings, qos_metric),
     }
 
 
@@ -204,7 +212,10 @@ def _session(findings: Findings) -> dict[str, Any]:
     }
 
 
-def _upgrade(findings: Findings, judged: Judged) -> dict[str, Any]:
+def _upgrade(findings: Findings, qos_metric: tuple[str, str] | None) -> dict[str, Any]:
+    if qos_metric is not None:
+        ncmd = {"metric": qos_metric[0], "datatype": qos_metric[1], "value": 1}
+        return {"possible": True, "text": f"Write 1 to {qos_metric[0]} with forebay sparkplug upgrade.", "ncmd": ncmd}
     if findings.data_qos():
         return {"possible": True, "text": f"The device already publishes data at QoS {findings.data_qos()}."}
     return {

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
+from gateway.bridge.inflating import inflated
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, time_of
 from gateway.cli.sparkplug.check import check
@@ -82,7 +83,7 @@ def _decoded(file: Path, hexadecimal: bool, types: dict[int | str, int]) -> Payl
         except ValueError:
             raise UsageError(f"{file}: expected hex digits only") from None
     try:
-        return decode(data, types=types)
+        return decode(inflated(data), types=types)
     except PayloadError as error:
         raise UsageError(f"{file}: {shown(str(error))}") from None
 

@@ -72,10 +72,13 @@ def upgrade(
     before = _facts(gateway, node)
     gateway.call(nodes.upgrade, node)
     typer.echo(told, err=as_json)
-    end = time.monotonic() + wait
+    end, switching = time.monotonic() + wait, True
     while True:
         now = _facts(gateway, node)
         done, why = outcome(before, now, messages)
+        if done is False and switching and _at_qos_1(now) > _at_qos_1(before):
+            before, switching = now, False  # those at QoS 0 may have been on their way: count again
+            continue
         if done is None and time.monotonic() < end:
             time.sleep(POLL_S)
             continue
@@ -87,6 +90,10 @@ def upgrade(
     say(as_json, f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after["step"])
     if not done:
         raise typer.Exit(1)
+
+
+def _at_qos_1(facts: NodeFacts) -> int:
+    return sum(sum(facts.qos.get(name, [0])[1:]) for name in ("NDATA", "DDATA"))
 
 
 def _facts(gateway: Target, node: str) -> NodeFacts:

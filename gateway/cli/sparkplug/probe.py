@@ -5,6 +5,7 @@ import dataclasses
 import sys
 import threading
 import time
+import zlib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
@@ -20,7 +21,7 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
 from gateway.manage.errors import NoBrokerError
-from gateway.manage.operations import probes
+from gateway.manage.operations import probes, profiles
 from gateway.util.json_schema import check
 
 POLL_S = 0.2
@@ -54,7 +55,8 @@ def probe(
     settle: SettleOption = 10.0,
     outage: OutageOption = 20.0,
     out: Annotated[Path | None, typer.Option("--out", "-o", help="Profile file to write (default: NAME.toml).")] = None,
-    force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite a foreign or edited file.")] = False,
+    install: Annotated[bool, typer.Option(help="Install the profile on the gateway, where it applies at once.")] = True,
     yes: Annotated[
         bool, typer.Option("--yes", help="Disrupt the device without asking, and skip manual steps.")
     ] = False,
@@ -62,7 +64,7 @@ def probe(
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
 ) -> None:
-    """Test what a live node retransmits after link failures, and write a device profile.
+    """Test what a live node retransmits after link failures, and install the result as its profile.
 
     Asks before disrupting the device. All injected faults are removed on exit, even after an error.
     """
@@ -70,7 +72,7 @@ def probe(
     if node.count("/") != 1 or not all(node.split("/")):
         raise UsageError(f"{node}: expected GROUP/NODE")
     target = out if out is not None else Path(f"{name_of(node)}.toml")
-    if target.exists() and not force:
+    if target.exists() and not force and not _is_unedited(target):
         raise UsageError(f"{target}: already exists; use --force to overwrite")
     gateway = gateway_at(config, data_dir)
     with _probing(gateway, node, client_id) as opened:
@@ -88,10 +90,13 @@ def probe(
             typer.echo(f"  {shown(line)}")
     if judged.verdict == "unknown":
         raise typer.Exit(1)
-    values = draft(node, findings, judged, eyes.properties, eyes.aliases, time.strftime("%Y-%m-%d"))
-    if out is not None:
-        values["name"] = out.stem
-    _write(values, target)
+    values = draft(node, findings, judged, eyes.properties, eyes.aliases, time.strftime("%Y-%m-%d"), eyes.qos_metric)
+    try:
+        if install:
+            installed = gateway.call(profiles.record_probe, node, as_toml(values))
+            typer.echo(f"installed on the gateway as the profile {installed['name']}", err=True)
+    finally:
+        _write(values | ({} if out is None else {"name": out.stem}), target)
 
 
 def _plan(
@@ -178,10 +183,24 @@ def _as_json(node: str, judged: Judged, findings: Any) -> dict[str, Any]:
     return {"node": node, **dataclasses.asdict(judged), "findings": values}
 
 
-def _write(values: dict[str, Any], path: Path) -> None:
-    comment = "# Written by forebay sparkplug probe. To use it, run forebay profile add FILE.\n"
+def _heading(text: str) -> str:
+    checksum = zlib.crc32(text.encode())
+    return f"# Written by forebay sparkplug probe ({checksum:08x}). To install it, run forebay profile add FILE.\n"
+
+
+def _is_unedited(path: Path) -> bool:
+    """Tell whether a file is as an earlier probe wrote it, so that replacing it loses nobody's work."""
     try:
-        path.write_text(comment + as_toml(values), encoding="utf-8")
+        heading, _, text = path.read_text(encoding="utf-8").partition("\n")
+    except (OSError, ValueError):
+        return False
+    return heading + "\n" == _heading(text)
+
+
+def _write(values: dict[str, Any], path: Path) -> None:
+    text = as_toml(values)
+    try:
+        path.write_text(_heading(text) + text, encoding="utf-8")
     except OSError as error:
         typer.echo(f"forebay: {path}: cannot be written: {error.strerror}", err=True)
         raise typer.Exit(1) from None

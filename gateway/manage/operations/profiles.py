@@ -4,16 +4,20 @@ import dataclasses
 import json
 import re
 import tempfile
+import tomllib
+import zlib
 from pathlib import Path
 from typing import Any, Final
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.bridge import profiles
 from gateway.bridge.profiles import Profile, ProfileError
+from gateway.bridge.verdict import name_of
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.util.files import locked, replace
+from gateway.util.json_schema import check
 
 FOLDER: Final = "profiles"  # in the data folder
 CUSTOM_MAX: Final = 1000
@@ -54,6 +58,30 @@ def add(gateway: Gateway, name: str, text: str) -> dict[str, Any]:
             raise RefusedError(f"{path.parent}: has {CUSTOM_MAX} profiles; remove one first")
         replace(path, text.encode())
     return {"name": name, "path": str(path)}
+
+
+@operation("POST", "/sparkplug/probe/result", OPERATOR)
+def record_probe(gateway: Gateway, node: str, text: str) -> dict[str, Any]:
+    """Install the profile (TOML) that a probe wrote for a node, in place of the result of an earlier probe.
+
+    An upgrade command in the earlier profile is kept. No other profile is replaced.
+    """
+    try:
+        values = tomllib.loads(text)
+    except (tomllib.TOMLDecodeError, RecursionError) as error:
+        raise UsageError(f"text: expected a profile in TOML: {error}") from None
+    if faults := check(values, profiles.schema()):
+        raise UsageError(f"text: {faults[0]}")
+    found, topics = known(gateway), tuple(values.get("match", {}).get("topic", ()))
+    earlier = [one for one in found.values() if one.own and one.evidence.method == "probe"]
+    earlier = [one for one in earlier if topics and one.match.topic == topics]
+    name = earlier[0].name if earlier else name_of(node)[:90].rstrip("-")
+    if not earlier and (name in found or _path(gateway, name).exists()):
+        name += f"-{zlib.crc32(node.encode(errors='replace')):08x}"
+    upgrade = earlier[0].upgrade if earlier else None
+    if upgrade is not None and upgrade.ncmd is not None:
+        values["upgrade"] = {"possible": True, "text": upgrade.text, "ncmd": dataclasses.asdict(upgrade.ncmd)}
+    return add.function(gateway, name, profiles.as_toml(values | {"name": name}))
 
 
 @operation("DELETE", "/profile", OPERATOR)

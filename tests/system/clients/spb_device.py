@@ -2,7 +2,9 @@
 
 It counts up at its interval whether it is connected or not. Kinds: ``paho1`` and ``paho0`` publish with paho-mqtt at
 QoS 1 and 0; ``native`` at QoS 0, and keeps what it makes while away; ``forgetful`` at QoS 1, and never sends again;
-``journal`` at QoS 1, and keeps what is not acknowledged in its state file. Prints ``C`` for each connection.
+``switchable`` is ``paho0`` until a command writes 1 to its QoS metric;
+``journal`` at QoS 1, and keeps what is not acknowledged in its state file.
+Prints ``C`` for each connection.
 """
 
 import contextlib
@@ -19,7 +21,7 @@ from paho.mqtt.enums import CallbackAPIVersion
 
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
-from sparkplug.payload import encode
+from sparkplug.payload import decode, encode
 from tests import wire_format as mqtt
 
 RETRY_S = 0.2
@@ -31,6 +33,7 @@ class Node:
     def __init__(self, group: str, node: str, count: int = 0) -> None:
         self.group, self.node, self.count = group, node, count
         self.seq = self.bdseq = 0
+        self.settings: list[Metric] = []
 
     def topic(self, type: str) -> str:
         return f"spBv1.0/{self.group}/{type}/{self.node}"
@@ -47,7 +50,7 @@ class Node:
             Metric("Properties/Hardware Make", datatype=DataType.String, value="Acme"),
             Metric("Counter", alias=1, datatype=DataType.Int64, value=self.count),
         ]
-        return encode(Payload(now_ms(), metrics, 0))
+        return encode(Payload(now_ms(), metrics + self.settings, 0))
 
     def data(self, count: int, made: int, historical: bool = False) -> bytes:
         self.seq = (self.seq + 1) % 256
@@ -71,18 +74,25 @@ def with_paho(node: Node, port: int, interval_s: float, keep_alive_s: int, qos: 
     def on_connect(*_: Any) -> None:
         nonlocal born
         say("C")
+        client.subscribe(node.topic("NCMD"))
         client.publish(node.topic("NBIRTH"), node.birth(), 0)
         for count, made in history:
             client.publish(node.topic("NDATA"), node.data(count, made, historical=True), 0)
         history.clear()
         born = True
 
+    def on_message(_client: Any, _userdata: Any, message: paho.MQTTMessage) -> None:
+        nonlocal qos
+        for metric in decode(message.payload).metrics:
+            if node.settings and metric.alias == node.settings[0].alias and isinstance(metric.value, int):
+                qos = node.settings[0].value = metric.value
+
     def connect() -> None:
         client.will_set(node.topic("NDEATH"), node.will(), 1)
         with contextlib.suppress(OSError):
             client.connect("127.0.0.1", port, keep_alive_s)
 
-    client.on_connect = on_connect
+    client.on_connect, client.on_message = on_connect, on_message
     connect()
     due = time.monotonic()
     while True:
@@ -188,6 +198,8 @@ def main() -> None:
     kind, port, group, name, interval_ms, keep_alive_s, state = sys.argv[1:]
     node = Node(group, name)
     interval_s = int(interval_ms) / 1000
+    if kind == "switchable":
+        node.settings = [Metric("Node Control/QoS", alias=2, datatype=DataType.Int32, value=0)]
     if kind in ("forgetful", "journal"):
         by_hand(node, int(port), interval_s, int(keep_alive_s), Path(state) if kind == "journal" else None)
     else:

@@ -35,6 +35,7 @@ def findings(qos: int = 1, **fields: Any) -> Findings:
         (findings(outage=FULL), "unknown", "low"),
         (findings(0, outage=FULL), "qos0_native_sf", "high"),
         (findings(0, outage=Outage(made=100, missing=2, late=88)), "qos0_native_sf", "high"),
+        (findings(0, outage=Outage(made=100, missing=0, late=39, before_birth=39)), "qos0_lossy", "high"),
         (findings(0, outage=Outage(made=100, missing=50, late=40)), "qos0_lossy", "high"),
         (findings(0, outage=Outage(late=5, historical=5)), "qos0_native_sf", "high"),
         (findings(0, outage=Outage(late=5)), "qos0_lossy", "low"),

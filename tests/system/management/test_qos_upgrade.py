@@ -1,0 +1,130 @@
+"""Probe, upgrade and verification from another machine, with real client libraries as edge nodes."""
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.bridge import profiles
+from sparkplug.payload import decode
+from tests.command import Forebay
+from tests.managed import PASSWORD, Managed
+from tests.system import peers
+from tests.system.test_probe import HERE, environment, online, until
+from tests.wire import Wire
+
+NODE = "plant/press"
+PROBE = "--yes --json --step acknowledge --step outage --reconnect 60 --settle 1.5 --outage 3".split()
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture
+def port(gateway: Managed, forebay: Forebay) -> int:
+    assert forebay("--gateway", "gw", "config", "set", "allow_anonymous=true").code == 0
+    return gateway.broker.port
+
+
+@contextlib.contextmanager
+def device(gateway: Managed, *line: object, env: dict[str, str] | None = None) -> Iterator[None]:
+    log = Path("device.log")
+    with log.open("wb") as out:
+        process = subprocess.Popen(list(map(str, line)), stdout=out, stderr=out, env=env or environment())
+    try:
+        until(lambda: NODE in online(gateway.broker), log.read_text)
+        yield
+    finally:
+        process.kill()
+        process.wait()
+
+
+def remote(forebay: Forebay, *words: str, code: int = 0) -> Any:
+    result = forebay("--gateway", "gw", "sparkplug", *words, NODE)
+    assert result.code == code, result
+    return json.loads(result.out)
+
+
+def level(forebay: Forebay) -> tuple[str, str, str]:
+    (row,) = remote(forebay, "ladder", "--json")
+    return row["step"], row["verdict"], row["source"]
+
+
+def counts_around(port: int, absence: contextlib.AbstractContextManager[object]) -> list[int]:
+    """Return the counts that a collector gets from before until after an absence of itself."""
+    counts: list[int] = []
+
+    def read(more: int) -> None:
+        with Wire.connect(port, "collector", clean=False, timeout=60) as collector:
+            collector.subscribe("spBv1.0/plant/NDATA/press", qos=1)
+            since = time.time_ns() // 1_000_000
+            while more:
+                data = decode(collector.take(1)[0]["payload"])
+                assert isinstance(data.metrics[0].value, int) and data.timestamp
+                counts.append(data.metrics[0].value)
+                more -= data.timestamp > since
+
+    read(3)
+    with absence:
+        time.sleep(1)
+    read(20)
+    return sorted(set(counts))
+
+
+def is_complete(counts: list[int]) -> bool:
+    return len(counts) > 25 and counts == list(range(counts[0], counts[-1] + 1))
+
+
+def test_a_paho_device_is_upgraded_and_then_survives_a_gateway_crash(
+    gateway: Managed, forebay: Forebay, port: int
+) -> None:
+    @contextlib.contextmanager
+    def crash() -> Iterator[None]:
+        gateway.broker.kill9()
+        yield
+        gateway.broker.start()
+
+    with device(
+        gateway, sys.executable, HERE / "clients/spb_device.py", "switchable", port, "plant", "press", 100, 2, ""
+    ):
+        assert remote(forebay, "probe", *PROBE)["verdict"] == "qos0_lossy"
+        assert level(forebay) == ("ingest", "qos0_lossy", "probe")
+        assert remote(forebay, "upgrade", "--yes", "--json")["done"]
+        assert level(forebay)[0] == "ingest"  # a QoS 1 header proves nothing
+        assert remote(forebay, "probe", *PROBE)["verdict"] == "qos1_ram"
+        assert level(forebay) == ("device", "qos1_ram", "probe")
+        assert is_complete(counts_around(port, crash()))
+
+
+def test_sparkplug_client_ignores_the_upgrade_and_falls_back_to_ingest(
+    gateway: Managed, forebay: Forebay, port: int
+) -> None:
+    if why := peers.missing(peers.PEERS[3]):
+        pytest.skip(why)
+    add = ("--gateway", "gw", "user", "add", "press", "--role", "device", "--password-file", "-")
+    assert forebay(*add, stdin=PASSWORD.encode()).code == 0
+    script = HERE / "clients/counting_client.mjs"
+    with device(gateway, "node", script, port, "plant", "press", 100, 2, "press", PASSWORD):
+        result = remote(forebay, "probe", *PROBE)
+        assert result["findings"]["outage"]["before_birth"] > 0
+        assert result["verdict"] == profiles.load()[0]["cirruslink-sparkplug-client"].evidence.verdict == "qos0_lossy"
+        upgrade = remote(forebay, "upgrade", "--yes", "--json", code=1)
+        assert "still arrived at QoS 0" in upgrade["why"]
+        assert level(forebay)[1:] == ("qos0_lossy", "probe")
+        assert is_complete(counts_around(port, contextlib.nullcontext()))
+
+
+def test_the_profile_of_mqtt_spb_wrapper_predicts_its_probe_at_qos_1(
+    gateway: Managed, forebay: Forebay, port: int
+) -> None:
+    if why := peers.missing(peers.PEERS[1]):
+        pytest.skip(why)
+    env = {**os.environ, "PYTHONPATH": str(peers.ROOT / "build/peers/tahu")}
+    with device(gateway, sys.executable, HERE / "clients/counting_wrapper.py", port, "plant", "press", 100, env=env):
+        verdict = remote(forebay, "probe", *PROBE)["verdict"]
+    assert verdict == profiles.load()[0]["javierfernandez-mqtt-spb-wrapper"].upgrade.verdict == "qos1_no_retry"
