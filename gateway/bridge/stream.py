@@ -92,10 +92,12 @@ class Stream:
         self._port.release(self.name, offset, self._turn.now())
         self._turn.touch()
 
-    def dead_letter(self, record: Record, why: str, keep: bool = True) -> None:
+    def dead_letter(self, record: Record, why: str, keep: bool = True) -> list[Message]:
         """Count a message as refused, and ``keep`` a copy, which is on disk no later than the original's release."""
         self._port.refused(self.name)
+        copies = []
         if keep:
             message = Message(record.topic.encode(), record.payload, 1, False)
-            self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now())
+            copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
+        return copies

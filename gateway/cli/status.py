@@ -65,6 +65,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         ("store error", store["error"] or "none"),
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *map(_replay, answer.get("replays", ())),
+        *([("decoded topics", _decoded(answer["decoded"]))] if answer.get("decoded") else ()),
         *(_engine(answer["engine"]) if answer["engine"]["name"] != "sqlite" else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
         ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
@@ -117,6 +118,11 @@ def _replay(row: dict[str, Any]) -> tuple[str, str]:
         parts.append(f"{row['dead_letters']} dead letters")
     name = f"Sparkplug {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
     return name, ", ".join(filter(None, (*parts, row["error"])))
+
+
+def _decoded(row: dict[str, Any]) -> str:
+    counts = f"{row['published']} published, {row['queued']} queued, {row['dead_letters']} dead letters"
+    return ", ".join(filter(None, (f"{row['state']} below {row['prefix']}/", counts, row["error"])))
 
 
 def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:

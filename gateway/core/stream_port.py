@@ -12,10 +12,13 @@ from gateway.core.base.counters import REFUSED
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.log.durable_queue import write_off
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment
+from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.session import Backlog
 from gateway.core.outbound.client_policy import apply
+from gateway.core.routing import fanout
+from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
@@ -200,6 +203,31 @@ class StreamPort:
     def committed(self) -> int:
         """Return the number of the last commit on disk."""
         return self._core.log.durable_commit
+
+    def has_room(self) -> bool:
+        """Tell whether the store can take a service's own messages."""
+        return not no_room(self._core)
+
+    def levels_max(self) -> int:
+        return self._core.limits.max_topic_levels
+
+    def publish(self, topic: str, payload: bytes, retain: bool, now: int) -> Message:
+        """Publish at QoS 1, also on a closed topic. The message has an offset if a durable queue took it."""
+        core = self._core
+        route = route_of(core, topic)
+        expiry_ms: int = core.limits.message_expiry_s * 1000
+        m = Message(route.topic, payload, 1, retain, b"", now + expiry_ms if expiry_ms else 0)
+        m.promised = True
+        if retain:
+            fanout.store_retained(core, route, m)
+            core.commit_lazily(now)
+        fanout.deliver_all(core, route, m, None, False, now)
+        return m
+
+    def clear_retained(self, filter: str) -> None:
+        for topic, _ in self._core.retained.match(filter):
+            self._core.retained.remove(topic)
+            self._core.commit.retained[topic] = None
 
     def take_news(self) -> bool:
         """Tell whether a commit or a read has completed since the last call."""

@@ -10,6 +10,7 @@ from gateway.core.base.topics import split_share
 from gateway.doctor.products import Product, is_generated, product_of, stem
 from gateway.doctor.snapshot import Ask, Client, Route, Session, Snapshot
 from gateway.settings.collector import CollectorRule
+from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
 
 QOS_BITS: Final = 3  # of what a SUBACK grants
 REFUSED: Final = 0x80
@@ -30,6 +31,10 @@ class Case:
             if root := stem(client.client_id):
                 self._alike.setdefault((client.host, root), []).append(client)
                 self._connected[client.host, root] += client.connected
+        self.edge_nodes = {node["client_id"] for node in snapshot.nodes}
+        self.sparkplug_hosts: dict[str, str] = {}  # host ids, by client id
+        for route in snapshot.routes:
+            self._note_sparkplug(route)
         self.sessions = {**snapshot.sessions, **{session.client_id: session for session in self._ended()}}
         self.collectors = [session for session in self.sessions.values() if self._collects(session)]
         self.names = {session.client_id for session in self.collectors}
@@ -44,6 +49,22 @@ class Case:
             for route in snapshot.routes
             if not route.closed and not route.topic.startswith("$") and route.publisher in self.clients
         ]
+
+    def speaks_sparkplug(self, client_id: str) -> bool:
+        """Tell whether this is an edge node or a host, which the specification requires to use a clean session."""
+        return client_id in self.edge_nodes or client_id in self.sparkplug_hosts
+
+    def _note_sparkplug(self, route: Route) -> None:
+        if not route.topic.startswith(("spBv1.0/", "STATE/")):
+            return
+        try:
+            topic = parse(route.topic)
+        except TopicError:
+            return
+        if isinstance(topic, StateTopic):
+            self.sparkplug_hosts[route.publisher] = route.topic.rpartition("/")[2]
+        elif topic.type not in COMMANDS:
+            self.edge_nodes.add(route.publisher)
 
     def publishers(self) -> list[Client]:
         """Return the clients that publish to a collector, except interactive tools."""
@@ -112,7 +133,7 @@ class Case:
         if self.gateway.collectors:
             return any(self.rule(member) is not None for member in session.members)
         client = self.clients.get(session.client_id)
-        if self.product(session.client_id).tool:
+        if self.product(session.client_id).tool or (session.client_id in self.edge_nodes and not session.persistent):
             return False
         data = [name for name in session.subscriptions if not split_share(name)[1].startswith("$")]
         refused = client is not None and any(code >= REFUSED for code in client.asked.values())

@@ -55,6 +55,8 @@ def check(case: Case) -> Iterator[Finding]:
 
 def _session(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
     yield from _subscriptions(case, session, client)
+    if not session.persistent and case.speaks_sparkplug(session.client_id):
+        return
     plain = [name for name in session.subscriptions if not split_share(name)[0]]
     if not plain and session.subscriptions:
         return  # a member of groups: their queue is the group's

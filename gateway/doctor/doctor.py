@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from gateway.doctor import collectors, limits, publishers
+from gateway.doctor import collectors, limits, publishers, sparkplug_flows
 from gateway.doctor.case import Case
 from gateway.doctor.finding import (
     ALWAYS,
@@ -26,7 +26,9 @@ WORST: Final = (NO, ONLY_WHILE, YES)
 
 def examine(snapshot: Snapshot, ask: Ask) -> Report:
     case = Case(snapshot, ask)
-    findings = ranked([*collectors.check(case), *publishers.check(case), *limits.check(case)])
+    findings = ranked(
+        [*collectors.check(case), *publishers.check(case), *limits.check(case), *sparkplug_flows.check(case)]
+    )
     flows = sorted(_flows(case, findings), key=lambda flow: WORST.index(flow.buffered))
     left_out = max(0, len(flows) - FLOWS_MAX)
     return Report(ask.outage_s, flows[:FLOWS_MAX], findings, left_out, snapshot.routes_left_out, len(snapshot.routes))

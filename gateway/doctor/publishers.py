@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from gateway.core.base.commands import is_command
 from gateway.doctor.case import Case, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -42,6 +43,7 @@ def check(case: Case) -> Iterator[Finding]:
 def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Finding]:
     product, machine = case.product(client.client_id), case.machine(client.client_id)
     gateway, common = case.gateway, {"publisher": client.client_id}
+    routes = [route for route in routes if not is_command(route.topic.encode())]  # they must not be buffered
     raised = [route for route in routes if route.sparkplug and 0 in route.qos]
     low = [route for route in routes if 0 in route.qos and not (route.sparkplug and gateway.bridge)]
     spoken = [route for route in low if route.topic.startswith("spBv1.0/")]
@@ -120,7 +122,7 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
             "keep alive = 0", PUBLISHER, machine, loses=(GATEWAY_DOWN,),
             only_while="the publisher is connected", **common,
         )  # fmt: skip
-    elif product.offline == KEEPS:
+    elif product.offline == KEEPS or case.speaks_sparkplug(client.client_id):
         return
     elif client.ends_with_connection:
         if client.is_v5 and not client.clean:

@@ -30,6 +30,8 @@ def told(
         "certificates": status.get("certificates", []),
         "uplinks": status["uplinks"],
         "replays": status.get("replays", ()),
+        "decoded": status.get("decoded"),
+        "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),
     }
 

@@ -19,6 +19,7 @@ from gateway.appliance.facts import volatile_reason
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
 from gateway.bridge.bridge import Bridge
+from gateway.bridge.decoded.late import LazyDecoding, decoded_rows
 from gateway.bridge.replay.late import LazyReplays, stored_rows
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
@@ -192,6 +193,7 @@ class Broker:
         self._replays = LazyReplays(
             self._turn, self._log, self._replay_rows, self._bridge.want_birth, self._uplinks.rows, quiet
         )
+        self._decoding = LazyDecoding(self._turn, self._log, self._decoded_rows, self._bridge.want_birth, quiet)
         self._engine = LazyEngine(self._turn, self._log, settings, quiet)
         self._access.open(self._turn, settings)
         self._apply(settings)
@@ -200,7 +202,7 @@ class Broker:
             lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
             self._wear.report, self._safe_mode.report, self._certificates.report,
             settings.on_board, self._read_only, self.now(),
-            self._replays.rows,
+            self._replays.rows, self._decoding.view,
         )  # fmt: skip
         self._commands = Commands(
             self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
@@ -246,6 +248,7 @@ class Broker:
         self._router.bridge.begin_era(snapshot.meta, _era(clocks.boot_id, path), now)
         alive = snapshot.meta.get(ALIVE_KEY)
         self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
+        self._decoded_rows = decoded_rows(snapshot.bridge)
         self._replay_rows = stored_rows(snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
@@ -260,6 +263,7 @@ class Broker:
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._uplinks.configure(settings.uplink, self.now())
         self._replays.configure(settings)
+        self._decoding.configure(settings)
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
@@ -268,6 +272,7 @@ class Broker:
         self._uplinks.run()
         if self._router.streams.take_news():
             self._replays.wake()
+            self._decoding.wake()
         self._engine.run()
         if self._driver.fatal:
             self._stopping.set()
@@ -325,6 +330,7 @@ class Broker:
         self._safe_mode.left()
         self._uplinks.release()
         self._replays.release()
+        self._decoding.release()
         self._engine.release()
         self._turn.touch()
 
@@ -391,6 +397,7 @@ class Broker:
         self._access.close()
         self._commands.close()
         self._replays.stop()
+        self._decoding.stop()
         self._uplinks.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
         self._bridge.leave(self.now())

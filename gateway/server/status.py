@@ -29,6 +29,7 @@ class Reporter:
         wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None],
         certificates: Callable[[], list[dict[str, Any]]], board: str,
         frozen: str, now: int, replays: Callable[[], list[dict[str, Any]]] = list,
+        decoded: Callable[[], dict[str, Any] | None] = lambda: None,
     ) -> None:  # fmt: skip
         self._router = router
         self._bridge = bridge
@@ -38,6 +39,7 @@ class Reporter:
         self._listeners = listeners
         self._uplinks = uplinks
         self._replays = replays
+        self._decoded = decoded
         self._wear = wear
         self._safe_mode = safe_mode
         self._certificates = certificates
@@ -98,6 +100,7 @@ class Reporter:
             "certificates": self._certificates(),
             "read_only": self._frozen or None,
             "engine": self._engine(now),
+            "decoded": self._decoded(),
             "version": __version__,
             "compiled": compiled(),
             "uptime_s": (now - self._started_ms) // 1000,

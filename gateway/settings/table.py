@@ -333,6 +333,7 @@ class Settings(CollectorSettings):
         limits.acl = Acl(self.acl, [], {}) if self.acl else None
         limits.own_topics = state_topics(self.bridge_host_id)
         limits.host_topics = state_topics(self.primary_host_id)
+        limits.decoded_prefix = self.decoded_prefix if self.decoded_enabled else ""
         limits.stands_in = self.primary_host_stand_in
         for row, sparkplug in self.sparkplug_uplinks:
             limits.withheld[SESSION_PREFIX + row.name] = [NODE_TOPICS, *state_topics(sparkplug.primary_host)]

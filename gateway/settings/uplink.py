@@ -11,9 +11,10 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.uplink_config import Rule, host_rules, looping
+from gateway.settings.decoded import DecodedSettings
 from gateway.settings.entry import RowError, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
-from gateway.settings.replay import ReplaySettings, SparkplugRow, SparkplugTable
+from gateway.settings.replay import SparkplugRow, SparkplugTable
 from gateway.settings.uplink_kinds import (
     VERSIONS,
     DeadLetters,
@@ -350,7 +351,7 @@ def pairs(uplink: UplinkRow) -> list[str]:
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)
-class UplinkSettings(ReplaySettings):
+class UplinkSettings(DecodedSettings):
     uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Uplinks (MQTT bridges) to other brokers.")
 
     @property

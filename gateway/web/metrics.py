@@ -119,6 +119,14 @@ REPLAY_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily],
     (CounterMetricFamily, "commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"),
 )
 
+DECODED_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily], str, str, str], ...]] = (
+    (GaugeMetricFamily, "up", "1 while Sparkplug messages are being decoded.", "up"),
+    (GaugeMetricFamily, "queued_messages", "Sparkplug messages in the decoder's queue.", "queued"),
+    (GaugeMetricFamily, "dead_letters", "Messages in the decoder's dead-letter queue.", "dead_letters"),
+    (CounterMetricFamily, "published_messages", "JSON messages published.", "published"),
+    (CounterMetricFamily, "refused_messages", "Sparkplug messages that could not be decoded in full.", "refused"),
+)
+
 ENGINE_GAUGES: Final = (
     ("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
     ("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
@@ -150,6 +158,7 @@ class Exposition(Collector):
         yield from self._sessions()
         yield from self._uplinks()
         yield from self._replays()
+        yield from self._decoded()
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
@@ -232,6 +241,12 @@ class Exposition(Collector):
             for row in rows:
                 family.add_metric([row["uplink"] or "", row["primary_host"] or ""], row[key])
             yield family
+
+    def _decoded(self) -> Iterator[Metric]:
+        if row := self._status.get("decoded"):
+            values = {**row, "up": row["state"] == "running"}
+            for kind, name, help, key in DECODED_METRICS:
+                yield kind(f"{PREFIX}sparkplug_decoded_{name}", help, value=values[key])
 
     def _engine(self) -> Iterator[Metric]:
         """Yield the metrics of an external log engine, if any."""

@@ -144,7 +144,8 @@ async def _uplinks(site: Site, _: str) -> tuple[str, Values]:
 
 async def _sparkplug(site: Site, _: str) -> tuple[str, Values]:
     rows = await site.ask({"cmd": "sparkplug_nodes"})
-    return "sparkplug", nodes.tree(rows, site.known(), site.settings.bridge_host_id)
+    decoded = (await site.ask({"cmd": "status"})).get("decoded") if site.settings.decoded_enabled else None
+    return "sparkplug", nodes.tree(rows, site.known(), site.settings.bridge_host_id) | {"decoded": decoded}
 
 
 async def _node(site: Site, key: str) -> tuple[str, Values]:

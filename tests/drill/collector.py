@@ -31,7 +31,7 @@ def record(packet: mqtt.Packet, now: int) -> bytes:
     """What is written down of a PUBLISH; nothing when it has no envelope."""
     envelope = dict(value for key, value in packet.props if key == mqtt.USER_PROPERTY)
     if "forebay-id" not in envelope:
-        assert "/NCMD/" in packet["topic"], packet
+        assert "/NCMD/" in packet["topic"] or "forebay-repeated" in envelope, packet
         return b""
     flags = int(envelope["forebay-qos"]) << 4 | (LATE if envelope["forebay-late"] == "1" else 0)
     id, received = int(envelope["forebay-id"]), int(envelope["forebay-received"])

@@ -6,6 +6,7 @@ rule order does not matter. Anything that no rule allows is denied.
 
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.commands import COMMANDS, STATES
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.base.topics import matches as filter_matches
@@ -38,20 +39,18 @@ APPLICATION: Final = "application"
 OPERATOR: Final = "operator"
 SPARKPLUG_HOST: Final = "sparkplug-host"
 
-_COMMANDS: Final = ("spBv1.0/+/NCMD/#", "spBv1.0/+/DCMD/#")
-_STATES: Final = ("spBv1.0/STATE/#", "STATE/#")
 
 ROLES: Final[dict[str, list[Rule]]] = {
     DEVICE: [
         Rule(True, WRITE, "#"),
-        *[Rule(False, WRITE, topic) for topic in _COMMANDS + _STATES],
-        *[Rule(True, READ, topic) for topic in _COMMANDS + _STATES],
+        *[Rule(False, WRITE, topic) for topic in COMMANDS + STATES],
+        *[Rule(True, READ, topic) for topic in COMMANDS + STATES],
         *[Rule(True, READ, topic) for topic in ("%u/#", "+/%u/#")],  # never %c: the client chooses its id
     ],
     APPLICATION: [Rule(True, READ, "#")],
     SPARKPLUG_HOST: [
         *[Rule(True, READ, topic) for topic in ("spBv1.0/#", "STATE/#")],
-        *[Rule(True, WRITE, topic) for topic in _COMMANDS + _STATES],
+        *[Rule(True, WRITE, topic) for topic in COMMANDS + STATES],
     ],
     OPERATOR: [
         Rule(True, READ | WRITE, "#"),

@@ -1,13 +1,12 @@
 """Find the Sparkplug births that a persistent session needs before a message, and has not had on this connection.
 
 A collector that restarts has lost its aliases. The repeats are sent at QoS 0 and are not queued, since a new
-connection gets them again.
+connection gets them again. A shared subscription gets none, because each of its messages has one receiver.
 """
 
 from typing import Final
 
 from gateway.core.base.ingest_properties import is_late
-from gateway.core.base.topics import matches
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
@@ -23,7 +22,7 @@ def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
     m = d.message
     b = d.backlog
     s = c.session
-    if b is None or b.external or s is None or m.single or c.remote is not None or len(c.mark):
+    if b is None or s is None or b.session is not s or b.external or m.single or c.remote is not None or len(c.mark):
         return []
     source = core.nodes.source_of(m.topic.decode())
     if source is None or source.kind > DDATA:
@@ -39,17 +38,16 @@ def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
         for owner, birth in source.node.births_at(source.device if source.kind == DDATA else "", m.seq):
             if c.births.get(owner, -1) != birth.id:
                 c.births[owner] = birth.id
-                add_repeat(core, s, d, owner, birth, found)
+                add_repeat(core, s, owner, birth, found)
     return found
 
 
-def add_repeat(core: Core, s: Session, d: Delivery, source: Source, birth: Birth, found: list[Delivery]) -> None:
+def add_repeat(core: Core, s: Session, source: Source, birth: Birth, found: list[Delivery]) -> None:
     """Add a repeat if the session subscribes to the birth and may read it."""
     topic = source.topic
     if not birth.payload or is_internal(s.client_id) or withholds(core, s, topic):
         return
     subs = [sub for sub in core.trie.match(topic) if sub.sid == s.sid]
-    group = d.group
-    if subs or (group is not None and matches(group.filter, topic)):
-        ids = [sub.identifier for sub in subs if sub.identifier] if subs else d.identifiers
+    if subs:
+        ids = [sub.identifier for sub in subs if sub.identifier]
         found.append(Delivery(Message(topic.encode(), birth.payload, 0, False, MARKS), 0, False, ids or None, None))

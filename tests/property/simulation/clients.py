@@ -225,6 +225,8 @@ class Client:
         intact = p["payload"] == message.payload and p["topic"].removeprefix("dead/") == message.topic
         assert intact, f"altered: {self.name} got {p}"
         assert self.broker.now >= message.due_ms, f"early: {self.name} got delayed message {message.number}"
+        if "BIRTH" in p["topic"] and not p["qos"] and self.role.persistent and self.role.filters.get("#"):
+            return  # a repeated birth, which does not stand for the queued one
         account = self._account()
         if p["retain"]:
             account.replayed.add(message)

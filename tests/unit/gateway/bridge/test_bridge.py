@@ -90,7 +90,9 @@ def test_alias_only_data_after_a_restart_is_named_by_the_birth_that_was_kept_or_
     plant.restart()
     edge = connect(plant.broker, "edge", version=4, clean=True)  # goes on without a birth
     edge.subscribe(TOPIC.format("NCMD"), qos=0)
-    assert late(plant.say("NDATA", data(9, time=T + 9), client=edge)) == "1"
+    edge.put(TOPIC.format("NDATA"), data(9, time=T + 9), 0)
+    plant.collector.take(topic=TOPIC.format("NBIRTH"), qos=0)
+    assert late(plant.collector.take(payload=data(9, time=T + 9), qos=1)) == "1"
     kept = core_of(plant.broker).nodes.sources[TOPIC.format("NBIRTH")].births
     assert [birth.payload for birth in kept] == [nbirth(0, 0, T, REBIRTH, metric("speed", 1, 1))]
     for number in range(10, 14):

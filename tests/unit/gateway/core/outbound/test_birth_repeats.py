@@ -48,11 +48,10 @@ def test_a_backlog_begins_with_its_own_births_although_newer_ones_follow(version
     assert payloads(connect(b, "collector", version=version)) == [*old, data(2, 1), *new, data(2, 2)]
 
 
-@pytest.mark.parametrize("filter", ["spBv1.0/#", "$share/pool/spBv1.0/#"])
-def test_a_new_collector_gets_the_births_once_and_marked(filter: str) -> None:
+def test_a_new_collector_gets_the_births_once_and_marked() -> None:
     b = broker()
     edge, births = born(b, "x")
-    late = collector(b, filter)
+    late = collector(b)
     late.expect_nothing()
     edge.publish(DDATA, data(2))
     edge.publish(DDATA, data(3))

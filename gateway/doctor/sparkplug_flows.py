@@ -1,0 +1,72 @@
+"""Check Sparkplug traffic: hosts without a replay, plain uplinks that carry it, and the decoded topics.
+
+The specification requires clean sessions and QoS 0 of hosts and edge nodes, so every remedy is a gateway setting.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from gateway.core.base.topics import overlap
+from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.doctor.case import Case
+from gateway.doctor.finding import COLLECTOR_AWAY, ERROR, GATEWAY, GATEWAY_KILLED, WARNING, Finding
+
+HERE: Final = "this gateway"
+DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")
+
+
+def check(case: Case) -> Iterator[Finding]:
+    yield from _hosts(case)
+    yield from _plain_uplinks(case)
+    if case.snapshot.decoded:
+        yield from _decoded(case.snapshot.decoded)
+
+
+def _hosts(case: Case) -> Iterator[Finding]:
+    served = {row["primary_host"] for row in case.snapshot.replays if not row["uplink"]}
+    for session in case.collectors:
+        host_id = case.sparkplug_hosts.get(session.client_id)
+        if host_id is not None and host_id not in served and not session.persistent:
+            yield Finding(
+                "sparkplug_host_unbuffered", ERROR,
+                f"the Sparkplug host {session.client_id} misses what is published while it is away",
+                "a host must use a clean session, so only the gateway's replay can send it that data",
+                f'primary_host.id = "{host_id}"', GATEWAY, HERE, collector=session.client_id,
+                loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+            )  # fmt: skip
+
+
+def _plain_uplinks(case: Case) -> Iterator[Finding]:
+    snapshot = case.snapshot
+    replayed = {row["uplink"] for row in snapshot.replays}
+    for name in (row["name"] for row in snapshot.uplinks if row["name"] not in replayed):
+        session = snapshot.sessions.get(SESSION_PREFIX + name)
+        filters = [] if session is None else list(session.subscriptions)
+        if not snapshot.nodes:
+            filters = [filter for filter in filters if filter.startswith("spBv1.0/")]
+        if any(overlap(filter, data) for filter in filters for data in DATA):
+            yield Finding(
+                "uplink_raw_sparkplug", WARNING, f"the uplink {name} forwards Sparkplug messages unchanged",
+                "a standard host discards a backlog without births, takes old values as live, and gets no NDEATH "
+                "when this gateway is unreachable; only a persistent collector gets all data",
+                f"[uplink.sparkplug] for {name}, if a Sparkplug host reads from that broker", GATEWAY, HERE,
+            )  # fmt: skip
+
+
+def _decoded(row: Mapping[str, Any]) -> Iterator[Finding]:
+    if row["error"]:
+        yield Finding(
+            "decoded_waiting", WARNING, f"{row['queued']} Sparkplug messages wait to be decoded", row["error"],
+            "the store's state in forebay status", GATEWAY, HERE,
+        )  # fmt: skip
+    if row["dead_letters"]:
+        yield Finding(
+            "decoded_dead_letters", WARNING, f"{row['dead_letters']} Sparkplug messages could not be decoded in full",
+            "they are unreadable or too large, or no birth defines their metrics",
+            f"the nodes that sent them: forebay queue peek '$dead/{row['session']}'", GATEWAY, HERE,
+        )  # fmt: skip
+    if row["dropped"]:
+        yield Finding(
+            "decoded_dropped", WARNING, f"{row['dropped']} Sparkplug messages were dropped before they were decoded",
+            "the store was full, or an operator removed them", "store.max_bytes, or fewer decoded.nodes", GATEWAY, HERE,
+        )  # fmt: skip
