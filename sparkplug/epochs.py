@@ -6,7 +6,10 @@ from bisect import bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, final
 
+from sparkplug.birth import Birth as Dictionary
+from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
+from sparkplug.reading import parse
 from sparkplug.source import Source
 
 EPOCHS_MAX: Final = 4
@@ -14,12 +17,13 @@ EPOCHS_MAX: Final = 4
 
 
 class Birth(NamedTuple):
-    """A birth: ``at`` is its timestamp, UTC in ms; ``data`` its bytes."""
+    """A birth: ``at`` is its timestamp, UTC in ms; ``data`` its bytes. ``templates`` is set if it has any."""
 
     at: int
     topic: str
     data: bytes
     source: Source
+    templates: Dictionary | None = None
 
 
 @final
@@ -36,7 +40,8 @@ class Epochs:
         """A birth; ``current``: in force from now on, whatever its time."""
         source = Source(device)
         source.replace(metric for metric in metrics if metric.name)
-        birth = Birth(at, topic, data, source)
+        has_templates = DataType.Template in source.types.values()
+        birth = Birth(at, topic, data, source, Dictionary(parse(data), 0, False) if has_templates else None)
         births = self._births.setdefault(device, [])
         births[:] = [one for one in births if one.data != data]
         insort(births, birth, key=_at)
@@ -58,6 +63,16 @@ class Epochs:
             return None if birth is None else birth.source
         index = bisect_right(births, at, key=_at)
         return births[index - 1].source if index else None
+
+    def completed(self, source: Source, data: bytes) -> bytes:
+        """Return a source's data with the datatypes of template members, which decoding needs. Raises PayloadError."""
+        templates = next((one.templates for one in self._births[source.device] if one.source is source), None)
+        if templates is None:
+            return data
+        message = parse(data)
+        for metric in message.metrics:
+            templates.complete(metric)
+        return message.SerializeToString()
 
     def __iter__(self) -> Iterator[Birth]:
         """All that are kept, those in force last of their source."""

@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Final, final
 
 from sparkplug.actions import Command, Connect, Publish
-from sparkplug.birth import Birth
 from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
 from sparkplug.mapping import is_definition, own_device, to_own, to_source
@@ -19,7 +18,6 @@ from sparkplug.node import EdgeNode, Phase
 from sparkplug.origin import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
 from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
-from sparkplug.reading import parse as parse_payload
 from sparkplug.sequence import due
 from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of, update
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
@@ -30,7 +28,6 @@ _ASK_MS: Final = 30_000
 _DEFINE_MS: Final = 5000  # between two NBIRTHs for new template definitions, since each repeats all DBIRTHs
 _AHEAD_MS: Final = 60_000  # a value dated so far ahead had a wrong clock, and does not outrank later ones
 _EARNED_MAX: Final = 1000
-_DICTIONARIES_MAX: Final = 1024
 _BORN_AGAIN_MS: Final = 10_000  # within that time after NBIRTH a device is born again or counts as dead
 
 
@@ -69,7 +66,6 @@ class Republisher:
         self._defined_at: int | None = None  # the last NBIRTH for new definitions
         self._backlog_at = 0
         self._behind = False  # the last message was backlog, so newer values may wait at the gateway
-        self._dictionaries: dict[int, tuple[Source, Birth]] = {}
 
     @property
     def waiting(self) -> int:
@@ -318,27 +314,12 @@ class Republisher:
                 metric.is_historical = True
             target.restate = own is not None
 
-    def _with_member_datatypes(self, node: Node, source: Source, data: bytes) -> bytes:
-        """Complete template instances, whose members cannot be decoded without their datatypes."""
-        message = parse_payload(data)
-        instances = [metric for metric in message.metrics if metric.HasField("template_value")]
-        if not instances:
-            return data
-        if id(source) not in self._dictionaries:
-            if len(self._dictionaries) >= _DICTIONARIES_MAX:
-                self._dictionaries.clear()
-            stored = next(birth.data for birth in node.epochs if birth.source is source)
-            self._dictionaries[id(source)] = source, Birth(parse_payload(stored), 0, False)
-        for metric in instances:
-            self._dictionaries[id(source)][1].complete(metric)
-        return message.SerializeToString()
-
     def _data(self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None) -> list[Told]:
         node = self._nodes.setdefault(topic.id, Node(topic.id))
         source = node.epochs.then(topic.device, decode(data).timestamp if late else None)
         if source is None:
             return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
-        payload = decode(self._with_member_datatypes(node, source, data), types=source.types)
+        payload = decode(node.epochs.completed(source, data), types=source.types)
         target = self._target(node, topic.device)
         actions: list[Told] = []
         node.alive = node.alive or not late

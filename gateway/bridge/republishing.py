@@ -240,7 +240,7 @@ class Republishing:
         while not self._stopping.is_set():
             try:
                 async for attempt in AsyncRetrying(
-                    wait=wait_exponential_jitter(multiplier=0.1, max=5, jitter=0.1),
+                    wait=wait_exponential_jitter(multiplier=0.1, max=2, jitter=0.1),
                     stop=stop_after_delay(self._retry_s),
                     retry=retry_if_exception_type(LostError),
                     reraise=True,

@@ -479,6 +479,7 @@ class Router:
             lifecycle.end_session(core, s, now)
         self.uplinks.removed(client_id, now)
         self.engine.removed(client_id, now)
+        self.streams.removed(client_id, now)
         return True
 
     def reassign(self, client_id: str, user: str, now: int) -> str:

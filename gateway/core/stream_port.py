@@ -52,6 +52,7 @@ class Read:
 class StreamPort:
     def __init__(self, core: Core) -> None:
         self._core = core
+        self._scopes: dict[str, list[str]] = {}  # of the configured streams, by client id
         self._refused: dict[int, int] = {}  # by sid
 
     def open(self, name: str, scopes: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
@@ -59,6 +60,7 @@ class StreamPort:
         core = self._core
         new = STREAM_PREFIX + name not in core.sessions
         s = ensure_session(core, STREAM_PREFIX + name)
+        self._scopes[s.client_id] = scopes
         core.nodes.streams = True
         filters: list[Filter] = []
         for scope in scopes:
@@ -71,12 +73,18 @@ class StreamPort:
         apply(core, s)
         return new
 
+    def removed(self, client_id: str, now: int) -> None:
+        """Recreate a configured stream, empty, after an operator removed its session."""
+        scopes = self._scopes.get(client_id)
+        if scopes is not None:
+            max_bytes, max_age_s = self._core.nodes.stream_limits[client_id]
+            self.open(client_id[len(STREAM_PREFIX) :], scopes, max_bytes, max_age_s, now)
+
     def names(self) -> list[str]:
         """List the streams, including those that are no longer configured."""
         return [name[len(STREAM_PREFIX) :] for name in self._core.sessions if name.startswith(STREAM_PREFIX)]
 
     def exists(self, name: str) -> bool:
-        """False also after an operator removed the stream's session."""
         return STREAM_PREFIX + name in self._core.sessions
 
     def lost(self, name: str) -> int:
@@ -87,6 +95,7 @@ class StreamPort:
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
         core = self._core
+        self._scopes.pop(STREAM_PREFIX + name, None)
         s = core.sessions.get(STREAM_PREFIX + name)
         if s is None:
             return True

@@ -5,6 +5,7 @@ import contextlib
 import json
 import shutil
 import signal
+import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -17,7 +18,7 @@ from sparkplug.check.checker import Checker
 from sparkplug.check.observed import Delivered, Observation, Published
 from sparkplug.check.verdicts import Outcome
 from tests import tahu
-from tests.harness import Broker, Mosquitto
+from tests.harness import Broker, Mosquitto, beside_env
 from tests.replay_rig import control
 from tests.sparkplug_relay import utc_ms
 from tests.tahu import Tahu
@@ -300,3 +301,43 @@ async def test_without_a_stand_in_the_silence_of_a_bound_node_is_a_loss_window(t
         (window,) = windows["Plant/bound"]
         assert window["why"] == "host_offline"
         assert window["from_ms"] < back < window["to_ms"]
+
+
+async def test_republish_causes_no_rebirth_request_when_its_sources_return(tmp_path: Path) -> None:
+    with Mosquitto(tmp_path / "central") as broker, Broker(tmp_path / "gateway") as gateway:
+        host = await Tahu(tmp_path / "host.log", "HostDriver", broker.port, "scada").start()
+        edges = Tahu(tmp_path / "edges.log", "EdgeDriver", gateway.port, "a", "b")
+        words = [
+            "Site/gw",
+            "--port",
+            gateway.port,
+            "--to",
+            "127.0.0.1",
+            "--to-port",
+            broker.port,
+            "--primary-host",
+            "scada",
+        ]
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "gateway", "sparkplug", "republish", *map(str, words), "--state", tmp_path / "state",
+            stdout=asyncio.subprocess.DEVNULL, env=beside_env(),
+        )  # fmt: skip
+        try:
+            await until(lambda: host.of("online"))
+            for speed in (900, 800):
+                since, births = len(host.events), len(edges.of("online"))
+                await edges.start()
+                await until(lambda births=births: len(edges.of("online")) >= births + 2)
+                edges.command(f"speed {speed}")
+                await until(
+                    lambda since=since, speed=speed: len(
+                        {one.source for one in host.of("data", since=since) if one.value == {"Motor": {"Rpm": speed}}}
+                    ) == 2
+                )  # fmt: skip
+                await edges.kill()
+            assert host.of("command") == []
+        finally:
+            process.kill()
+            await process.wait()
+            await host.kill()
+            await edges.kill()

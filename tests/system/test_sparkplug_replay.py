@@ -12,12 +12,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trustme
 
 from gateway.client import Client, Delivery, Subscription, Will
 from sparkplug.compression import COMPRESSED
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests import wire_format
 from tests.harness import Broker, Mosquitto, Server, beside_env, free_port
+from tests.page import Page
 from tests.replay_rig import Source, StrictHost, control, rebirth_request
 from tests.sparkplug_relay import utc_ms
 from tests.waiting import until
@@ -315,15 +317,48 @@ async def test_collector_add_ignition_sets_up_a_direct_host(site: Site) -> None:
     assert control(site.gateway, "status")["replays"] == []
 
 
-async def test_the_next_address_is_used_over_websocket(site: Site, tmp_path: Path) -> None:
-    port = free_port()
-    addresses = json.dumps([f"mqtt://127.0.0.1:{free_port()}", f"ws://127.0.0.1:{port}"])
-    site.configure()
+async def test_the_next_address_is_used_over_tls_and_websocket(site: Site, tmp_path: Path) -> None:
+    port, authority, pem = free_port(), trustme.CA(), tmp_path / "cert.pem"
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    addresses = json.dumps([f"mqtt://127.0.0.1:{free_port()}", f"wss://127.0.0.1:{port}"])
+    site.configure(uplink=f'ca = "{tmp_path / "ca.pem"}"')
     site.file.write_text(site.file.read_text().replace(f'["mqtt://127.0.0.1:{site.wan.port}"]', addresses))
-    with contextlib.ExitStack() as stack:
-        site.central = stack.enter_context(Broker(tmp_path / "other", {"listeners.ws": f"127.0.0.1:{port}"}))
+    with Broker(tmp_path / "other", {"listeners.wss": f"127.0.0.1:{port}", "tls.cert": pem, "tls.key": pem}) as other:
+        site.central = other
         host = await site.live()
         site.source.data(times=300)
         await host.has(site.source)
         assert await asyncio.to_thread(site.gateway.sigterm) == 0
         await until(lambda: not host.online)
+
+
+async def test_it_goes_on_after_its_queue_is_dropped_or_its_session_removed(site: Site) -> None:
+    site.configure()
+    host = await site.live()
+    for command in ("discard", "remove"):
+        control(site.gateway, "uplink_pause", name="wan")
+        await until(lambda: not host.online)
+        site.source.data(times=20)
+        await site.status(lambda row: row["backlog"] >= 15)
+        control(site.gateway, command, client_id="$sparkplug/uplink/wan")
+        await site.status(lambda row: row["backlog"] == 0)
+        site.source.made.clear()
+        site.source.data(times=5)
+        control(site.gateway, "uplink_resume", name="wan")
+        await host.has(site.source)
+
+
+async def test_the_web_ui_and_the_metrics_show_it(site: Site) -> None:
+    page = Page(free_port())
+    site.gateway.settings["http.listen"] = f"127.0.0.1:{page.port}"
+    site.configure()
+    await site.live()
+
+    def shows(path: str, text: str) -> bool:
+        with contextlib.suppress(OSError):
+            return text in page.ask("GET", path).text
+        return False
+
+    await until(lambda: shows("/metrics", 'replay_nodes_live{primary_host="scada",uplink="wan"} 1'))
+    await until(lambda: shows("/uplinks", "wan (Sparkplug)"))

@@ -269,8 +269,6 @@ class Pump:
     def _tick(self) -> None:
         now, utc = self.site.turn.now(), self.site.utc()
         self._tick_at = now + TICK_MS
-        if not self._port.exists(self.stream.name):  # an operator removed the session
-            self.stream.open(self.options.nodes, self.options.max_bytes, self.options.max_age_s)
         self._skip_dropped()
         if not self.site.turn.router.host.store_fails():
             self._stored_at = now
