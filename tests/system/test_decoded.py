@@ -76,6 +76,7 @@ def test_enabled_later_it_knows_the_names_and_reports_what_it_cannot_decode(tmp_
         at = ("--data-dir", str(broker.data_dir))
         assert "2 dead letters" in forebay("status", *at).out
         assert "decoded_dead_letters" in forebay("doctor", "--json", *at).out
+        assert "only the gateway" in forebay("acl", "check", "write", "uns/g/e/_/x", "--config", str(config), *at).out
         page.wait()
         assert "<dt>dead letters</dt><dd>2</dd>" in page.get("/sparkplug").text
         assert "forebay_sparkplug_decoded_up 1" in page.get("/metrics").text

@@ -32,7 +32,7 @@ class Decoding:
 
     def __init__(self, site: Site, settings: Settings, position: int) -> None:
         self.stream = Stream(site.turn, STREAM)
-        self._site = site
+        self._site, self._settings = site, settings
         self._port = site.turn.router.streams
         self._task: asyncio.Task[None] | None = None
         self._decoder = Decoder(Shape("", True), self._births)
@@ -48,6 +48,8 @@ class Decoding:
         self._lost = self._port.lost(STREAM)
 
     def configure(self, settings: Settings) -> None:
+        if settings.decoded_nodes != self._settings.decoded_nodes:
+            self._decoder.forget()  # a node that returns to the list may have other births
         self._settings = settings
         per_metric = settings.decoded_format == PER_METRIC
         self._decoder.shape = Shape(settings.decoded_prefix, per_metric, self._port.levels_max())

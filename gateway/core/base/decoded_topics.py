@@ -17,6 +17,8 @@ def source_topic(prefix: str, group: str, node: str, device: str | None) -> str:
 def metric_levels(name: str, most: int) -> str:
     """Encode a metric's name. Its slashes separate levels, up to ``most`` levels; 0 = any number."""
     levels = name.split("/", most - 1)
+    if name.isprintable() and "/" not in levels[-1] and "%" not in name and "+" not in name and "#" not in name:
+        return name
     return "/".join(["".join([_encoded(character) for character in level]) for level in levels])
 
 

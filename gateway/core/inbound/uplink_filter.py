@@ -21,7 +21,8 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish, now: i
     remote = c.remote
     if remote is not None:
         remote.received += 1
-        remote.received_at = now
+        if topic != remote.heartbeat_topic:
+            remote.received_at = now
     if not p.cut and (not p.props or not is_from(p.props, core.uplinks.mark)):
         if remote is None:
             return False

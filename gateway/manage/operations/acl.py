@@ -6,6 +6,7 @@ from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN
 from gateway.core.base.acl import READ, ROLES, WRITE, Rights, Rule, filters_of
+from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import check_filter, split_share
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
@@ -75,11 +76,24 @@ def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: 
     rights = None if acl is None else acl.of(user, client_id)
     if user in file.removed and user not in Passwords(settings.passwords).names():
         return {"allowed": False, "why": "the user was removed"}
+    if why := _decoded_refusal(settings.limits().decoded_prefix, rights, access, plain, share != ""):
+        return {"allowed": False, "why": why}
     if acl is None or rights is None:
         return {"allowed": True, "why": "no rule applies to this client"}
     may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
     why = _why(acl.rules_of(user, client_id), user, client_id, ACCESS[access], plain, share != "", may)
     return {"allowed": may, "why": why}
+
+
+def _decoded_refusal(prefix: str, rights: Rights | None, access: str, topic: str, shared: bool) -> str:
+    """Return why a decoded topic is closed to a client, whatever the rules say of that topic; "" if it is not."""
+    if prefix and access == "write" and topic.startswith(prefix + "/"):
+        return "only the gateway publishes decoded topics"
+    if prefix and access == "read" and rights is not None and (shared or not {"+", "#"} & set(topic)):
+        for source in sources_of(prefix, topic):
+            if not rights.may_subscribe(source, shared):
+                return f"it is decoded from {source}, which this client may not read"
+    return ""
 
 
 def _why(rules: list[Rule], user: str, client_id: str, access: int, topic: str, shared: bool, may: bool) -> str:
