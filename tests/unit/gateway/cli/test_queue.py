@@ -92,6 +92,16 @@ def test_replay_publishes_what_was_exported(forebay: Forebay, broker: Broker, tm
     assert (mqtt.USER_PROPERTY, ("k", "v")) in list(got[2]["props"])
 
 
+def test_replay_drops_and_counts_sparkplug_commands(forebay: Forebay, tmp_path: Path) -> None:
+    file = tmp_path / "waiting.jsonl"
+    rows = [{"topic": topic, "qos": 1, "payload": "", "retain": False} for topic in ("spBv1.0/g/NCMD/e", "other")]
+    file.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port) as wire:
+        wire.subscribe("#")
+        result = json.loads(forebay("queue", "replay", str(file), "--yes", "--json", "--port", str(broker.port)).out)
+        assert (result["published"], result["expired"], wire.take(1)[0]["topic"]) == (1, 1, "other")
+
+
 @pytest.mark.parametrize(
     "line",
     ["no json", "[" * 9999, "[]", '{"topic": "a"}', '{"topic": "a/#", "qos": 1, "payload": "", "retain": false}'],
