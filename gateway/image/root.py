@@ -61,7 +61,7 @@ _REMOVED: Final = (
     "etc/resolv.conf",
     "etc/apt",
     "etc/ssh/ssh_host_*",
-    "etc/systemd/system/sshd.service",
+    "etc/systemd/system/sshd.*",
     "etc/systemd/system/*.wants/ssh.*",
     "etc/passwd-",
     "etc/group-",

@@ -68,7 +68,7 @@ class Plant:
 def plant(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
     folder = tmp_path_factory.mktemp("plant")
     laptop, authority = Laptop(folder), trustme.CA()
-    client, server = authority.issue_cert("line-4"), authority.issue_cert(CLOUD, "127.0.0.1")
+    client, server = authority.issue_cert("line-4"), authority.issue_cert(CLOUD, "localhost")
     authority.cert_pem.write_to_path(folder / "cloud-ca.crt")
     client.cert_chain_pems[0].write_to_path(folder / "line-4.crt")
     client.private_key_pem.write_to_path(folder / "line-4.key")
