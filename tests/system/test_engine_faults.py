@@ -62,9 +62,12 @@ def send(site: Site, topic: str, payload: bytes, props: mqtt.Props = ()) -> None
 def dead_topics(site: Site, count: int) -> list[str]:
     """Wait for that many dead letters, and read them as an operator does."""
     site.until(lambda: site.engine()["dead_letters"] >= count and sum(site.status()["drops"].values()) >= count)
-    command = [sys.executable, "-m", "gateway", "queue", "export", "$dead/$engine", "--data-dir", site.gateway.data_dir]
-    lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
-    return [json.loads(line)["topic"] for line in lines]
+    return [json.loads(line)["topic"] for line in queue(site, "export").splitlines()]
+
+
+def queue(site: Site, action: str) -> str:
+    command = [sys.executable, "-m", "gateway", "queue", action, "$dead/$engine", "--data-dir", site.gateway.data_dir]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 def findings(site: Site) -> str:
@@ -120,6 +123,19 @@ def test_nats_poison_of_each_kind_is_dead_lettered(server: NatsServer, tmp_path:
         assert dead_topics(site, 4) == ["plant/secret", "plant/headers", "plant/sum", "plant/payload"]
         assert site.engine()["state"] == "up"
         assert "engine_dead_letters" in findings(site)
+
+
+def test_nats_dead_letter_is_requeued_once_the_cause_is_gone(server: NatsServer, tmp_path: Path) -> None:
+    server.lines = denying("FOREBAY.plant.secret")
+    server.start()
+    with gateway(tmp_path, nats_settings([server])) as site, site.application() as wire:
+        send(site, "plant/secret", b"0")
+        site.publish(1, 2)
+        assert dead_topics(site, 1) == ["plant/secret"]
+        server.lines = ""
+        server.restart()
+        queue(site, "requeue")
+        assert numbers(wire.take(2, WAIT_S)) == [1, 0]
 
 
 def test_nats_backlog_with_poison_survives_link_cuts(server: NatsServer, tmp_path: Path) -> None:

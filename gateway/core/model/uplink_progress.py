@@ -63,6 +63,8 @@ class Progress:
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
         self.accepted: int = 0  # messages
         self.accepted_offset: i64 = 0  # the last of them
+        self.largest: i64 = 0  # size of the largest of them
+        self.topics: set[int] = set()  # hashes of their topics, up to TOPICS_MAX
         self.condemned: int = 0  # messages dead-lettered since the last acceptance
         self.echoes: int = 0  # heartbeats that returned
         self.rate = AdaptiveRate()

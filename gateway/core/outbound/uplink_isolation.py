@@ -22,7 +22,7 @@ from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, expire_inflight, start, write
 from gateway.core.outbound.uplink_send import dead_letter
-from gateway.core.outbound.uplink_verdict import DOUBT_MAX, PROBES, TRIES, describe, is_poison
+from gateway.core.outbound.uplink_verdict import DOUBT_MAX, PROBES, TOPICS_MAX, TRIES, describe, is_poison, is_poison_tail
 
 PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
 PAUSE_MS_MAX: Final = 30_000
@@ -137,7 +137,8 @@ def pause(core: Core, s: Session, p: Progress, starved: bool, now: i64) -> None:
     head = first(p)
     head.due = True
     lasting = p.rounds > 1 or head.kind == SILENT
-    if len(p.suspects) > 1 and lasting and not (starved and head.proofs) and not p.rejecting:
+    judged_soon = starved and (head.proofs > 0 or is_poison_tail(p, head))
+    if len(p.suspects) > 1 and lasting and not judged_soon and not p.rejecting:
         p.rejecting = True
         core.alarms.append(f"{s.client_id}: {blocked_text(s, p)}")
     core.log_lines.append(f"{s.client_id}: a message was not accepted ({describe(p.why)}): retry in {wait} ms")
@@ -158,6 +159,10 @@ def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> Non
     """Record a successful PUBACK or PUBREC. Call advance() once the delivery has left the window."""
     p.accepted += 1
     p.accepted_offset = d.message.seq
+    if d.message.size > p.largest:
+        p.largest = d.message.size
+    if len(p.topics) < TOPICS_MAX:
+        p.topics.add(hash(d.message.topic))
     p.rate.count += 1
     p.condemned = 0
     if p.doubt and p.accepted % DOUBT_FADES == 0:

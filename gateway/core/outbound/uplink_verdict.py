@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.core.model.message import Message
 from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,
@@ -32,6 +33,10 @@ LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT
 PROBES: Final = {PERMANENT: 32, TEMPORARY: 4, THROTTLED: 2, CLOSED: 8, SILENT: 2}  # later messages tried per round
 DOUBT_MAX: Final = 12
 UNPROVEN_MAX: Final = 4  # messages in a row that go to a dead-letter topic without proof
+TAIL_MAX: Final = 16  # messages in a row that are judged by how they differ from the accepted ones
+SAMPLE_MIN: Final = 50  # accepted messages that this comparison needs
+TOPICS_MAX: Final = 1000
+SIZE_MARGIN: Final = 256  # bytes
 CROWD_MAX: Final = 4  # extra proofs required while other messages fail too
 
 
@@ -73,7 +78,29 @@ def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
         return True
     if more or x.failures < LAST_TRIES[x.kind] + (0 if x.kind == PERMANENT else p.doubt):
         return False
-    return x.proofs > 0 or is_lone_poison(p, x)
+    return x.proofs > 0 or is_lone_poison(p, x) or is_poison_tail(p, x)
+
+
+def is_poison_tail(p: Progress, x: Suspect) -> bool:
+    """Judge one of several suspects that no message follows.
+
+    A heartbeat proves the link, but not the permission for data topics. So every suspect must also differ from all
+    accepted messages: one that does not shows that the remote has changed.
+    """
+    if x.kind != PERMANENT and not (x.kind in (CLOSED, SILENT) and p.echoes > x.echoes):
+        return False
+    if x.why == why_of(PACKET_TOO_LARGE) and 0 < p.largest < x.delivery.message.size // 2:
+        return True
+    if p.accepted < SAMPLE_MIN or p.condemned + len(p.suspects) > TAIL_MAX:
+        return False
+    return all(is_unusual(p, one.delivery.message) for one in p.suspects.values())
+
+
+def is_unusual(p: Progress, m: Message) -> bool:
+    """Tell whether a message is far larger than any accepted one, or has a new topic where topics repeat."""
+    if m.size > 2 * p.largest + SIZE_MARGIN:
+        return True
+    return len(p.topics) < min(TOPICS_MAX, p.accepted // 2) and hash(m.topic) not in p.topics
 
 
 def is_lone_poison(p: Progress, x: Suspect) -> bool:

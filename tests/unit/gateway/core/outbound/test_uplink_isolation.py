@@ -74,6 +74,48 @@ def test_the_last_message_is_judged_with_the_heartbeat(how: Verdict) -> None:
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([0, 1], 1)
 
 
+def with_tail(tail: list[tuple[str, int]], how: Verdict, beat_topic: str = "beat") -> ScriptedRemote:
+    """Queue 60 messages that the remote accepts, then the rejected ``tail`` of topics and payload sizes."""
+    b = backlog(60)
+    publisher = connect(b, "tail")
+    for topic, size in tail:
+        publisher.put(topic, b"x" * size, 1)
+    made = login()
+    made.beat_topic = beat_topic
+    return ScriptedRemote(b, lambda p: how if p.payload.startswith(b"x") else None, made)
+
+
+@pytest.mark.parametrize("how", [("nack", 0x87), ("disconnect", 0x95), CLOSE, IGNORE], ids=str)
+def test_poison_messages_at_the_end_of_the_queue(how: Verdict) -> None:
+    remote = with_tail([("t", 2000), ("t/forbidden", 1)] * 5, how)
+    drain(remote)
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(60)), 10)
+
+
+def test_a_run_of_oversized_messages_beyond_the_look_ahead() -> None:
+    remote = with_tail([("t", 300_000)] * 20, ("nack", 0x95))
+    connect(remote.b, "last").put("t", b"60", 1)
+    drain(remote)
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(61)), 20)
+
+
+@pytest.mark.parametrize(
+    ("tail", "how", "beat_topic"),
+    [
+        ([("t/new", 1), ("t", 1)], ("nack", 0x87), "beat"),
+        ([("t/new", 1), ("t", 1)], CLOSE, "beat"),
+        ([("t/new", 1)] * 17, ("nack", 0x87), "beat"),
+        ([("t/new", 1)] * 2, ("nack", 0x97), "beat"),
+        ([("t/new", 1)] * 2, CLOSE, ""),
+    ],
+    ids=["permission revoked", "revoked with a close", "a backlog", "throttled", "link unproven"],
+)
+def test_the_end_of_the_queue_is_kept_without_proof(tail: list[tuple[str, int]], how: Verdict, beat_topic: str) -> None:
+    remote = with_tail(tail, how, beat_topic)
+    remote.run(120)
+    assert (row(remote.b)["dead_letters"], row(remote.b)["rejecting"]) == (0, True)
+
+
 @pytest.mark.parametrize("how", KINDS, ids=str)
 @pytest.mark.parametrize("count", [5, 100])
 def test_a_remote_that_rejects_everything_costs_no_message(how: Verdict, count: int) -> None:

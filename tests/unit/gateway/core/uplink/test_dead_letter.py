@@ -216,3 +216,14 @@ def test_a_driver_rejects_an_inflight_message() -> None:
     assert not b.router.dead_letters.reject(SESSION, packet_id, "no")
     b.pump()
     assert (session_of(b, SESSION).owed(), b.router.dead_letters.count(SESSION)) == (0, 1)
+
+
+def test_a_topic_that_is_set_later_hands_the_private_letters_only_to_the_queue_s_reader() -> None:
+    b = gateway(uplink(Rule(OUT, "t/#")))
+    connect(b, "p").put("t/big", b"x" * 500, 1)
+    dial(b).accept(maximum_packet_size=300)
+    connect(b, "watcher").subscribe("$uplink/up/dead/#", qos=1)
+    configure(b, with_dead_letter())
+    assert session_of(b, "watcher").matched == 0
+    got = connect(b, "$dead/up").take()
+    assert (got.topic, got.props["user_property"]) == ("t/big", [("dead-letter-reason", "too_large")])
