@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL
+from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
 from gateway.core.inbound.publisher_acks import acknowledge, release_acks, repeat_pubrec
@@ -318,11 +318,16 @@ def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64)
     return True
 
 
+def denial(route: Route) -> str:
+    """Return the drop reason of a forbidden topic."""
+    return TOO_LARGE if route.too_deep else ACL
+
+
 def reserved_topic_qos0(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
     """Handle QoS 0 on a forbidden or $delayed topic."""
     reason = delayed.refusal(core, route, p)
     if reason == NOT_AUTHORIZED:
-        core.ledger.drop(0, ACL, 1)
+        core.ledger.drop(0, denial(route), 1)
     elif reason:
         core.ledger.drop(0, DELAYED, 1)
     elif must_wait(core):
@@ -345,7 +350,7 @@ def reserved_topic(core: Core, c: Client, s: Session, route: Route, p: Publish, 
         delayed.schedule(core, s, route, p, now)
         acknowledge(core, c, s, p, True, 0)
         return
-    core.ledger.drop(0, ACL if reason == NOT_AUTHORIZED else DELAYED, 1)
+    core.ledger.drop(0, denial(route) if reason == NOT_AUTHORIZED else DELAYED, 1)
     if reason == QUOTA_EXCEEDED and c.version != V5:
         raise PacketError(QUOTA_EXCEEDED, "the limit for delayed messages is reached")
     acknowledge(core, c, s, p, False, reason if c.version == V5 else 0)

@@ -92,6 +92,7 @@ class Route:
         self.no_local: bool = False  # some target must not get its own messages back
         self.source: Source | None = None  # of a Sparkplug topic, when the bridge is on
         self.closed: bool = False  # not routed: reserved, delayed, or denied by the ACL
+        self.too_deep: bool = False  # closed, because an uplink's remote sent it with too many levels
         self.delayed: bool = False  # a topic under $delayed/
         self.delay_s: int = 0
         self.onward: str = ""  # the delayed target topic, "" = malformed

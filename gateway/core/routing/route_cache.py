@@ -85,6 +85,7 @@ def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
     if deep or not local or name == remote.login.beat_topic:
         route = Route(topic, name, core.trie.generation)
         route.closed = True
+        route.too_deep = deep
         route.special = True
         return route
     here = local.encode()

@@ -333,7 +333,7 @@ def test_what_has_too_many_levels_for_here_does_not_end_the_connection(version: 
     assert peer.expect(Ack).packet_id == 7
     peer.publish("r/a/b/c/d", b"deep")
     peer.nothing()
-    assert b.router.core.ledger.drops(0) == {"acl": 2}
+    assert b.router.core.ledger.drops(0) == {"too_large": 2}
 
 
 def test_by_3_1_1_a_gateway_is_no_remote_of_its_own() -> None:
