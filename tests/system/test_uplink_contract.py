@@ -9,6 +9,7 @@ import random
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -28,12 +29,8 @@ from tests.wire import Wire
 COUNT, BAD, CUTS = 5000, 10, 6
 BATCH = 20
 PATIENCE_S = 120.0
-REMOTES = [
-    (name, version)
-    for name in ("mosquitto", "forebay", "nats", *SERVICES)
-    for version in ("3.1.1", "5")
-    if (name, version) not in (("nats", "5"), ("azure-iot-hub", "5"), ("emqx", "3.1.1"))
-]
+REAL = ("mosquitto", "forebay", "nats")
+ONLY_V3 = ("nats", "azure-iot-hub")
 
 
 class Remote(NamedTuple):
@@ -118,16 +115,35 @@ def publish_all(gateway: Broker, messages: list[tuple[str, bytes]], qos: int) ->
                 wire.expect(mqtt.PUBCOMP, pid=pid)
 
 
-@pytest.mark.parametrize("qos", [1, 2])
-@pytest.mark.parametrize(("name", "version"), REMOTES)
-def test_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qos: int) -> None:
+@pytest.mark.parametrize("name", [*REAL, *SERVICES])
+def test_contract(tmp_path: Path, name: str) -> None:
+    """The versions and QoS levels run side by side, since each mostly waits for reconnects."""
+
+    def run(version: str, qos: int) -> None:
+        folder = tmp_path / f"{version}-{qos}"
+        folder.mkdir()
+        try:
+            with ExitStack() as stack:
+                check_contract(stack, folder, name, version, qos)
+        except BaseException as e:
+            e.add_note(f"with MQTT {version} at QoS {qos}")
+            raise
+
+    versions = ("3.1.1",) if name in ONLY_V3 else ("3.1.1", "5")
+    with ThreadPoolExecutor(4) as pool:
+        for future in [pool.submit(run, version, qos) for version in versions for qos in (1, 2)]:
+            future.result()
+
+
+def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qos: int) -> None:
     rng = random.Random(f"{name} {version} {qos}")
     remote = start_remote(stack, tmp_path / "remote", name, version)
     relay = stack.enter_context(Relay("127.0.0.1", remote.port))
     rule = {"direction": "out", "filter": "line/#", "qos": qos, "remote_prefix": remote.prefix}
     gateway = paused_gateway(stack, tmp_path / "gateway", relay.port, rule, version=version, **remote.keys)
     messages = [("line/a", b"%d" % number) for number in range(COUNT)]
-    bad = sorted(rng.sample(range(COUNT - 1), BAD))
+    tail = [COUNT - 2, COUNT - 1] if (name, version) == ("forebay", "5") else []  # no accepted message follows these
+    bad = sorted(rng.sample(range(COUNT - 2), BAD - len(tail))) + tail
     for at, number in enumerate(bad):
         topic, size = remote.unacceptable[at % len(remote.unacceptable)]
         messages[number] = topic, (b"%d" % number).ljust(size)

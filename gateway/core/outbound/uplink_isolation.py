@@ -22,7 +22,15 @@ from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, expire_inflight, start, write
 from gateway.core.outbound.uplink_send import dead_letter
-from gateway.core.outbound.uplink_verdict import DOUBT_MAX, PROBES, TOPICS_MAX, TRIES, describe, is_poison, is_poison_tail
+from gateway.core.outbound.uplink_verdict import (
+    DOUBT_MAX,
+    PROBES,
+    TOPICS_MAX,
+    TRIES,
+    describe,
+    is_poison,
+    is_poison_tail,
+)
 
 PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
 PAUSE_MS_MAX: Final = 30_000

@@ -250,7 +250,7 @@ class RemoteBroker(Client):
         super().__init__(role, broker, history, rng)
         self.refuses = role.version == 5 and rng.random() < 0.7
         self.temporary_refusals = rng.choice([0, 3]) if self.refuses else 0
-        self.in_order = not self.refuses and not broker.scenario.uplinks[0].rules[0].live_first
+        self.in_order = not self.temporary_refusals and not broker.scenario.uplinks[0].rules[0].live_first
         self.subscribed = True
         history.account(self.name).filters = role.filters
 

@@ -129,6 +129,8 @@ class Oracle:
         for m in account.received:
             if not m.acknowledged or m.will or m.delay_s or m.unreadable or not account.matches(m.topic):
                 continue
+            if m.refused and account.name == UPLINK:
+                continue  # later messages may pass it
             stream = m.publisher, m.topic, m.qos
             other = newest.setdefault(stream, m)
             assert other.first_sent <= m.last_sent, f"order: {account.name} got {other.number} before {m.number}"

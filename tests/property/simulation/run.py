@@ -277,8 +277,6 @@ class Simulation:
         self.disk.repair()
         for client in self.clients:
             client.prompt = True
-            if isinstance(client, RemoteBroker):
-                client.refuses = False  # the last refused messages stay queued until another one is accepted
             client.resume_reading()
             client.acknowledge()
         if bad_sectors and not self.scenario.quota and not self.scenario.has("retention"):
@@ -330,7 +328,16 @@ class Simulation:
         found += [f"{c.name} awaits {len(c.inflight)} acknowledgements" for c in self.active if c.inflight]
         return found + (["the store reports an error"] if self.oracle.status()["store"]["error"] else [])
 
+    def _accept_the_rest(self) -> None:
+        """Stop refusing once the uplink has only suspects left, which it keeps until another message is accepted."""
+        row = self.broker.router.uplinks.row("up", self.broker.now)
+        if row is not None and 0 < self.broker.router.core.sessions[UPLINK].owed() <= row["suspects"]:
+            for client in self.clients:
+                if isinstance(client, RemoteBroker):
+                    client.refuses = False
+
     def _backlog(self) -> list[str]:
+        self._accept_the_rest()
         if DEAD_LETTERS not in self.oracle.roles:  # nobody reads the private queue
             self.broker.router.remove_session(DEAD_LETTERS, self.broker.now)
         status = self.oracle.status()
