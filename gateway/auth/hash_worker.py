@@ -3,8 +3,12 @@
 A low-priority thread would delay live messages: while preempted, it can hold the GIL or the memory map lock.
 """
 
+import base64
 import contextlib
+import hashlib
+import hmac
 import os
+import re
 import select
 import subprocess
 import sys
@@ -13,6 +17,10 @@ from typing import BinaryIO, Final, final
 
 NICENESS: Final = 10
 IDLE_S: Final = 60  # an idle worker exits after this
+MOSQUITTO_HASH: Final = re.compile(  # $6$ is salted SHA-512, $7$ is PBKDF2-SHA512
+    r"\$(6|7\$(?P<rounds>[1-9][0-9]{0,5}))\$(?P<salt>([A-Za-z0-9+/]{4}){1,30}([A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)"
+    r"\$(?P<digest>[A-Za-z0-9+/]{86}==)"
+)
 
 
 @final
@@ -25,7 +33,7 @@ class HashWorkers:
         self._is_closed = False
 
     def verify(self, hashed: str, password: bytes) -> bool:
-        """Check a password against an argon2 hash. Blocks."""
+        """Check a password against a hash. Blocks."""
         line = f"{hashed} {password.hex()}\n".encode()
         for _ in range(2):  # an idle worker may be exiting right now
             try:
@@ -88,6 +96,11 @@ def _kill(process: "subprocess.Popen[bytes]") -> None:
 
 
 def matches(hashed: str, password: bytes) -> bool:
+    if found := MOSQUITTO_HASH.fullmatch(hashed):
+        salt, expected = base64.b64decode(found["salt"]), base64.b64decode(found["digest"])
+        if found["rounds"]:
+            return hmac.compare_digest(hashlib.pbkdf2_hmac("sha512", password, salt, int(found["rounds"])), expected)
+        return hmac.compare_digest(hashlib.sha512(password + salt).digest(), expected)
     from argon2 import PasswordHasher
     from argon2.exceptions import InvalidHashError, VerificationError
 

@@ -1,4 +1,4 @@
-"""The password file: one ``name:$argon2id$...`` line per user.
+"""The password file: one ``name:$argon2id$...`` line per user. mosquitto's hashes are accepted too.
 
 ``verify`` takes tens of milliseconds and 19 MiB: call it off the event loop.
 """
@@ -13,7 +13,7 @@ from typing import final
 from argon2 import PasswordHasher, Type, extract_parameters
 from argon2.exceptions import InvalidHashError
 
-from gateway.auth.hash_worker import matches
+from gateway.auth.hash_worker import MOSQUITTO_HASH, matches
 from gateway.util.files import locked, replace
 
 MEMORY_KIB = 19 * 1024
@@ -78,7 +78,7 @@ class Passwords:
             name, colon, hashed = line.partition(":")
             if not line or line.startswith("#"):
                 continue
-            if not colon or not is_name(name) or not _is_argon2id(hashed):
+            if not colon or not is_name(name) or not is_hash(hashed):
                 damage.append(f"{self.path}: line {number}: not NAME:$argon2id$...; line ignored")
             elif name in hashes:
                 damage.append(f'{self.path}: line {number}: duplicate entry for "{name}"; the first one is used')
@@ -122,7 +122,9 @@ class Passwords:
             self.reload()
 
 
-def _is_argon2id(hashed: str) -> bool:
+def is_hash(hashed: str) -> bool:
+    if MOSQUITTO_HASH.fullmatch(hashed):
+        return True
     try:
         return extract_parameters(hashed).type is Type.ID
     except (InvalidHashError, ValueError):
@@ -131,7 +133,7 @@ def _is_argon2id(hashed: str) -> bool:
 
 def _lines(path: Path) -> list[str]:
     try:
-        return path.read_bytes().decode(errors="surrogateescape").splitlines()
+        return path.read_bytes().decode("utf-8-sig", errors="surrogateescape").splitlines()
     except FileNotFoundError:
         return []
     except OSError as error:

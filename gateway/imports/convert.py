@@ -18,6 +18,7 @@ class Taken:
 
     value: object
     source: str
+    secret: str = ""  # the value as TOML, if it has passwords
 
 
 @final
@@ -34,7 +35,7 @@ class Imported:
             taken = self.taken.get(entry.name)
             if taken is not None and taken.value != entry.kind.parse(entry.default):
                 yield f"# {taken.source}"
-                yield f"{entry.name} = {entry.kind.show(taken.value)}"
+                yield f"{entry.name} = {taken.secret or entry.kind.show(taken.value)}"
 
 
 def shown(text: Text) -> str:

@@ -1,14 +1,19 @@
-"""mosquitto.conf: listeners, who may come in and what they may do, limits and bridges, as settings of ours."""
+"""mosquitto.conf: convert it to settings, and refuse what would grant access, drop encryption or lose a bridge."""
 
+import dataclasses
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, final
 
+import tomlkit
+
 from gateway.imports.convert import Imported, Taken
-from gateway.imports.mosquitto_bridge import Bridge, flag, number
-from gateway.imports.mosquitto_file import Line, read, read_acl, text_of, users_of
+from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
+from gateway.imports.mosquitto_bridge import Bridge
+from gateway.imports.mosquitto_file import Line, flag, located, number, read
 from gateway.imports.table import ImportFileError
+from gateway.settings.entry import RowError
 from gateway.settings.kinds import EntryError, quoted
 from gateway.settings.table import TABLE
 
@@ -20,7 +25,7 @@ def _limit(none: object) -> Callable[[Line], object]:
 
 
 def _span(line: Line) -> object:
-    match = re.fullmatch(r"([0-9]{1,6})([hdwmy])", line.value)
+    match = re.fullmatch(r"([0-9]{1,6})([hdwmy])", line.word)
     if match is None:
         raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a number and h, d, w, m or y")
     unit = _SPANS[match[2]]
@@ -44,7 +49,6 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
     "upgrade_outgoing_qos": (("mqtt.upgrade_qos",), flag, ""),
     "sys_interval": (("sys_interval",), lambda line: max(number(line), 0), ""),
     "max_topic_alias": (("mqtt.max_topic_alias",), number, ""),
-    "tls_version": (("tls.min_version",), lambda line: "1.3" if line.value == "tlsv1.3" else "1.2", ""),
 }  # fmt: skip
 _NOTHING: Final = "not configurable"
 _WHY: Final = {
@@ -63,22 +67,12 @@ _WHY: Final = {
     "allow_zero_length_clientid": "clients with an empty client id are assigned one, as the standard specifies",
     "auto_id_prefix": "assigned client ids have a fixed prefix",
     "set_tcp_nodelay": "always enabled",
-    "per_listener_settings": "settings apply to all listeners",
     "max_connections": "mqtt.max_connections applies to all listeners together",
-    "mount_point": "all listeners share one topic namespace",
-    "bind_interface": "listen on an address of that interface instead",
-    "socket_domain": "the listener address determines the IP version",
-    "use_username_as_clientid": "client ids are never replaced",
-    "use_subject_as_username": "the user name is the certificate's common name or its first alternative name",
-    "capath": "put the certificates in one file and set tls.client_ca",
-    "ciphers": "the TLS library's defaults apply",
     "ciphers_tls1.3": "the TLS library's defaults apply",
     "dhparamfile": "the TLS library's defaults apply",
     "tls_engine": "only key files are supported",
     "tls_keyform": "only key files are supported",
     "tls_engine_kpass_sha1": "only key files are supported",
-    "psk_hint": "pre-shared keys (PSK) are not supported",
-    "psk_file": "pre-shared keys (PSK) are not supported",
     "http_dir": "no files are served; see http.listen for the web UI",
     "websockets_headers_size": _NOTHING,
     "websockets_log_level": "log.level",
@@ -89,119 +83,92 @@ _WHY: Final = {
     "connection_messages": "connections are not logged one by one; forebay sessions shows them",
     "pid_file": "systemd tracks the process id",
     "user": "systemd starts the gateway as its own user",
-    "plugin": "plugins are not supported",
-    "auth_plugin": "plugins are not supported",
-    "global_plugin": "plugins are not supported",
-    "auth_plugin_deny_special_chars": "plugins are not supported",
     "check_retain_source": "a retained message is delivered to any client that may read its topic",
-    "clientid_prefixes": "use an ACL rule that matches client ids",
 }
-_PER_LISTENER: Final = frozenset({
-    "protocol", "cafile", "certfile", "keyfile", "crlfile", "require_certificate", "use_identity_as_username",
-    "websockets_origin",
+_PSK: Final = "pre-shared keys (PSK) are not supported"
+_PLUGINS: Final = "plugins are not supported, and this one may restrict access; remove the line to import the rest"
+_UNSAFE: Final = {  # without a counterpart, the gateway would allow more or encrypt less
+    "psk_hint": _PSK, "psk_file": _PSK, "plugin": _PLUGINS, "auth_plugin": _PLUGINS, "global_plugin": _PLUGINS,
+    "mount_point": "all listeners share one topic namespace",
+    "bind_interface": "give the listener an address of that interface instead",
+    "clientid_prefixes": "use ACL rules that match client ids instead",
+}  # fmt: skip
+_OWN: Final = frozenset({
+    "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type", "use_subject_as_username",
+    "auth_plugin_deny_special_chars",
 })  # fmt: skip
 
 
 @final
-class Listener:
-    """What stands below ``listener``, or before the first of them."""
-
-    def __init__(self, line: Line | None, addresses: list[str], path: str = "") -> None:
-        self.line = line
-        self.addresses = addresses
-        self.path = path
-        self.given: dict[str, Line] = {}
-
-    def value(self, key: str) -> str:
-        return self.given[key].value if key in self.given else ""
-
-    @property
-    def setting(self) -> str:
-        """Ours for its kind."""
-        tls = "certfile" in self.given
-        if self.value("protocol") == "websockets":
-            return "listeners.wss" if tls else "listeners.ws"
-        if not tls:
-            return "listen"
-        return "listeners.mtls" if self.value("require_certificate") == "true" else "listeners.tls"
-
-
-@final
 class Conversion:
-    """Gathers what the lines say, section by section."""
+    """Collects the lines, section by section. Methods raise ImportFileError."""
 
     def __init__(self, folder: Path) -> None:
         self.result = Imported()
         self._folder = folder
-        self._first = Listener(None, [])
-        self._listeners = [self._first]
+        self._listeners = [Listener(None)]  # the first is mosquitto's default listener
         self._bridges: list[Bridge] = []
-        self._anonymous: list[Line] = []
-        self._rules: list[dict[str, str]] = []
-        self._port, self._bound = "", ""
+        self._per_listener = False
+        self._security: dict[str, Line] = {}  # of all listeners
 
     def take(self, line: Line) -> None:
-        """One setting, in its place. Raises ImportFileError."""
         key = line.key
+        if key in ("bridge_cafile", "bridge_certfile", "bridge_keyfile"):
+            line = line._replace(value=str(located(self._folder, line.value)))
         if key == "connection":
-            self._bridges.append(Bridge(line))
+            self._bridges.append(Bridge(line._replace(value=line.word)))
         elif self._bridges and self._bridges[-1].take(line):
             return
-        elif key == "listener":
+        elif key in ("listener", "port", "bind_address"):
             self._listen(line)
-        elif key in ("port", "bind_address"):
-            self._port = line.value if key == "port" else self._port
-            self._bound = line.value if key == "bind_address" else self._bound
-            self._first.line = self._first.line or line
-        elif key in _PER_LISTENER:
-            self._listeners[-1].given[key] = line
-        elif key == "allow_anonymous":
-            flag(line)
-            self._anonymous.append(line)
-        elif key == "password_file":
-            self._users(line)
-        elif key == "acl_file":
-            self._acl(line)
-        elif key == "log_type":
-            if line.value in ("all", "debug"):
-                self.set("log.level", "debug", line)
-        elif key in _SAME:
-            targets, reading, differs = _SAME[key]
-            for target in targets:
-                self.set(target, reading(line), line)
-            if differs:
-                self.remark(line, f"{targets[0]} differs: {differs}")
-        elif key == "max_connections" and len(self._listeners) <= 2:
-            self.set("mqtt.max_connections", "unlimited" if number(line) < 0 else number(line), line)
-        else:
-            why = _WHY.get(key, "unknown mosquitto setting")
-            self.remark(line, f"no counterpart: {why}")
+        elif key in OF_LISTENER or key in SECURITY:
+            self._of_listener(line)
+        elif key == "per_listener_settings":
+            self._per_listener = flag(line)
+            if self._security or any(SECURITY & one.given.keys() for one in self._listeners):
+                raise ImportFileError(f"{line.where}: {key}: expected it before any other security setting")
+        elif key in _UNSAFE:
+            refuse(line, _UNSAFE[key])
+        elif key == "use_subject_as_username" and flag(line):
+            refuse(line, "the user name is the certificate's common name: use use_identity_as_username")
+        elif key == "log_type" and line.word in ("all", "debug"):
+            self.set("log.level", "debug", line)
+        elif key in _SAME or (key == "max_connections" and len(self._listeners) <= 2):
+            self._limit(line)
+        elif key in _WHY:
+            self.remark(line, f"no counterpart: {_WHY[key]}")
+        elif key not in _OWN:
+            refuse(line, "unknown mosquitto setting; remove the line if it does not restrict access")
 
     def finish(self) -> Imported:
-        """Listeners, anonymous clients and bridges, which need the whole file. Raises ImportFileError."""
-        if self._port or self._bound:
-            self._first.addresses = _addresses(self._bound, self._port or "1883")
-        listeners = [one for one in self._listeners if one.addresses or one.path]
-        by_setting: dict[str, list[str]] = {}
+        """Convert the listeners and bridges, which need the whole file."""
+        default, *listeners = self._listeners
+        if default.line is not None:
+            default.port = default.port or "1883"
+            listeners.insert(0, default)
+        elif not listeners:  # mosquitto then serves only this machine, and there admits anyone by default
+            default.host, default.port, listeners = "127.0.0.1", "1883", [default]
+            default.given.setdefault("allow_anonymous", Line("default", "allow_anonymous", "true"))
+        elif default.given:
+            refuse(next(iter(default.given.values())), "it belongs to no listener: move it below one")
         for listener in listeners:
-            self._add(listener, by_setting)
-        for setting, addresses in by_setting.items():
-            self.set(setting, addresses, Line("listeners", "listener", ", ".join(addresses)))
-        if listeners and "listen" not in by_setting:
-            self.set("listen", [], Line("listeners", "listener", "no plain TCP listener"))
-        self._who(bool(listeners))
-        if self._rules:
-            self.set("acl", self._rules, Line("acl_file", "acl_file", ""))
+            listener.given |= self._security
+        AccessConversion(self._folder, listeners, self.require, self.result.remarks).convert()
         if self._bridges:
-            rows = [bridge.row() for bridge in self._bridges]
-            names = ", ".join(bridge.line.value for bridge in self._bridges)
-            self.set("uplink", rows, Line("connections", "connection", names))
-            for bridge in self._bridges:
-                self.result.remarks += bridge.remarks
+            self._uplinks()
         return self.result
 
+    def require(self, target: str, value: object, line: Line) -> None:
+        """Set a setting whose default would not be safe."""
+        try:
+            self.result.taken[target] = Taken(TABLE[target].kind.parse(value), line.source)
+        except RowError as error:
+            refuse(line, f"{target}{error}")
+        except ValueError:
+            refuse(line, f"{target} is {TABLE[target].kind.allowed}")
+
     def set(self, target: str, value: object, line: Line) -> None:
-        """One of our settings. A value that ours does not take is a remark."""
+        """Set a setting, or keep its default with a remark if it does not take the value."""
         entry = TABLE[target]
         try:
             self.result.taken[target] = Taken(entry.kind.parse(value), line.source)
@@ -212,79 +179,49 @@ class Conversion:
     def remark(self, line: Line, text: str) -> None:
         self.result.remarks.append(f"{line.where}: {line.key}: {text}")
 
+    def _limit(self, line: Line) -> None:
+        if line.key == "max_connections":
+            self.set("mqtt.max_connections", "unlimited" if number(line) < 0 else number(line), line)
+            return
+        targets, reading, differs = _SAME[line.key]
+        for target in targets:
+            self.set(target, reading(line), line)
+        if differs:
+            self.remark(line, f"{targets[0]} differs: {differs}")
+
+    def _of_listener(self, line: Line) -> None:
+        given = self._security if line.key in SECURITY and not self._per_listener else self._listeners[-1].given
+        if line.key in ("allow_anonymous", "require_certificate", "use_identity_as_username"):
+            flag(line)
+        elif line.key == "use_username_as_clientid" and flag(line):
+            self.remark(line, "no counterpart: client ids are never replaced")
+        elif line.key.endswith("file") and line.key in given:
+            raise ImportFileError(f"{line.where}: {line.key}: already set in {given[line.key].where}")
+        given[line.key] = line
+
     def _listen(self, line: Line) -> None:
-        """listener PORT [ADDRESS], with port 0 listener 0 PATH."""
-        port, _, host = line.value.partition(" ")
-        if not port.isdigit() or int(port) > 65535 or (port == "0" and not host):
-            raise ImportFileError(f"{line.where}: listener {line.value}: expected a port and an optional address")
-        if port == "0":
-            self._listeners.append(Listener(line, [], host.strip()))
+        """listener PORT [ADDRESS], listener 0 PATH, port PORT or bind_address ADDRESS."""
+        default = self._listeners[0]
+        if line.key == "bind_address":
+            default.line, default.host = line, line.word
+            return
+        port, host, *_ = (*line.words, "", "")
+        if not re.fullmatch("[0-9]{1,5}", port) or int(port) > 65535 or (not int(port) and not host):
+            raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a port and an optional address")
+        if line.key == "port":
+            default.line, default.port = line, port
         else:
-            self._listeners.append(Listener(line, _addresses(host.strip(), port)))
+            self._listeners.append(Listener(line, host, str(int(port))))
 
-    def _add(self, listener: Listener, by_setting: dict[str, list[str]]) -> None:
-        if listener.path:
-            assert listener.line is not None
-            self.set("listeners.unix", listener.path, listener.line)
-            return
-        setting = listener.setting
-        by_setting.setdefault(setting, []).extend(listener.addresses)
-        files = {"certfile": "tls.cert", "keyfile": "tls.key", "cafile": "tls.client_ca", "crlfile": "tls.crl"}
-        for key, target in files.items():
-            line = listener.given.get(key)
-            if line is None:
-                continue
-            before = self.result.taken.get(target)
-            if before is not None and str(before.value) != line.value:
-                self.remark(line, f"no counterpart: all listeners share {target}, which is already {before.value}")
-            elif setting in ("listeners.tls", "listeners.mtls", "listeners.wss"):
-                self.set(target, line.value, line)
-        if "require_certificate" in listener.given and listener.value("use_identity_as_username") != "true":
-            self.set("tls.certificate_user", "off", listener.given["require_certificate"])
-        if origin := listener.given.get("websockets_origin"):
-            self.set("websocket.origins", [origin.value], origin)
-
-    def _who(self, listens: bool) -> None:
-        """Whether clients without a name come in; with a listener of its own mosquitto lets none in unless told to."""
-        said = {line.value for line in self._anonymous}
-        if len(said) > 1:
-            self.remark(
-                self._anonymous[-1],
-                "no counterpart: it differs by listener; anonymous clients are refused on all listeners",
-            )
-        if said:
-            self.set("allow_anonymous", "false" if "false" in said else "true", self._anonymous[0])
-        elif listens:
-            self.set("allow_anonymous", "false", Line("default", "allow_anonymous", "false"))
-
-    def _users(self, line: Line) -> None:
-        names = users_of(text_of(self._folder / line.value, line)) if (self._folder / line.value).exists() else []
-        who = (
-            f"{len(names)} users ({', '.join(names[:5])}{', ...' if len(names) > 5 else ''})" if names else "its users"
-        )
-        self.remark(line, f"no counterpart: the password hashes are incompatible: run forebay user add NAME for {who}")
-
-    def _acl(self, line: Line) -> None:
-        path = self._folder / line.value
-        if not path.exists():
-            self.remark(line, f"not imported: there is no {path}")
-            return
-        for rule in read_acl(text_of(path, line), path.name):
-            row = {"deny": "readwrite"} if rule.access == "deny" else {"allow": rule.access}
-            row["topic"] = rule.topic
-            if rule.user is not None:
-                row["username"] = rule.user
-            elif not rule.pattern:
-                self.result.remarks.append(
-                    f"{rule.where}: topic: differs: applies to all clients; in mosquitto only to anonymous ones"
-                )
-            self._rules.append(row)
-
-
-def _addresses(host: str, port: str) -> list[str]:
-    if not host:
-        return [f"0.0.0.0:{port}", f"[::]:{port}"]
-    return [f"[{host}]:{port}" if ":" in host else f"{host}:{port}"]
+    def _uplinks(self) -> None:
+        rows = [bridge.row() for bridge in self._bridges]
+        self.require("uplink", rows, self._bridges[-1].line)
+        if any("password" in row for row in rows):  # the setting's own text masks them
+            tables = tomlkit.array()
+            tables.extend(rows)
+            self.result.taken["uplink"] = dataclasses.replace(self.result.taken["uplink"], secret=tables.as_string())
+        for bridge in self._bridges:
+            self.result.remarks += bridge.remarks
 
 
 def convert(text: str, folder: Path) -> Imported:
@@ -297,5 +234,4 @@ def convert(text: str, folder: Path) -> Imported:
 
 def known() -> set[str]:
     """The keys of mosquitto.conf that are known here, with a counterpart or with a reason."""
-    own = {"connection", "listener", "port", "bind_address", "allow_anonymous", "password_file", "acl_file", "log_type"}
-    return own | set(_PER_LISTENER) | set(_SAME) | set(_WHY)
+    return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE}

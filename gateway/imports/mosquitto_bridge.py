@@ -1,20 +1,23 @@
 """A bridge of mosquitto.conf as an uplink."""
 
 import re
+import socket
 from typing import Any, Final, final
 
-from gateway.imports.mosquitto_file import Line
+from gateway.imports.mosquitto_access import refuse
+from gateway.imports.mosquitto_file import Line, flag, number
 from gateway.imports.table import ImportFileError
+from gateway.settings.entry import RowError
+from gateway.settings.uplink import parsed
 
 _VERSIONS: Final = {"mqttv31": "3.1.1", "mqttv311": "3.1.1", "mqttv50": "5"}
 _PLAIN: Final = {  # their keys whose value is ours as it stands
     "remote_clientid": "client_id", "clientid": "client_id", "remote_username": "user", "username": "user",
     "bridge_cafile": "ca", "bridge_certfile": "cert", "bridge_keyfile": "key", "notification_topic": "status_topic",
+    "remote_password": "password", "password": "password",
 }  # fmt: skip
 _SWITCHES: Final = {"bridge_insecure": "insecure", "bridge_outgoing_retain": "retain", "try_private": "try_private"}
 _WHY: Final = {
-    "remote_password": "passwords are not imported: put the password in a file and set password_file",
-    "password": "passwords are not imported: put the password in a file and set password_file",
     "cleansession": "outgoing messages are always queued on disk; session_expiry applies to incoming ones",
     "local_cleansession": "outgoing messages are always queued on disk",
     "restart_timeout": "reconnects use exponential backoff from 100 ms to 30 s",
@@ -23,17 +26,19 @@ _WHY: Final = {
     "idle_timeout": "an uplink always stays connected",
     "threshold": "an uplink always stays connected",
     "bridge_attempt_unsubscribe": "an uplink leaves no subscriptions to remove",
-    "bridge_capath": "put the certificates in one file and set ca",
     "bridge_tls_version": "TLS 1.2 and newer are supported",
     "bridge_max_packet_size": "the remote broker announces this in its CONNACK",
     "bridge_bind_address": "the operating system chooses",
-    "bridge_identity": "pre-shared keys (PSK) are not supported",
-    "bridge_psk": "pre-shared keys (PSK) are not supported",
-    "bridge_require_ocsp": "OCSP is not supported",
     "local_clientid": "an uplink does not log in to the local broker",
-    "local_username": "an uplink does not log in to the local broker, and ACL rules do not apply to it",
+    "local_username": "an uplink does not log in to the local broker: only its topic rules limit it",
     "local_password": "an uplink does not log in to the local broker",
 }
+_UNSAFE: Final = {
+    "bridge_identity": "pre-shared keys (PSK) are not supported",
+    "bridge_psk": "pre-shared keys (PSK) are not supported",
+    "bridge_capath": "put the certificates in one bridge_cafile",
+}
+_SYSTEM_CAS: Final = "/etc/ssl/certs"
 
 
 @final
@@ -54,7 +59,7 @@ class Bridge:
         """Whether the setting is one of a bridge. Raises ImportFileError."""
         key, value = line.key, line.value
         if key in ("address", "addresses"):
-            self._addresses += value.split()
+            self._addresses += line.words
         elif key == "topic":
             self._topic(line)
         elif key in _PLAIN:
@@ -69,12 +74,25 @@ class Bridge:
         elif key == "bridge_alpn":
             self._row["alpn"] = [value]
         elif key in ("bridge_protocol_version", "mqtt_version"):
-            if value not in _VERSIONS:
+            if line.word not in _VERSIONS:
                 raise ImportFileError(f"{line.where}: {key} {value}: expected {', '.join(_VERSIONS)}")
-            self._version = _VERSIONS[value]
+            self._version = _VERSIONS[line.word]
         elif key in _WHY:
-            self._tls = self._tls or key == "bridge_capath"
             self.remarks.append(f"{line.where}: {key}: no counterpart: {_WHY[key]}")
+        else:
+            return self._take_tls(line)
+        return True
+
+    def _take_tls(self, line: Line) -> bool:
+        if line.key == "bridge_tls_use_os_certs":
+            self._tls = flag(line) or self._tls
+        elif line.key == "bridge_capath" and line.value.rstrip("/") == _SYSTEM_CAS:
+            self._tls = True
+        elif line.key == "bridge_require_ocsp":
+            if flag(line):
+                refuse(line, "OCSP is not supported")
+        elif line.key in _UNSAFE:
+            refuse(line, _UNSAFE[line.key])
         else:
             return False
         return True
@@ -85,25 +103,33 @@ class Bridge:
         if not self._addresses:
             raise ImportFileError(f"{where}: expected an address")
         if not self._rules:
-            raise ImportFileError(f"{where}: expected a topic that has a counterpart")
+            raise ImportFileError(f"{where}: expected a topic")
         scheme = "mqtts" if self._tls else "mqtt"
-        version = self._version or "3.1.1"
-        if version != "5" and any(rule["direction"] == "both" for rule in self._rules):
-            version = "5"
-            self.remarks.append(f"{where}: using MQTT 5, which bidirectional topics require")
         status = "local" if self._notify["notifications_local_only"] else "both"
-        return {
+        row = {
             "name": re.sub(r"[^A-Za-z0-9._-]", "-", self.line.value)[:64],
             "addresses": [f"{scheme}://{address}" for address in self._addresses],
             "rules": self._rules,
-            "version": version,
+            "version": self._version or "3.1.1",
+            "client_id": f"{socket.gethostname()}.{self.line.value}",  # its session at the remote broker has this id
+            "heartbeat": 0,  # the remote broker may allow no other topics
             "status_topics": status if self._notify["notifications"] else "off",
             **self._row,
         }
+        try:
+            try:
+                parsed(row, "")
+            except RowError:
+                parsed(row | {"version": "5"}, "")
+                row["version"] = "5"
+                self.remarks.append(f"{where}: using MQTT 5, which topics that go both ways require")
+        except RowError as error:
+            refuse(self.line, f"uplink{error}")
+        return row
 
     def _topic(self, line: Line) -> None:
         """topic PATTERN [[[out|in|both] QOS] LOCAL-PREFIX REMOTE-PREFIX]."""
-        words = ["" if word == '""' else word for word in line.value.split()]
+        words = ["" if word == '""' else word for word in line.words]
         pattern, direction, qos, local, remote = [*words, *["", "out", "0", "", ""][len(words) :]][:5]
         if not words or len(words) > 5 or direction not in ("out", "in", "both") or qos not in ("0", "1", "2"):
             raise ImportFileError(
@@ -113,10 +139,7 @@ class Bridge:
             start, _, pattern = local.rpartition("/")
             there, _, last = remote.rpartition("/")
             if pattern != last or not pattern:
-                self.remarks.append(
-                    f"{line.where}: topic: no counterpart: a topic cannot be mapped to an unrelated remote name"
-                )
-                return
+                refuse(line, "a topic cannot be mapped to an unrelated remote name")
             local, remote = f"{start}/" if start else "", f"{there}/" if there else ""
         rule: dict[str, Any] = {"direction": direction, "filter": pattern, "qos": int(qos)}
         if local:
@@ -134,18 +157,5 @@ class Bridge:
 def known() -> set[str]:
     """The keys of a bridge that are known here, with a counterpart or with a reason."""
     own = {"address", "addresses", "topic", "keepalive_interval", "bridge_alpn", "bridge_protocol_version"}
-    return own | {"notifications", "notifications_local_only"} | set(_PLAIN) | set(_SWITCHES) | set(_WHY)
-
-
-def flag(line: Line) -> bool:
-    """Raises ImportFileError."""
-    if line.value not in ("true", "false"):
-        raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected true or false")
-    return line.value == "true"
-
-
-def number(line: Line) -> int:
-    """Raises ImportFileError."""
-    if not re.fullmatch(r"-?[0-9]{1,10}", line.value):
-        raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a whole number")
-    return int(line.value)
+    own |= {"bridge_tls_use_os_certs", "bridge_require_ocsp"}
+    return own | {"notifications", "notifications_local_only"} | set(_PLAIN) | set(_SWITCHES) | {*_WHY, *_UNSAFE}

@@ -1,5 +1,8 @@
 """mosquitto.conf as lines, those of include_dir among them, and the acl_file and password_file that it names."""
 
+import itertools
+import os
+import re
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +23,17 @@ class Line(NamedTuple):
         """For a comment beside what came of it."""
         return f"{self.key} {self.value} ({self.where})"
 
+    @property
+    def word(self) -> str:
+        """The first word. mosquitto ignores the rest after a flag, a number or a keyword, such as a comment."""
+        return self.value.partition(" ")[0]
+
+    @property
+    def words(self) -> list[str]:
+        """The words before a trailing comment. A first word may be the wildcard #."""
+        first, *rest = self.value.split() or [""]
+        return [first, *itertools.takewhile(lambda word: not word.startswith("#"), rest)] if first else []
+
 
 class AclLine(NamedTuple):
     """One rule. ``user`` is None for clients without a name; a ``pattern`` is for everybody."""
@@ -34,12 +48,12 @@ class AclLine(NamedTuple):
 def read(text: str, folder: Path, name: str = "", depth: int = 0) -> list[Line]:
     """The settings in their order. Raises ImportFileError for a line that is no setting."""
     lines: list[Line] = []
-    for number, raw in enumerate(text.splitlines(), 1):
+    for count, raw in enumerate(text.split("\n"), 1):
         stripped = raw.strip()
         if not stripped or stripped.startswith("#"):
             continue
         key, _, value = stripped.partition(" ")
-        line = Line(f"{name + ' ' if name else ''}line {number}", key, value.strip())
+        line = Line(f"{name + ' ' if name else ''}line {count}", key, value.strip())
         if not key.replace("_", "").replace("-", "").replace(".", "").isalnum():
             raise ImportFileError(f"{line.where}: {key[:40]}: expected a setting of mosquitto.conf")
         if key == "include_dir":
@@ -53,10 +67,32 @@ def read(text: str, folder: Path, name: str = "", depth: int = 0) -> list[Line]:
 
 
 def included(line: Line, folder: Path) -> list[Path]:
-    found = folder / line.value
+    found = located(folder, line.value)
     if not found.is_dir():
         raise ImportFileError(f"{line.where}: include_dir {line.value}: expected a folder")
-    return sorted(found.glob("*.conf"))
+    return sorted(found.glob("*.conf"), key=lambda path: (path.name.lower(), path.name))
+
+
+def located(folder: Path, name: str) -> Path:
+    """Find a file as named, or else beside the configuration, as for a container's /mosquitto/config/acl."""
+    path = (folder / name).absolute()
+    parts = Path(name).parts[1:] if Path(name).is_absolute() else ()
+    beside = (folder.absolute().joinpath(*parts[start:]) for start in range(len(parts)))
+    return path if os.path.exists(path) else next(filter(os.path.exists, beside), path)
+
+
+def flag(line: Line) -> bool:
+    """Raises ImportFileError."""
+    if line.word not in ("true", "false", "1", "0"):
+        raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected true or false")
+    return line.word in ("true", "1")
+
+
+def number(line: Line) -> int:
+    """Raises ImportFileError."""
+    if not re.fullmatch(r"-?[0-9]{1,10}", line.word):
+        raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a whole number")
+    return int(line.word)
 
 
 def text_of(file: Path, line: Line) -> str:
@@ -67,30 +103,29 @@ def text_of(file: Path, line: Line) -> str:
         raise ImportFileError(f"{line.where}: {line.key}: {file}: cannot be read: {error.strerror}") from None
     except UnicodeDecodeError as error:
         raise ImportFileError(f"{line.where}: {line.key}: {file}: not UTF-8 at byte {error.start}") from None
+    except ValueError:
+        raise ImportFileError(f"{line.where}: {line.key}: expected a file name") from None
 
 
 def read_acl(text: str, name: str) -> list[AclLine]:
     """The rules of an acl_file. Raises ImportFileError."""
     rules: list[AclLine] = []
     user: str | None = None
-    for number, raw in enumerate(text.splitlines(), 1):
+    for count, raw in enumerate(text.split("\n"), 1):
         stripped = raw.strip()
         if not stripped or stripped.startswith("#"):
             continue
-        where = f"{name} line {number}"
+        where = f"{name} line {count}"
         key, _, value = stripped.partition(" ")
         value = value.strip()
         if key == "user" and value:
             user = value
         elif key in ("topic", "pattern") and value:
             first, _, rest = value.partition(" ")
-            access, topic = (first, rest.strip()) if first in ACCESSES and rest else ("readwrite", value)
+            if rest and first not in ACCESSES:
+                raise ImportFileError(f"{where}: {key} {first[:40]}: expected read, write, readwrite or deny")
+            access, topic = (first, rest.strip()) if rest else ("readwrite", value)
             rules.append(AclLine(where, None if key == "pattern" else user, key == "pattern", access, topic))
         else:
             raise ImportFileError(f"{where}: {stripped[:40]}: expected user NAME, topic or pattern")
     return rules
-
-
-def users_of(text: str) -> list[str]:
-    """The names in a password_file."""
-    return [line.partition(":")[0] for line in text.splitlines() if ":" in line and not line.startswith("#")]

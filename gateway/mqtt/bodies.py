@@ -55,6 +55,8 @@ def read_connect(reader: Reader, version: int) -> packets.Connect:
     flags: int = reader.u8()
     if flags & 0x01:
         raise MalformedPacket("reserved connect flag is set")  # [MQTT-3.1.2-3]
+    if version == V31 and not flags & 0x04:
+        flags &= ~0x38  # only 3.1.1 forbids them without a will
     if flags & 0x38 and not flags & 0x04:
         raise MalformedPacket("will QoS or will retain without a will")  # [MQTT-3.1.2-11] [MQTT-3.1.2-13]
     if flags & 0x18 == 0x18:

@@ -74,6 +74,7 @@ class Admission:
         connect = client.connect
         assert connect is not None
         client.proof = UNVERIFIED
+        connect.username = connect.username or None  # some clients cannot omit it
         certificate = link.certificate() if self.certificate_user != "off" else None
         if certificate:
             name = user_of(certificate, self.certificate_user)

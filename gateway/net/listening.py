@@ -83,6 +83,7 @@ class Listeners:
             listener.anonymous = settings.allow_anonymous == "true" or (
                 settings.allow_anonymous == "auto" and listener.local
             )
+            listener.anonymous |= any(_is_at(listener, *address) for address in settings.listeners_anonymous)
             by_certificate = listener.secure and settings.tls_client_ca and settings.tls_certificate_user != "off"
             if not users and not listener.anonymous and not by_certificate:
                 self._log.warning(
@@ -147,5 +148,11 @@ class Listeners:
         if not any(listener.secure for listener in self.all):
             return None
         return Files(
-            settings.tls_cert, settings.tls_key, settings.tls_client_ca, settings.tls_crl, settings.tls_min_version
-        )
+            settings.tls_cert, settings.tls_key, settings.tls_client_ca, settings.tls_crl, settings.tls_min_version,
+            settings.tls_ciphers, settings.tls_optional_client_certificate,
+        )  # fmt: skip
+
+
+def _is_at(listener: Listener, host: str, port: int) -> bool:
+    hosts = {"localhost": ("127.0.0.1", "::1"), "": ("0.0.0.0", "::")}.get(host, (host,))
+    return listener.port == port and listener.host in hosts

@@ -26,6 +26,8 @@ class Files(NamedTuple):
     client_ca: Path | None = None
     crl: Path | None = None
     min_version: str = "1.2"
+    ciphers: str = ""
+    optional_client_certificate: bool = True
 
     def stamp(self) -> Stamp:
         """Return a value that changes when a file is modified or replaced."""
@@ -41,7 +43,12 @@ class Files(NamedTuple):
     def context(self, required: bool = False) -> ssl.SSLContext:
         """Build a server context; ``required`` demands client certificates. Raises TlsError."""
         context = server_context(self.cert, self.key, self.min_version)
-        if self.client_ca is not None:
+        if self.ciphers:
+            try:
+                context.set_ciphers(self.ciphers)
+            except ssl.SSLError:
+                raise TlsError(f"tls.ciphers = {self.ciphers!r}: selects no cipher suite") from None
+        if self.client_ca is not None and (required or self.optional_client_certificate):
             _load(context, self.client_ca, "certificates")
             context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
             if self.crl is not None:

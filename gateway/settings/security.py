@@ -8,6 +8,7 @@ from gateway.settings.board import BoardSettings
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, FilePath, Integer
 from gateway.settings.rule_kinds import AclRules, Origins, Rates
+from gateway.settings.uplink_kinds import Text
 
 _UNLIMITED = {"unlimited": 0}
 
@@ -32,6 +33,25 @@ class SecuritySettings(BoardSettings):
         Choice("600", "660", "666"),
         "660",
         "Permissions of the Unix socket: owner, owner and group, or everyone.",
+    )
+    listeners_anonymous: list[Address] = setting(
+        "listeners.anonymous",
+        Addresses(),
+        [],
+        "Listeners, by IP address and port, that admit anonymous clients even if allow_anonymous does not.",
+    )
+    tls_ciphers: str = setting(
+        "tls.ciphers",
+        Text("an OpenSSL cipher list"),
+        "",
+        "Cipher suites of the MQTT listeners for TLS 1.2, as an OpenSSL list; empty = forward-secret defaults.",
+    )
+    tls_optional_client_certificate: bool = setting(
+        "tls.optional_client_certificate",
+        Boolean(),
+        True,
+        "With tls.client_ca, listeners.tls and listeners.wss also accept client certificates; false = only "
+        "listeners.mtls does.",
     )
     tls_client_ca: Path | None = setting(
         "tls.client_ca",

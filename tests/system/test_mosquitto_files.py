@@ -3,7 +3,6 @@
 What has no counterpart is named, and nothing else is.
 """
 
-import json
 import os
 import re
 import ssl
@@ -24,6 +23,7 @@ from gateway.auth.ca import Authority
 from gateway.cli.common.control import NoBrokerError, ask
 from gateway.system.clock import read_clocks
 from tests.harness import Mosquitto, Server, beside_env, free_port
+from tests.mosquitto_files import hashed
 from tests.system.doctor.drivers import wait_until
 
 WAIT_S: Final = 30.0
@@ -150,9 +150,6 @@ class Site:
             context.maximum_version = newest
         return context
 
-    def add_user(self, name: str) -> None:
-        run("user", "add", name, "--password-file", "-", "--data-dir", str(self.gateway.data_dir), stdin="pw\n")
-
     def status(self) -> Any:
         return ask(self.gateway.data_dir / "control.sock", {"cmd": "status"})
 
@@ -172,7 +169,7 @@ def wait_for(guest: Guest, *messages: tuple[str, bytes]) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """``said``: what is remarked on, in order; ``users`` are added before the start. ``listens``: it has a listener."""
+    """``said``: what is remarked on, in order; ``users`` are in its password file. ``listens``: it has a listener."""
 
     text: str
     said: Sequence[str]
@@ -255,8 +252,8 @@ def certificates_of_clients(site: Site) -> None:
 
 
 def web_beside_tcp(site: Site) -> None:
-    """The listener for named users makes both so."""
-    assert site.guest().code == 135
+    assert site.guest().code == 0
+    assert site.guest("stranger", where=site.other, transport="websockets").code == 135
     panel = site.guest("panel", where=site.other, transport="websockets", user="panel")
     assert panel.subscribe("t") == [1]
     site.guest("plc", user="panel").publish("t", "to the page")
@@ -283,7 +280,7 @@ def bridge(site: Site) -> None:
     there, here = site.guest("there", where=site.far, tls=site.trust()), site.guest("here")
     assert there.subscribe("site1/#") == [1]
     assert here.subscribe("orders/#") == [1]
-    wait_until(lambda: site.status()["uplinks"][0]["state"] == "forwarding", "the uplink")
+    wait_until(lambda: site.status()["uplinks"][0]["state"] == "connected", "the uplink")
     here.publish("line/1", "up")
     wait_for(there, ("site1/line/1", b"up"))
 
@@ -313,7 +310,7 @@ CASES: Final = {
         "# the whole plant\nlistener P\nallow_anonymous true\nset_tcp_nodelay true\n", ("set_tcp_nodelay",), in_the_open
     ),
     "named users": Case(
-        "listener P 127.0.0.1\npassword_file users\nplugin /usr/lib/dynsec.so\n", ("password_file", "plugin"),
+        "listener P 127.0.0.1\npassword_file users\n", ("password_file",),
         named_users, ("line1",),
     ),
     "limits": Case(
@@ -323,13 +320,13 @@ CASES: Final = {
         ("max_queued_messages", "max_keepalive"), limits,
     ),
     "rules": Case(
-        "listener P 127.0.0.1\nallow_anonymous true\npassword_file users\nacl_file acl\n", ("password_file", "topic"),
+        "listener P 127.0.0.1\nallow_anonymous true\npassword_file users\nacl_file acl\n", ("password_file",),
         rules, ("line1", "boss"),
     ),
     "tls": Case(
         "listener P 127.0.0.1\ncertfile gateway.crt\nkeyfile gateway.key\ntls_version tlsv1.3\nciphers HIGH\n"
         "allow_anonymous true\n",
-        ("ciphers",), tls,
+        (), tls,
     ),
     "certificates of clients": Case(
         "listener P 127.0.0.1\ncertfile gateway.crt\nkeyfile gateway.key\ncafile ca.crt\ncrlfile ca.crl\n"
@@ -339,7 +336,7 @@ CASES: Final = {
     "web beside tcp": Case(
         "per_listener_settings true\n\nlistener P 127.0.0.1\nallow_anonymous true\n\n"
         "listener Q 127.0.0.1\nprotocol websockets\nhttp_dir /var/www\nallow_anonymous false\npassword_file users\n",
-        ("per_listener_settings", "http_dir", "password_file", "allow_anonymous"), web_beside_tcp, ("panel",),
+        ("http_dir", "password_file"), web_beside_tcp, ("panel",),
     ),
     "web with tls": Case(
         f"listener P 127.0.0.1\nprotocol websockets\nwebsockets_origin {WEB}\ncertfile gateway.crt\n"
@@ -403,7 +400,7 @@ def test_a_file_is_imported_starts_and_behaves(name: str, authority: Authority, 
         (tmp_path / Path(one).name).symlink_to(authority.folder / one)
     (tmp_path / "acl").write_text(RULES)
     (tmp_path / "robots").write_text("pattern readwrite robots/%u/#\n")
-    (tmp_path / "users").write_text("".join(f"{user}:$7$101$x\n" for user in case.users))
+    (tmp_path / "users").write_text("".join(f"{user}:{hashed('pw')}\n" for user in case.users))
     (tmp_path / "conf.d").mkdir()
     (tmp_path / "conf.d" / "saving.conf").write_text("autosave_interval 60\n")
     text = re.sub(r"\b[PQR]\b", lambda m: str({"P": site.port, "Q": site.other, "R": site.far}[m[0]]), case.text)
@@ -412,8 +409,6 @@ def test_a_file_is_imported_starts_and_behaves(name: str, authority: Authority, 
     _, said = run("config", "import", "mosquitto", str(file), "--out", str(site.gateway.config))
     assert re.findall(r"line \d+: (\w+): ", said) == list(case.said), said
     assert len(said.splitlines()) == len(case.said), said
-    for user in case.users:
-        site.add_user(user)
     with remote(authority, tmp_path, site.far) if case.remote else open(os.devnull):
         try:
             with site.gateway:
@@ -422,4 +417,3 @@ def test_a_file_is_imported_starts_and_behaves(name: str, authority: Authority, 
             for guest in site.guests:
                 guest.leave()
     assert "Traceback" not in site.gateway.log()
-    assert json.dumps("$7$101$x") not in site.gateway.config.read_text()

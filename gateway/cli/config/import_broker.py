@@ -1,6 +1,7 @@
 """``forebay config import``: convert another broker's configuration."""
 
 import enum
+import re
 from pathlib import Path
 from typing import Annotated
 
@@ -26,7 +27,10 @@ def import_settings(
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
 ) -> None:
-    """Convert another broker's configuration. Keys that cannot be converted are reported on stderr."""
+    """Convert another broker's configuration. Harmless differences are reported on stderr.
+
+    Exit code 2 if the result would grant access, drop encryption or lose a bridge that mosquitto had.
+    """
     imported = _read(broker, file)
     for remark in imported.remarks:
         typer.echo(f"forebay: {file}: {remark}", err=True)
@@ -40,6 +44,8 @@ def import_settings(
         return
     try:
         with out.open("w" if force else "x", encoding="utf-8") as target:
+            if any(taken.secret for taken in imported.taken.values()):
+                out.chmod(0o600)
             target.write(text)
     except FileExistsError:
         typer.echo(f"forebay: {out}: already exists; use --force to overwrite", err=True)
@@ -65,6 +71,8 @@ def _read(broker: Broker, file: Path) -> Imported:
             return convert(tbmq.TBMQ, environment.read(text))
         if broker is Broker.MOSQUITTO:
             return mosquitto.convert(text, file.parent)
+        if re.search(r"^\s*(zone|listener)\.\w+\.", text, re.MULTILINE):
+            raise ImportFileError("this is a file of EMQX 4; only EMQX 5 (HOCON) can be imported")
         return convert(emqx.EMQX, hocon.read(text, emqx.MAPS))
     except ImportFileError as error:
         raise UsageError(f"{file}: {error}") from None

@@ -37,6 +37,7 @@ class Rule(NamedTuple):
 DEVICE: Final = "device"
 APPLICATION: Final = "application"
 OPERATOR: Final = "operator"
+ANONYMOUS: Final = "$anonymous"  # in a rule: the role of clients without a user name
 SPARKPLUG_HOST: Final = "sparkplug-host"
 
 
@@ -151,7 +152,7 @@ class Acl:
 
     def rules_of(self, username: str, client_id: str) -> list[Rule]:
         """Return a client's rules; the user name "" means anonymous."""
-        role = self.roles.get(username, "") if username else ""
+        role = self.roles.get(username, "") if username else ANONYMOUS
         found: list[Rule] = []
         for rule in self._by_user.get(username, []) + self._others if username else self._others:
             if rule.role and rule.role != role:
@@ -175,6 +176,7 @@ class Acl:
         if not username or self.of("", client_id) is None:
             return self.of(username, client_id)
         rules = [rule for rule in self.rules_of("", client_id) if rule.allow and "%u" not in rule.topic]
+        rules = [rule for rule in rules if rule.role != ANONYMOUS]
         rules.extend([rule for rule in self.rules_of(username, client_id) if not rule.allow])
         return Rights(username, client_id, rules)
 

@@ -5,7 +5,7 @@ from typing import Any
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access, Ban, read_ban
 from gateway.auth.tokens import READ_ONLY
-from gateway.core.base.acl import ROLES
+from gateway.core.base.acl import ANONYMOUS, ROLES
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -98,7 +98,7 @@ def _passwords(gateway: Gateway) -> Passwords:
 
 def _set_role(gateway: Gateway, name: str, role: str) -> None:
     access = Access(gateway.settings.access_file)
-    custom = {rule.role for rule in gateway.settings.acl + access.rules if rule.role}
+    custom = {rule.role for rule in gateway.settings.acl + access.rules if rule.role} - {ANONYMOUS}
     known = {*ROLES, ADMIN, "none", *custom}
     if role not in known:
         raise UsageError(f"--role {role}: expected one of {', '.join(sorted(known))}")

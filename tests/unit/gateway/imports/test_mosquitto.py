@@ -10,6 +10,7 @@ import pytest
 from gateway.imports import mosquitto, mosquitto_bridge
 from gateway.imports.table import ImportFileError
 from gateway.settings.table import Settings, Sources, load
+from tests.mosquitto_files import hashed
 
 MANUAL = Path("/usr/share/man/man5/mosquitto.conf.5.gz")
 
@@ -54,7 +55,7 @@ CASES = {
     "one address, named users": Case(
         "listener 1883 192.168.1.5\npassword_file users\n",
         {"listen": [("192.168.1.5", 1883)], "allow_anonymous": "false"},
-        ("line 2: password_file: no counterpart: the password hashes are incompatible", "for 2 users (a, b)"),
+        ("line 2: password_file: ", "users stays in use"),
     ),
     "limits": Case(
         "max_inflight_messages 100\nmax_queued_messages 0\nmax_packet_size 4096\npersistent_client_expiration 2m\n"
@@ -68,13 +69,11 @@ CASES = {
     "acl": Case(
         "listener 1883 127.0.0.1\nallow_anonymous true\nacl_file acl\n",
         {"allow_anonymous": "true"},
-        ("acl line 2: topic: differs: applies to all clients",),
     ),
     "tls": Case(
         "listener 8883 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ntls_version tlsv1.3\nciphers HIGH\n"
         "allow_anonymous true\n",
-        {"listeners_tls": [("127.0.0.1", 8883)], "listen": [], "tls_min_version": "1.3"},
-        ("ciphers: no counterpart: the TLS library's defaults apply",),
+        {"listeners_tls": [("127.0.0.1", 8883)], "listen": [], "tls_min_version": "1.3", "tls_ciphers": "HIGH"},
     ),
     "certificates of clients": Case(
         "listener 8883 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ncafile ca.crt\nrequire_certificate true\n"
@@ -86,8 +85,8 @@ CASES = {
         "listener 9001 127.0.0.1\nprotocol websockets\nallow_anonymous false\n",
         {
             "listen": [("127.0.0.1", 1883)], "listeners_ws": [("127.0.0.1", 9001)], "allow_anonymous": "false",
+            "listeners_anonymous": [("127.0.0.1", 1883)],
         },
-        ("per_listener_settings: no counterpart", "it differs by listener"),
     ),
     "a unix socket": Case(
         "listener 0 /run/test/mqtt.sock\n", {"listeners_unix": Path("/run/test/mqtt.sock"), "listen": []}
@@ -97,7 +96,7 @@ CASES = {
         "remote_password hidden\ncleansession false\nnotifications_local_only true\nstart_type automatic\n"
         'topic line/# out 1 "" site1/\ntopic commands/# both 1\ntopic "" in 0 local/x far/x\n',
         {},
-        ("remote_password: no counterpart: passwords are not imported", "using MQTT 5", "QoS 0 as in mosquitto"),
+        ("using MQTT 5", "QoS 0 as in mosquitto"),
     ),
     "the old way to listen": Case(
         "port 1884\nbind_address 127.0.0.1\nmax_connections 500\nlog_type all\nuser mosquitto\nmemory_limit 1000\n",
@@ -111,7 +110,7 @@ CASES = {
 def folder(tmp_path: Path) -> Path:
     for name in ("server.crt", "server.key", "ca.crt"):
         (tmp_path / name).touch()
-    (tmp_path / "users").write_text("a:$7$101$x\nb:$7$101$y\n")
+    (tmp_path / "users").write_text(f"a:{hashed('x')}\nb:{hashed('y', 6)}\n")
     (tmp_path / "acl").write_text(ACL)
     return tmp_path
 
@@ -126,7 +125,7 @@ def test_a_file_carries_over(folder: Path, name: str, monkeypatch: pytest.Monkey
         assert any(words in remark for remark in remarks), remarks
     if not case.said:
         assert remarks == []
-    assert "hidden" not in (folder / "forebay.toml").read_text()
+    assert "hidden" not in "".join(remarks)
 
 
 def test_a_bridge_is_an_uplink(folder: Path) -> None:
@@ -135,7 +134,7 @@ def test_a_bridge_is_an_uplink(folder: Path) -> None:
     assert [str(remote.host) for remote in uplink.addresses] == ["broker.example", "spare.example"]
     assert [remote.port for remote in uplink.addresses] == [8883, 8883]
     assert (uplink.name, uplink.user, uplink.status_topics) == ("cloud", "gw", "local")
-    assert len(uplink.rules) == 3
+    assert (len(uplink.rules), uplink.password, uplink.heartbeat_ms) == (3, "hidden", 0)
 
 
 @pytest.mark.parametrize(
@@ -158,13 +157,57 @@ def test_what_mosquitto_would_not_take_either(tmp_path: Path, text: str, said: s
         mosquitto.convert(text, tmp_path)
 
 
+TLS = "listener 1\ncertfile server.crt\nkeyfile server.key\n"
+BRIDGE = "connection x\naddress a\ntopic t out 1\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "where"),
+    [
+        ("listener 1\nacl_file missing", "line 2: acl_file"),
+        ("listener 1\npassword_file missing", "line 2: password_file"),
+        ("listener 1\npassword_file acl", "line 2: password_file"),
+        ("listener 1\nplugin dynsec.so", "line 2: plugin"),
+        ("listener 1\npsk_hint x", "line 2: psk_hint"),
+        ("listener 1\nmount_point a/", "line 2: mount_point"),
+        ("listener 1\nbind_interface lo", "line 2: bind_interface"),
+        ("listener 1\nclientid_prefixes a", "line 2: clientid_prefixes"),
+        ("listener 1\nfuture_restriction true", "line 2: future_restriction"),
+        ("listener 1\ncertfile server.crt", "line 2: certfile"),
+        ("certfile server.crt\nlistener 1", "line 1: certfile"),
+        (f"{TLS}capath certs\nrequire_certificate true", "line 4: capath"),
+        (f"{TLS}cafile ca.crt\nprotocol websockets\nrequire_certificate 1", "line 6: require_certificate"),
+        (f"{TLS}use_subject_as_username true", "line 4: use_subject_as_username"),
+        ("per_listener_settings true\nlistener 1\nacl_file acl\nlistener 2", "line 3: acl_file"),
+        ("per_listener_settings true\nlistener 1\npassword_file users\nlistener 2", "line 3: password_file"),
+        (f"{BRIDGE}bridge_psk 00", "line 4: bridge_psk"),
+        (f"{BRIDGE}bridge_require_ocsp true", "line 4: bridge_require_ocsp"),
+        (f"{BRIDGE}bridge_certfile server.crt", "line 1: connection"),
+        (f"{BRIDGE}{BRIDGE}", "line 4: connection"),
+    ],
+)
+def test_what_cannot_be_kept_stops_the_import(folder: Path, text: str, where: str) -> None:
+    with pytest.raises(ImportFileError, match=f"^{where}"):
+        mosquitto.convert(text, folder)
+
+
+def test_values_as_mosquitto_reads_them(folder: Path) -> None:
+    text = f"{TLS}cafile /mosquitto/config/ca.crt\nrequire_certificate true # PLCs\nacl_file empty\n"
+    settings, _ = imported(folder, f"{text}{BRIDGE}bridge_tls_use_os_certs true\n", empty="# nothing\n")
+    assert settings.listeners_mtls and settings.tls_client_ca == folder / "ca.crt"
+    assert [(rule.allow, rule.topic) for rule in settings.acl] == [(False, "#")]
+    assert settings.uplink[0].addresses[0].tls
+    with pytest.raises(ImportFileError, match=r"wild line 2: topic: .* would be wildcards"):
+        imported(folder, "acl_file wild", wild="user plc*\ntopic a\n")
+
+
 def test_included_files_are_read_in_their_order(tmp_path: Path) -> None:
     (tmp_path / "conf.d").mkdir()
     (tmp_path / "conf.d" / "b.conf").write_text("max_inflight_messages 7\n")
-    (tmp_path / "conf.d" / "a.conf").write_text("max_inflight_messages 5\nnonsense 1\n")
+    (tmp_path / "conf.d" / "a.conf").write_text("max_inflight_messages 5\npid_file 1\n")
     settings, remarks = imported(tmp_path, "include_dir conf.d\n")
     assert settings.mqtt_max_inflight == 7
-    assert remarks == ["a.conf line 2: nonsense: no counterpart: unknown mosquitto setting"]
+    assert remarks == ["a.conf line 2: pid_file: no counterpart: systemd tracks the process id"]
 
 
 @pytest.mark.skipif(not MANUAL.exists(), reason="mosquitto's manual is not installed")

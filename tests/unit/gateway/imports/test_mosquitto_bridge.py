@@ -1,5 +1,7 @@
 """The lines below ``connection`` as an uplink."""
 
+import socket
+
 import pytest
 
 from gateway.imports.mosquitto_bridge import Bridge
@@ -32,6 +34,8 @@ def test_addresses_rules_and_what_is_said_of_the_other_side() -> None:
             {"direction": "out", "filter": "x/#", "qos": 2, "local_prefix": "local/", "remote_prefix": "remote/"}
         ],
         "version": "5",
+        "client_id": f"{socket.gethostname()}.to the cloud",
+        "heartbeat": 0,
         "keep_alive": 1,
         "alpn": ["mqtt"],
         "retain": False,
@@ -41,11 +45,12 @@ def test_addresses_rules_and_what_is_said_of_the_other_side() -> None:
 
 
 def test_one_topic_under_another_name_needs_the_same_last_level() -> None:
-    made = bridge("address a", 'topic "" out 1 x/t y/z/t', 'topic "" out 1 x/t y/u')
+    made = bridge("address a", 'topic "" out 1 x/t y/z/t')
     assert made.row()["rules"] == [
         {"direction": "out", "filter": "t", "qos": 1, "local_prefix": "x/", "remote_prefix": "y/z/"}
     ]
-    assert made.remarks == ["line 4: topic: no counterpart: a topic cannot be mapped to an unrelated remote name"]
+    with pytest.raises(ImportFileError, match=r"line 3: topic: .* an unrelated remote name"):
+        bridge("address a", 'topic "" out 1 x/t y/u')
 
 
 def test_3_1_1_stays_unless_a_topic_goes_both_ways() -> None:

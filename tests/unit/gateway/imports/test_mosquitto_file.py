@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.imports.mosquitto_file import AclLine, read, read_acl, users_of
+from gateway.imports.mosquitto_file import AclLine, read, read_acl
 from gateway.imports.table import ImportFileError
 
 
@@ -39,7 +39,3 @@ def test_rules() -> None:
     for wrong in ("user", "topic", "allow a"):
         with pytest.raises(ImportFileError, match=r"acl line 1: .*expected user NAME, topic or pattern"):
             read_acl(wrong, "acl")
-
-
-def test_users() -> None:
-    assert users_of("# c:d\na:$7$x\n\nb:$6$y:z\n") == ["a", "b"]

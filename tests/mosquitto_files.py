@@ -1,0 +1,15 @@
+"""Files as mosquitto writes them."""
+
+import base64
+import hashlib
+
+_SALT = b"twelve bytes"
+
+
+def hashed(password: str, scheme: int = 7) -> str:
+    """A hash of mosquitto_passwd: 7 is PBKDF2 (2.0), 6 is salted SHA-512 (1.6)."""
+    if scheme == 7:
+        head, digest = "$7$101", hashlib.pbkdf2_hmac("sha512", password.encode(), _SALT, 101)
+    else:
+        head, digest = "$6", hashlib.sha512(password.encode() + _SALT).digest()
+    return f"{head}${base64.b64encode(_SALT).decode()}${base64.b64encode(digest).decode()}"

@@ -1,0 +1,133 @@
+"""Generated configurations run on real mosquitto and on their import. The same clients never get more from Forebay."""
+
+import contextlib
+import os
+import random
+import shutil
+import ssl
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from gateway.auth.ca import Authority
+from gateway.imports import mosquitto
+from gateway.imports.table import ImportFileError
+from gateway.system.clock import read_clocks
+from tests.harness import Server, beside_env, free_port
+from tests.system.test_mosquitto_files import Gateway
+from tests.wire import Wire, WireError
+
+SEED = int(os.environ.get("FOREBAY_SEED", "1"))
+CONFIGURATIONS = int(os.environ.get("FOREBAY_IMPORTS", "12"))
+TOPICS = ("line/1", "line/secret", "own/ann", "own/probe")
+FILTERS = ("#", "line/#", "line/+", "line/secret", "own/#")
+LOGINS = ((None, None), ("ann", "right"), ("ann", "wrong"), ("bob", "right"), ("eve", "right"))
+
+pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="mosquitto is not installed")
+
+
+class Original(Server):
+    def command(self) -> list[str]:
+        return ["mosquitto", "-c", str(self.data_dir / "mosquitto.conf")]
+
+
+def generate(rng: random.Random, folder: Path, issued: Path) -> dict[int, bool]:
+    """Write mosquitto.conf and its files, and return whether each port has TLS."""
+
+    def flag(value: bool) -> str:
+        return rng.choice((str(value).lower(), str(int(value)), f"{str(value).lower()} # why"))
+
+    def rules(word: str, filters: tuple[str, ...]) -> list[str]:
+        kinds = ("read", "write", "readwrite", "readwrite", "deny")
+        return [f"{word} {rng.choice(kinds)} {name}" for name in rng.sample(filters, rng.randint(0, 2))]
+
+    acl = [*rules("topic", FILTERS), "user ann", *rules("topic", FILTERS), "user bob", *rules("topic", FILTERS)]
+    (folder / "acl").write_text("\n".join([*acl, *rules("pattern", ("own/%u", "own/%c", "line/1"))]) + "\n")
+    (folder / "users").touch()
+    for user, scheme in (("ann", "sha512-pbkdf2"), ("bob", "sha512")):
+        subprocess.run(["mosquitto_passwd", "-H", scheme, "-b", folder / "users", user, "right"], check=True)
+    files = [
+        f"{key} {folder / name}"
+        for key, name in (("password_file", "users"), ("acl_file", "acl"))
+        if rng.random() < 0.8
+    ]
+    per_listener, identity = rng.random() < 0.4, flag(rng.random() < 0.5)
+    lines = ["user root", "set_tcp_nodelay true", f"per_listener_settings {flag(per_listener)}"]
+    lines += [] if per_listener else [*files, f"allow_anonymous {flag(rng.random() < 0.5)}"]
+    ports = {free_port(): number > 0 and rng.random() < 0.8 for number in range(rng.randint(1, 3))}
+    for port, tls in ports.items():
+        lines.append(f"listener {port} 127.0.0.1")
+        if tls:
+            lines += [
+                f"certfile {issued}/gateway.crt",
+                f"keyfile {issued}/gateway.key",
+                f"cafile {issued.parent}/ca.crt",
+            ]
+            if rng.random() < 0.5:
+                lines += [f"require_certificate {flag(True)}", f"use_identity_as_username {identity}"]
+        if per_listener:
+            lines += [line for line in files if rng.random() < 0.9]
+            lines += [f"allow_anonymous {flag(True)}"] * (rng.random() < 0.5)
+    (folder / "mosquitto.conf").write_text("\n".join(lines) + "\n")
+    return ports
+
+
+def allowed(ports: dict[int, bool], issued: Path) -> set[tuple]:
+    """Return what each client can do. Reads and writes count only where a subscriber receives the message."""
+    found: set[tuple] = set()
+    with contextlib.ExitStack() as stack:
+        clients = {}
+        for port, tls in ports.items():
+            for certificate in (False, True)[: 1 + tls]:
+                context = ssl.create_default_context(cafile=issued.parent / "ca.crt") if tls else None
+                if certificate:
+                    context.load_cert_chain(issued / "ann.crt", issued / "ann.key")
+                for user, password in LOGINS:
+                    name = (
+                        "probe"
+                        if (port, user) == (next(iter(ports)), None)
+                        else f"c{port}{certificate}{user}{password}"
+                    )
+                    with contextlib.suppress(WireError, OSError):
+                        wire = Wire.connect(port, name, 5, username=user, password=password, tls=context, timeout=30)
+                        clients[port, certificate, user, password] = stack.enter_context(wire)
+                        found.add(("connects", port, certificate, user, password))
+        for wire in clients.values():
+            wire.subscribe(*TOPICS)
+        for who, wire in clients.items():
+            for topic in TOPICS:
+                wire.publish_done(topic, repr(who).encode())
+        for who, wire in clients.items():
+            wire.ping()
+            for packet in wire.quiet(0.02):
+                found.add(("receives", who, packet["topic"], packet["payload"]))
+    return found
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+def test_an_import_never_allows_what_mosquitto_denies(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "ca", read_clocks().wall_ms)
+    authority.create("plant")
+    authority.issue("gateway", server=True, hosts=("127.0.0.1", "localhost"))
+    authority.issue("ann")
+    issued, outcomes = authority.folder / "issued", []
+    for number in range(CONFIGURATIONS):
+        folder = tmp_path / str(number)
+        folder.mkdir()
+        ports = generate(random.Random(f"{SEED}/{number}"), folder, issued)
+        text = (folder / "mosquitto.conf").read_text()
+        try:
+            (folder / "forebay.toml").write_text("\n".join(mosquitto.convert(text, folder).toml()))
+        except ImportFileError:
+            outcomes.append("refused")
+            continue
+        with Original(folder, next(iter(ports)), beside_env()):
+            theirs = allowed(ports, issued)
+        with Gateway(folder, next(iter(ports)), False):
+            ours = allowed(ports, issued)
+        assert not ours - theirs, f"{text}\n{(folder / 'acl').read_text()}"
+        outcomes.append("identical" if ours == theirs else "stricter")
+    print({outcome: outcomes.count(outcome) for outcome in sorted(set(outcomes))})
+    assert outcomes.count("identical") >= CONFIGURATIONS / 2, outcomes
