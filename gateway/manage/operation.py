@@ -86,8 +86,9 @@ class Operation(Generic[P, R]):
         return self.function.__annotations__["return"] is Download
 
     def arguments(self, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
-        """Name the arguments of a call."""
-        return {**dict(zip(self.parameters, args, strict=False)), **kwargs}
+        """Name the arguments of a call. Defaults are left out, so that an older gateway need not know a new option."""
+        given = {**dict(zip(self.parameters, args, strict=False)), **kwargs}
+        return {name: value for name, value in given.items() if value != self.parameters[name].default}
 
     def authorize(self, caller: Caller) -> None:
         """Raises ForbiddenError."""
