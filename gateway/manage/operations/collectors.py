@@ -56,7 +56,7 @@ def add(
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
     check(path, text)
     passwords = Passwords(settings.passwords)
-    if name in passwords.names():
+    if name in passwords.names() or name in Access(settings.access_file).admins:
         raise AuthError(f'{settings.passwords}: user "{name}" already exists')
     password = secrets.token_urlsafe(18)
     check_user(name, password.encode())
@@ -92,9 +92,12 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
     text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
     saved = save(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
     passwords = Passwords(settings.passwords)
-    if name in passwords.names():
-        passwords.remove(name)
-    _forbid(settings, name)
+    if name in Access(settings.access_file).admins:  # it may be the only one
+        gateway.warn(f"the user {name} is an admin and stays; forebay user remove deletes it")
+    else:
+        if name in passwords.names():
+            passwords.remove(name)
+        _forbid(settings, name)
     gateway.reload_users()
     _report_fault(gateway, saved)
     return {"name": name, "removed": True}
