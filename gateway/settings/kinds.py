@@ -265,7 +265,10 @@ class FilePath:
     def parse(self, value: object) -> Path | None:
         if not isinstance(value, str) or "\0" in value or (self.required and not value):
             raise ValueError
-        return _own_copy(Path(value).expanduser()) if value else None
+        try:
+            return _own_copy(Path(value).expanduser()) if value else None
+        except RuntimeError:  # ~name of an unknown user
+            raise ValueError from None
 
     def from_text(self, text: str) -> object:
         return text

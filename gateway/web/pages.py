@@ -21,6 +21,7 @@ from gateway.web.render import TABS
 from gateway.web.site import Site
 
 FORM_BYTES_MAX: Final = 262_144
+FORM_FIELDS_MAX: Final = 2000
 FORM_S: Final = 10.0  # for all of it
 
 Form = dict[str, str]
@@ -81,8 +82,9 @@ async def read_form(request: Request) -> Form | None:
                 return None
     except ClientDisconnect:
         return None
-    pairs = urllib.parse.parse_qsl(body.decode(errors="replace"), keep_blank_values=True, max_num_fields=2000)
-    return dict(pairs)
+    if body.count(b"&") >= FORM_FIELDS_MAX:
+        return None
+    return dict(urllib.parse.parse_qsl(body.decode(errors="replace"), keep_blank_values=True))
 
 
 @final
@@ -203,7 +205,4 @@ class PageHandlers:
 
 def own_path(to: str) -> str:
     """Restrict a redirect target to a path on this site."""
-    parts = urllib.parse.urlsplit(to.replace("\\", "/"))
-    if parts.scheme or parts.netloc or not to.startswith("/") or to.startswith("//") or not to.isprintable():
-        return "/"
-    return to
+    return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"

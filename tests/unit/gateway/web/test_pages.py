@@ -59,6 +59,8 @@ async def test_the_login_page_says_when_nobody_could_log_in(tmp_path: Path) -> N
         ("https://evil.example/", "/"),
         ("//evil.example/", "/"),
         ("/\\evil.example/", "/"),
+        ("//[", "/"),
+        ("/\\/evil.example/", "/"),
         ("sessions", "/"),
         ("javascript:alert(1)", "/"),
         ("/a\r\nset-cookie: x", "/"),
@@ -121,6 +123,14 @@ async def test_a_form_without_end_is_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         said = await rig.post("/settings/review", form={"set.listen": "x" * FORM_BYTES_MAX})
         assert said.status == 413
+        assert (await rig.post("/login", form={str(number): "" for number in range(2001)})).status == 413
+
+
+@pytest.mark.parametrize("host", ["[", "[x]", "a:b"])
+async def test_a_malformed_host_header_causes_no_server_error(tmp_path: Path, host: str) -> None:
+    async with Rig(tmp_path) as rig:
+        for path in ("/", "/login", "/api/v1/status"):
+            assert (await rig.get(path, headers={"host": host})).status < 500
 
 
 async def test_a_form_that_never_ends_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
