@@ -1,18 +1,21 @@
 """Save the settings file and apply it, for every operation that changes settings."""
 
 import dataclasses
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.appliance import facts
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.server import listener_trial
 from gateway.settings.file import changed_lines, check, read, stamp, write
-from gateway.settings.kinds import KEYS, lasting
+from gateway.settings.kinds import KEYS
 from gateway.settings.table import Settings, SettingsError, Sources, load
 
 UPLOADS: Final = "certs"  # in the data folder
+_DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
 _USER_SETTINGS: Final = ("data_dir", "password_file")  # they decide who is an admin
 
 
@@ -69,13 +72,49 @@ def _check_rights(gateway: Gateway, old: Settings | None, new: Settings) -> None
     for name in _USER_SETTINGS:
         if getattr(old, name) != getattr(new, name):
             raise ForbiddenError(f"{needs} changing {name} requires the admin role")
-    data = gateway.data_dir.resolve()
-    file = gateway.settings_file.resolve()
-    secret = (data, file, file.with_name(f"{file.name}.history"), old.passwords.resolve(), KEYS, Path("/proc"))
-    for _, path in set(files_of(new)) - set(files_of(old)):
-        real = lasting(path).resolve()
-        if any(real.is_relative_to(place) for place in secret) and not real.is_relative_to(data / UPLOADS):
+    uploads = gateway.data_dir.resolve() / UPLOADS  # it also holds the password files from the card
+    paths = [path for _, path in set(files_of(new)) - set(files_of(old)) if not _real(path).is_relative_to(uploads)]
+    for path in paths + [path for _, path in _passwords_sent(new) - _passwords_sent(old)]:
+        if _is_secret(gateway, old, _real(path)):
             raise ForbiddenError(f"{needs} using {path} in a setting requires the admin role")
+
+
+def _passwords_sent(settings: Settings) -> set[tuple[object, Path]]:
+    """Pair each password file with the peer that receives its content."""
+    uses: set[tuple[object, Path]] = set()
+    for row in settings.uplink:
+        peer = (row.addresses, row.proxy, row.insecure, row.ca, row.server_name)
+        files = {"broker": row.password_file, "proxy": row.proxy_password_file}
+        uses |= {((to, peer), path) for to, path in files.items() if path}
+    servers = (
+        settings.application_log_engine, settings.application_log_nats_servers, settings.application_log_kafka_servers,
+        settings.application_log_kafka_tls, settings.application_log_engine_ca,
+    )  # fmt: skip
+    logins = (settings.application_log_engine_password_file, settings.application_log_nats_creds)
+    return uses | {(repr(servers), path) for path in logins if path}
+
+
+def _is_secret(gateway: Gateway, settings: Settings, real: Path) -> bool:
+    """Return whether a resolved path leads to the gateway's own secrets, also through a bind mount."""
+    for file in (gateway.settings_file.resolve(), settings.passwords.resolve()):
+        for one in (real, *real.parents):  # the file, its history and its copies
+            if (one.name == file.name or one.name.startswith(f"{file.name}.")) and _is_same(one.parent, file.parent):
+                return True
+    folders = [gateway.data_dir.resolve(), KEYS, Path(os.environ.get("CREDENTIALS_DIRECTORY") or KEYS), Path("/proc")]
+    if facts.PATH.exists():
+        folders.append(_DATA_PARTITION)
+    return any(_is_same(one, folder) for one in (real, *real.parents) for folder in folders)
+
+
+def _real(path: Path) -> Path:
+    return Path(os.path.realpath(path))  # unlike resolve, it accepts a loop of links
+
+
+def _is_same(one: Path, other: Path) -> bool:
+    try:
+        return one == other or one.samefile(other)
+    except OSError:
+        return False
 
 
 def files_of(value: object, key: str = "") -> Iterator[tuple[str, Path]]:

@@ -1,0 +1,75 @@
+"""An operator must not send the gateway's secrets to another host."""
+
+from pathlib import Path
+
+import pytest
+
+from gateway.manage.errors import ForbiddenError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import collectors, config, users
+from gateway.settings.table import SettingsError, Sources
+
+
+def gateway_in(folder: Path, role: str) -> Gateway:
+    file = folder / "forebay.toml"
+    if not file.exists():
+        (folder / "data").mkdir()
+        file.write_text(f'data_dir = "{folder}/data"\n')
+    return Gateway(Sources(file), Caller("the user ann", role, "ann", "10.0.0.5"), lambda _: None)
+
+
+def uplink(password_file: object, port: int = 1, **more: object) -> dict[str, object]:
+    row = {"name": "up", "addresses": [f"mqtt://127.0.0.1:{port}"], "rules": [{"direction": "out", "filter": "a"}]}
+    return {"uplink": [row | {"user": "u", "password_file": str(password_file), **more}]}
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "forebay.toml.before-restore",
+        "forebay.toml.history/1.toml",
+        "keys/../keys/keys_cloud",
+        "mounted/web.key",
+        "data/certs/card-cloud.txt",
+    ],
+)
+def test_other_names_of_a_secret_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    gateway = gateway_in(tmp_path, "operator")
+    (tmp_path / "keys").mkdir()
+    monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path / "keys"))
+    stat = Path.stat  # a bind mount is a second path to one inode, which resolving does not reveal
+    mounts = {tmp_path / "mounted": tmp_path / "data"}
+    monkeypatch.setattr(Path, "stat", lambda path, **more: stat(mounts.get(path, path), **more))
+    with pytest.raises(ForbiddenError):
+        config.change.function(gateway, uplink(tmp_path / name))
+    config.change.function(
+        gateway, uplink(tmp_path / "cloud.password") | {"tls.client_ca": f"{tmp_path}/data/certs/ca.crt"}
+    )
+
+
+def test_a_secret_in_use_cannot_be_sent_to_another_peer(tmp_path: Path) -> None:
+    secret = tmp_path / "data/cloud.password"
+    engine = {"application_log.engine_user": "u", "application_log.engine_password_file": str(secret)}
+    config.change.function(gateway_in(tmp_path, "admin"), uplink(secret) | engine)
+    gateway = gateway_in(tmp_path, "operator")
+    config.change.function(gateway, uplink(secret, max_rate=5))
+    for change in (
+        uplink(secret, port=2),
+        uplink(secret, proxy="http://127.0.0.1:2"),
+        {"application_log.nats.servers": ["nats://127.0.0.1:2"]},
+    ):
+        with pytest.raises(ForbiddenError):
+            config.change.function(gateway, change)
+
+
+def test_a_path_in_the_home_of_an_unknown_user_is_invalid(tmp_path: Path) -> None:
+    with pytest.raises(SettingsError, match="expected a path"):
+        config.change.function(gateway_in(tmp_path, "operator"), {"tls.crl": "~no-such-user/x"})
+
+
+def test_removing_a_collector_keeps_an_admin_of_that_name(tmp_path: Path) -> None:
+    collectors.add.function(gateway_in(tmp_path, "admin"), "telegraf", "ann", ["a/#"])
+    users.set_role.function(gateway_in(tmp_path, "admin"), "ann", "admin")
+    collectors.remove.function(gateway_in(tmp_path, "admin"), "ann")
+    assert collectors.list_.function(gateway_in(tmp_path, "admin")) == []
+    assert users.list_.function(gateway_in(tmp_path, "admin")) == [{"user": "ann", "role": "admin", "password": True}]
