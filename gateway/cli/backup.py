@@ -11,7 +11,7 @@ import typer
 
 from gateway.cli.common import logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
-from gateway.cli.common.remote import Remote, first_reachable
+from gateway.cli.common.remote import Remote, UnauthorizedError, first_reachable
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
 from gateway.cli.common.transfer import create, open_upload, require_new, with_progress
@@ -123,12 +123,17 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
         started = remote.call(operations.restore, source, data_only, replace)
     print_error("restoring; waiting for the gateway to start again")
     outcome: dict[str, Any] = {}
+    rejected: list[Remote] = []
+    own_ca = None if remote.ca is None else remote.ca.read_bytes()
 
     def has_ended(candidate: Remote) -> bool:
+        if candidate in rejected:
+            return False
         try:
             status = candidate.call(operations.restore_status)
-        except RefusedError:  # it has the backup's CA, and so its users
-            return candidate.authorization == ""
+        except UnauthorizedError:  # the gateway has the backup's tokens if it has lost this one, or has changed its CA
+            rejected.append(candidate)
+            return candidate is remote or (candidate.url == remote.url and ca != own_ca)
         outcome.update(status)
         return bool(status["id"] == started["id"] and status["state"] != "running")
 
@@ -137,7 +142,7 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
         old = [one for one in map(logins.load, logins.names()) if one.ca is not None and one.ca.read_bytes() == ca]
         here = [dataclasses.replace(one, host=remote.host, port=remote.port) for one in old]
         stranger = dataclasses.replace(remote, ca=Path(folder) / "ca.crt", authorization="", name="")
-        is_other = bool(ca) and not old and not data_only and (remote.ca is None or remote.ca.read_bytes() != ca)
+        is_other = bool(ca) and not old and not data_only and ca != own_ca
         candidates = [remote, *here, *old, *([stranger] if is_other else [])]
         reached = first_reachable(candidates, _RESTORE_S + file.stat().st_size / 1e6, has_ended)
     if reached is None:
@@ -146,7 +151,7 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
         raise RefusedError(f"the restore failed: {outcome['error']}")
     for line in outcome.get("actions") or ():
         typer.echo(shown(line))
-    if reached is stranger:
+    if reached in rejected:
         typer.echo("restored; run forebay login with a user of the backed-up gateway")
         return
     if reached is not remote and remote.name:

@@ -30,7 +30,13 @@ ANSWER_BYTES_MAX: Final = 67_108_864
 CONNECT_S: Final = 10.0
 _ANSWER_S: Final = 60.0
 _SLOW_ANSWER_S: Final = 3600.0
-_ERRORS: Final[dict[int, type[Exception]]] = {422: UsageError, 503: NoBrokerError}
+
+
+class UnauthorizedError(RefusedError):
+    """The gateway does not accept the credential. It blocks an address that keeps trying."""
+
+
+_ERRORS: Final[dict[int, type[Exception]]] = {401: UnauthorizedError, 422: UsageError, 503: NoBrokerError}
 
 
 @final

@@ -7,6 +7,10 @@ from pathlib import Path
 import pytest
 
 from gateway.auth.tokens import Holder, Tokens
+from gateway.cli import backup as command
+from gateway.cli.common import logins
+from gateway.cli.common.remote import Remote, UnauthorizedError
+from gateway.manage.operations import backups
 from gateway.settings import kinds
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
@@ -242,3 +246,27 @@ def test_settings_and_users_come_along(forebay: Forebay, tmp_path: Path) -> None
     assert (tmp_path / "data" / "ca" / "ca.key").read_bytes() == key
     assert Tokens(tmp_path / "data" / "tokens").holder(token) == Holder("someone", "read-only")
     assert (tmp_path / "data" / "uplinks.json").read_text() == own, "brokers know this gateway by its id"
+
+
+def test_a_remote_restore_ends_when_the_backup_lacks_the_token(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    polls = []
+
+    def call(self: Remote, operation: object, *arguments: object) -> dict[str, str]:
+        if operation is backups.restore:
+            return {"id": "1"}
+        polls.append(operation)
+        raise UnauthorizedError("the token is unknown or was revoked")
+
+    for name in ("ca.crt", "gw.backup"):
+        (tmp_path / name).write_bytes(b"same CA")
+    monkeypatch.setattr(Remote, "call", call)
+    monkeypatch.setattr(logins, "names", list)
+    monkeypatch.setattr(command, "_ca_in", Path.read_bytes)
+    monkeypatch.setattr(command, "_RESTORE_S", 5)
+    command._restore_remote(
+        Remote("127.0.0.1", 1, "Bearer x", tmp_path / "ca.crt"), tmp_path / "gw.backup", False, False
+    )
+    assert "run forebay login" in capsys.readouterr().out
+    assert len(polls) == 1  # five would block this address
