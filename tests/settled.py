@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests.harness import Broker
 from tests.wire import Wire
 from tests.wire_format import Packet

@@ -13,10 +13,9 @@ from gateway.appliance.facts import Facts, about, read
 from gateway.appliance.systemd import reboot
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.notify import tell_broker
 from gateway.cli.common.terminal import confirm
-from gateway.cli.config.edit import stamp
+from gateway.manage.errors import RefusedError
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import ssh
 from gateway.provisioning.applying import ERRORS
@@ -24,6 +23,7 @@ from gateway.provisioning.console import Actions, View, addresses, answer, scree
 from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
 from gateway.provisioning.identity import served_authority
 from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
+from gateway.settings.file import stamp
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.clock import read_clocks
 from gateway.system.impersonate import as_owner_of

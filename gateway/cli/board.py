@@ -7,11 +7,11 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import stdout
 from gateway.cli.status import JsonOption, say, size
+from gateway.manage.errors import RefusedError
 from gateway.manage.operations import machine
 from gateway.settings.board import defaults_of
 from gateway.settings.table import Settings

@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.auth.ca import Authority
-from gateway.cli.common.control import RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from gateway.system.clock import read_clocks
 from tests.bench.measuring import Bench, Figures
 from tests.bench.pages import events_of, opened, page_of

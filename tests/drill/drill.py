@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.cli.common.control import NoBrokerError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import NoBrokerError
 from tests.drill.node import Node, utc_ms
 from tests.drill.record import RECORD, first, read
 from tests.drill.verdict import Told

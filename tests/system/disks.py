@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.settled import PATIENCE_S, until_settled

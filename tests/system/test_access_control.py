@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from gateway.auth.passwords import Passwords
-from gateway.cli.common.control import RefusedError, ask
 from gateway.cli.main import app
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port
 from tests.system.test_broker import wait_until

@@ -17,7 +17,8 @@ import pytest
 import trustme
 
 from gateway.auth.passwords import Passwords
-from gateway.cli.common.control import RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from tests import wire_format as mqtt
 from tests.crash.shimlog import build_shim, shim_env
 from tests.harness import Broker, free_port

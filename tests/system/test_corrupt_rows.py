@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.disks import collector, drain, leave_behind, number_of, numbered, status

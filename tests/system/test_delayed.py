@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import FAKETIME_LIBRARIES, Broker
 from tests.wire import Wire

@@ -16,7 +16,7 @@ from typing import Final, Self, final
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.engines import nats_binary, nats_cluster, nats_settings
 from tests.harness import Broker

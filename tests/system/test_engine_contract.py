@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.engines import KINDS, EngineRig, engine_rig
 from tests.harness import Broker

@@ -23,7 +23,7 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from gateway.bridge.observer import KEY
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from sparkplug.scan import Scan
 from tests.harness import Broker
 

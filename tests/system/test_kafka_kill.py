@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
-from gateway.cli.common.control import ask
 from gateway.engine.kafka.engine import CHUNK
+from gateway.manage.control import ask
 from tests.harness import Broker
 from tests.kafka import Kafka, missing, shared
 from tests.system.disks import until

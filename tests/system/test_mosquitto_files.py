@@ -20,7 +20,8 @@ import pytest
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 
 from gateway.auth.ca import Authority
-from gateway.cli.common.control import NoBrokerError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import NoBrokerError
 from gateway.system.clock import read_clocks
 from tests.harness import Mosquitto, Server, beside_env, free_port
 from tests.mosquitto_files import hashed

@@ -15,7 +15,7 @@ from typing import Any, final
 import pytest
 
 from gateway.bridge.profiles import Profile, read
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests.harness import REPO, Broker, gateway_root
 from tests.system.drivers import missing
 

@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from gateway.appliance.facts import PATH
-from gateway.cli.common.control import RefusedError, ask
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.disks import (

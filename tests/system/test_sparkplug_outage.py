@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests.drill.drill import Collecting
 from tests.drill.record import digest, first, read
 from tests.harness import Broker

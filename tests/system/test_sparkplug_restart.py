@@ -10,7 +10,7 @@ from typing import Any, final
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.spb_bytes import chunk, data, metric, nbirth, ndeath, number, payload

@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.cli.common.control import RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from tests import wire_format as mqtt
 from tests.harness import FAKETIME_LIBRARIES, Broker, free_port
 from tests.wire import Wire

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import Broker, Mosquitto, Server
 from tests.system.disks import session_drops, until

@@ -16,7 +16,7 @@ from typing import Final, final
 import pytest
 import trustme
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests.harness import Broker, Mosquitto, Server
 from tests.system.disks import until
 from tests.system.flow import Sink, Source

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from gateway.store.admin.queue_reader import waiting
 from tests import wire_format as mqtt
 from tests.cloud_mock import SERVICES, CloudMock

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import NoBrokerError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import NoBrokerError
 from tests import wire_format as mqtt
 from tests.harness import Broker, free_port
 from tests.system.disks import until

@@ -1,6 +1,7 @@
 """Notify a running broker of changed users, roles, rules or bans."""
 
-from gateway.cli.common.control import NoBrokerError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import NoBrokerError
 from gateway.settings.table import Settings
 
 

@@ -17,7 +17,6 @@ from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login
 from gateway.manage.operations.config import entry_of
-from gateway.settings.file import stamp as stamp
 from gateway.settings.table import as_toml
 
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]

@@ -7,9 +7,9 @@ import typer
 
 from gateway import __version__
 from gateway.appliance.journal import Version
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import UsageError
 from gateway.cli.status import JsonOption, say
+from gateway.manage.errors import RefusedError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 
 

@@ -16,11 +16,10 @@ from gateway.bridge.probe import STEPS, Ask, Do, Plan, Probe, Tell
 from gateway.bridge.profiles import as_toml, schema
 from gateway.bridge.sightings import Eyes
 from gateway.bridge.verdict import Judged, draft, judge, name_of
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
-from gateway.manage.errors import NoBrokerError
+from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import probes, profiles
 from gateway.util.json_schema import check
 

@@ -8,13 +8,13 @@ from typing import Annotated, Any
 
 import typer
 
-from gateway.cli.common.control import NoBrokerError, RefusedError
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.transfer import open_upload
 from gateway.cli.status import JsonOption, say
+from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import certificates, uplinks
 from gateway.settings.replay import KEYS
 from gateway.settings.uplink import FIELDS

@@ -8,7 +8,6 @@ from rich.console import Console
 from rich.table import Table
 
 from gateway.cli.common import completion
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
@@ -17,6 +16,7 @@ from gateway.cli.uplink.add import add
 from gateway.cli.uplink.check import check_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.cli.uplink.presets import list_presets
+from gateway.manage.errors import RefusedError
 from gateway.manage.operations import uplinks
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)

@@ -16,8 +16,8 @@ from typing import Any, final
 
 import pytest
 
-from gateway.cli.common.control import ask
 from gateway.doctor.size import Load, size
+from gateway.manage.control import ask
 from gateway.system.boards import board
 from tests import wire_format as mqtt
 from tests.harness import Broker

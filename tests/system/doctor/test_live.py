@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from gateway.auth.passwords import Passwords
-from gateway.cli.common.control import ask
 from gateway.doctor.answer import report
 from gateway.doctor.snapshot import Ask
+from gateway.manage.control import ask
 from tests.harness import Broker
 from tests.page import status_of
 from tests.system.disks import MIB, fill, small_disk

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.common.control import ask
 from gateway.doctor.size import DRAINED, FRAME, PAGE, STAMP_PAGES, Load, pages_of, ram_bytes, row_bytes, written_bytes
+from gateway.manage.control import ask
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.doctor.drivers import wait_until

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.health import UnhealthyError, round_trip, wait_for_health
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from gateway.net.control import elsewhere, listen
 from tests import wire_format as mqtt
 from tests.harness import Broker

@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from gateway.cli.common.control import ask
+from gateway.manage.control import ask
 from tests.harness import Broker, beside_env
 
 

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from gateway.cli.common.control import ask as command_of
+from gateway.manage.control import ask as command_of
 from gateway.net.control import (
     LINE_BYTES_MAX,
     SLICE_S,

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from gateway.cli.common.control import RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from tests.harness import Broker
 from tests.wire import Wire
 

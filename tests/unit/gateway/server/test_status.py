@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import RefusedError
 from gateway.server.status import SESSIONS_MAX, compiled
 from tests.harness import Broker
 from tests.page import status_of

@@ -2,8 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import RefusedError
 from gateway.cli.common.notify import tell_broker
+from gateway.manage.errors import RefusedError
 from gateway.settings.table import Sources, load
 from tests.harness import Broker
 from tests.wire import Wire

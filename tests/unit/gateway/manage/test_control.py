@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.control import NoBrokerError, RefusedError, ask
+from gateway.manage.control import ask
+from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.net.control import ShortPath
 
 
