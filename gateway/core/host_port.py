@@ -20,6 +20,7 @@ class HostPort:
         self._core = core
         self._targets: dict[str, Target | None] = {}  # the host's subscriptions, by topic
         self._generation: int = -1
+        self._client: Client | None = None  # that they belong to
 
     def client(self) -> Client | None:
         """Return the host's connection."""
@@ -87,7 +88,8 @@ class HostPort:
     def _target(self, c: Client, topic: str) -> Target | None:
         core = self._core
         s = c.session
-        if self._generation != core.trie.generation:
+        if self._generation != core.trie.generation or self._client is not c:
+            self._client = c
             self._generation = core.trie.generation
             self._targets = {}
         if topic not in self._targets and s is not None:
