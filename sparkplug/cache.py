@@ -5,6 +5,7 @@ held encoded, and are merged into a birth only when one is needed.
 """
 
 from base64 import b64decode, b64encode
+from collections import Counter
 from typing import Any, Final, final
 
 from sparkplug.birth import Birth
@@ -16,17 +17,21 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 EPOCHS_MAX: Final = 8
 """Differently shaped births that are kept for each source."""
 
+VALUE_BYTES_MAX: Final = 4_194_304
+"""Of a source's updated values, beyond the size of its birth. Then the largest are null in the cache."""
+
 
 @final
 class Values:
     """The current values of one node or device."""
 
-    __slots__ = ("_plain", "_whole", "birth")
+    __slots__ = ("_bytes", "_plain", "_whole", "birth")
 
     def __init__(self, birth: Birth) -> None:
         self.birth = birth
         self._whole: list[bytes] = []  # complete metrics; empty until an update has to be merged
         self._plain: dict[int, bytes] = {}  # later updates that replace the value and nothing else
+        self._bytes = 0  # of both; an upper bound
 
     @property
     def updated(self) -> bool:
@@ -35,15 +40,19 @@ class Values:
 
     def update(self, message: Pb, indexes: list[int]) -> None:
         """Record the live values of a data message; ``indexes`` is the result of ``birth.resolve``."""
-        plain = self._plain
+        plain, size = self._plain, self._bytes
         for metric, index in zip(message.metrics, indexes, strict=True):
             if metric.is_historical:
                 continue
             value = metric.WhichOneof("value")
             if value == "template_value" or metric.HasField("properties") or not (value or metric.is_null):
-                self._merge(index, metric)
+                size += self._merge(index, metric)
             else:
-                plain[index] = metric.SerializeToString()
+                data = plain[index] = metric.SerializeToString()
+                size += len(data)
+        self._bytes = size
+        if size > 2 * (VALUE_BYTES_MAX + len(self.birth.data)):
+            self._shrink()
 
     def message(self) -> Pb:
         """Return the birth with the current values."""
@@ -55,7 +64,7 @@ class Values:
             metric.CopyFrom(merged(metric, PbMetric.FromString(data)))
         return message
 
-    def _merge(self, index: int, metric: PbMetric) -> None:
+    def _merge(self, index: int, metric: PbMetric) -> int:
         if not self._whole:
             self._whole = [born.SerializeToString() for born in self.birth.message().metrics]
         whole = PbMetric.FromString(self._whole[index])
@@ -63,6 +72,25 @@ class Values:
         if between is not None and index not in self.birth.templates:  # a null instance keeps its members
             whole = merged(whole, PbMetric.FromString(between))
         self._whole[index] = merged(whole, metric).SerializeToString()
+        return len(self._whole[index])
+
+    def _shrink(self) -> None:
+        """Count the bytes, and replace the largest values by null until they are within the limit."""
+        sizes = Counter({index: len(data) for index, data in enumerate(self._whole)})
+        sizes.update({index: len(data) for index, data in self._plain.items()})
+        self._bytes, most = sizes.total(), VALUE_BYTES_MAX + len(self.birth.data)
+        if self._bytes <= most:
+            return
+        born = self.birth.message().metrics
+        for index, size in sizes.most_common():
+            last = PbMetric.FromString(self._plain.get(index) or self._whole[index])
+            self._plain[index] = PbMetric(timestamp=last.timestamp, is_null=True).SerializeToString()
+            self._bytes -= size - len(self._plain[index])
+            if self._whole:
+                self._whole[index] = born[index].SerializeToString()
+                self._bytes += len(self._whole[index])
+            if self._bytes <= most:
+                break
 
 
 @final

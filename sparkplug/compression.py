@@ -12,16 +12,25 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 COMPRESSED: Final = "SPBV1.0_COMPRESSED"
 INFLATED_BYTES_MAX: Final = 4_194_304
+METRICS_MAX: Final = 100_000
 
 _MARK: Final = COMPRESSED.encode()
+_TOO_MANY: Final = f"the payload has more than {METRICS_MAX} metrics"
+_TAGS_MAX: Final = 524_288  # as many as an uncompressed MiB can have; each metric takes 100 bytes when it is parsed
 _ZLIB_OR_GZIP: Final = zlib.MAX_WBITS | 32
 
 
 def read(data: bytes) -> Pb:
     """Parse a payload, or the one that it wraps. Raises PayloadError."""
-    outer = parse(data)
-    if outer.uuid != COMPRESSED:
-        return outer
+    message = parse(data)
+    if message.uuid == COMPRESSED:
+        message = _unwrap(message)
+    if len(message.metrics) > METRICS_MAX:
+        raise PayloadError(_TOO_MANY)
+    return message
+
+
+def _unwrap(outer: Pb) -> Pb:
     inner = parse(_inflate(outer.body))
     if inner.uuid == COMPRESSED:
         raise PayloadError("the payload is compressed twice")
@@ -49,4 +58,6 @@ def _inflate(body: bytes) -> bytes:
         raise PayloadError(f"the compressed body inflates to more than {INFLATED_BYTES_MAX} bytes")
     if not inflater.eof:
         raise PayloadError("the compressed body is truncated")
+    if data.count(0x12) + data.count(0x92) > _TAGS_MAX:  # the first byte of a metric's tag, short or padded
+        raise PayloadError(_TOO_MANY)
     return data

@@ -16,6 +16,7 @@ from sparkplug.source import GOOD, QUALITY
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 UNIT: Final = "engUnit"
+TEXT_CHARS_MAX: Final = 4_194_304  # of the names, units and qualities of one message, which every row repeats
 
 
 class _Definition(NamedTuple):
@@ -43,7 +44,7 @@ class Dictionary:
         if len(message.metrics) > ITEMS_MAX:
             return [], TOO_MANY
         rows: list[dict[str, Any]] = []
-        reader, fault = Reader(None, ITEMS_MAX, False), ""
+        reader, fault, chars = Reader(None, ITEMS_MAX, False), "", 0
         for raw in message.metrics:
             index = self.birth.index(raw)
             if index < 0 or raw.template_value.is_definition:
@@ -55,7 +56,13 @@ class Dictionary:
                     raise PayloadError("a metric has no valid name in its birth")
                 (metric,) = reader.metrics([raw], {})
                 inherited = _Inherited(message.timestamp, GOOD, historical)
-                rows += list(_rows(definition.name, metric, definition, inherited))
+                own = []
+                for row in _rows(definition.name, metric, definition, inherited):
+                    chars += len(row["name"]) + len(row["unit"] or "") + len(str(row["quality"]))
+                    if chars > TEXT_CHARS_MAX:
+                        return rows, f"its metrics' names and units exceed {TEXT_CHARS_MAX} characters"
+                    own.append(row)
+                rows += own
             except PayloadError as error:
                 fault = fault or str(error)
         return rows, fault

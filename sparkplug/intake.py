@@ -40,6 +40,9 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
         if type in DEATHS and not record.late:
             cache.died(device)
             return Taken(Kind.DEATH)
+        if type in BIRTHS and not record.late and device in cache.sources:
+            cache.undefine(device, record.offset)  # the old names may no longer apply
+            return Taken(Kind.DEATH, fault=str(error))
         return Taken(Kind.NOTHING, fault=str(error))
     late = is_late(record, message)
     if type in DEATHS:

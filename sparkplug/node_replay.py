@@ -300,6 +300,8 @@ class NodeReplay:
         message = compression.read(payload)
         if session is None or self._dying or None not in session.announcer.announced:
             raise PayloadError("the node has not published a birth")
+        if not message.metrics and not message.HasField("body"):
+            raise PayloadError("it is empty or too large")
         if device is None:
             birth = session.announcer.announced[None]
             own = [birth.index(metric) == SESSION for metric in message.metrics]
@@ -308,7 +310,7 @@ class NodeReplay:
             if any(own):
                 keep_metrics(message, [not one for one in own])
                 payload = message.SerializeToString()
-            if not message.metrics:
+            if not message.metrics and not message.HasField("body"):
                 return None
         if not session.is_current(device):
             raise PayloadError("its target is offline, or has other metrics than the host knows")

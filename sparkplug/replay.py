@@ -114,8 +114,8 @@ class Replay:
         needs = (node.needed_from for node in self.nodes.values())
         return min([self.head, *(offset for offset in needs if offset is not None)])
 
-    def seed(self, topic: str, payload: bytes, received: int) -> None:
-        """Add a birth from before the stream's start, NBIRTH first. Its values may be old, so they are historical."""
+    def seed(self, topic: str, payload: bytes, received: int, offset: int = 0) -> None:
+        """Add a birth that the stream has missed, NBIRTH first. Its values may be old, so they are historical."""
         found = self._topic(topic)
         if found is None or found.type not in BIRTHS:
             return
@@ -128,7 +128,11 @@ class Replay:
             return
         mark_historical(metric for metric in message.metrics if not metric.template_value.is_definition)
         node = node or self._add(found.id)
-        node.cache.born(found.device, Birth(message, 0, found.device is None, received))
+        known = node.cache.sources.get(found.device)
+        last = 0 if known is None else known.last
+        since = 0 if known is None else offset  # its stored history keeps the earlier births
+        node.cache.born(found.device, Birth(message, since, found.device is None, received))
+        node.cache.sources[found.device].last = last
         node.needs_birth = True
         self.touched.add(node)
 

@@ -67,7 +67,7 @@ class Decoder:
             self.forget()
         cache = self._cache(topic, record.offset)
         taken = self._take(cache, record, topic)
-        if taken.kind is Kind.DEATH and not self.shape.per_metric:
+        if taken.kind is Kind.DEATH and not taken.fault and not self.shape.per_metric:
             return self._outputs(topic, record, [], record.received, "")
         if taken.message is None or taken.birth is None:
             return Result([], taken.fault, "" if topic.device in cache.sources or not taken.fault else str(topic.id))
@@ -98,8 +98,6 @@ class Decoder:
         taken = take(cache, record, topic.type, topic.device)
         if topic.type in BIRTHS and taken.birth is not None:
             self._bytes += len(taken.birth.data) + SOURCE_BYTES
-        elif topic.type in BIRTHS and not record.late and topic.device in cache.sources:
-            cache.undefine(topic.device, record.offset)  # the old names may no longer apply
         return taken
 
     def _outputs(self, topic: Topic, record: Record, rows: list[dict[str, Any]], at: int, fault: str) -> Result:

@@ -4,7 +4,7 @@ import json
 
 from google.protobuf import text_format
 
-from sparkplug.cache import EPOCHS_MAX, NodeCache
+from sparkplug.cache import EPOCHS_MAX, VALUE_BYTES_MAX, NodeCache
 from sparkplug.intake import Kind, Taken, take
 from sparkplug.record import Record
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -163,3 +163,17 @@ def test_a_snapshot_restores_values_and_births() -> None:
     assert again.sources[None].values.message() == feed.cache.sources[None].values.message()
     assert [birth and list(birth.by_alias) for birth in map(again.sources[None].birth_at, (1, 2))] == [[1], [2, 1]]
     assert (again.alive, again.changed_at) == (True, 2)
+
+
+def test_large_values_are_forwarded_but_cached_only_up_to_a_limit() -> None:
+    aliases, blob = range(2, 22), bytes(1_000_000)
+    feed = Feed(LEVEL % "" + "".join(f'metrics {{name: "f{n}" alias: {n} datatype: 17}}' for n in aliases))
+    feed.take("NDATA", "metrics {alias: 1 int_value: 9}")
+    for alias in aliases:
+        metric = Pb.Metric(alias=alias, bytes_value=blob, properties=Pb.PropertySet() if alias % 2 else None)
+        taken = feed.take("NDATA", Pb(metrics=[metric]).SerializeToString())
+        assert taken.message.metrics[0].bytes_value == blob
+    current = feed.cache.sources[None].values.message()
+    assert current.ByteSize() < 2 * VALUE_BYTES_MAX
+    assert current.metrics[0].int_value == 9
+    assert all(metric.is_null != (metric.bytes_value == blob) for metric in current.metrics[1:])

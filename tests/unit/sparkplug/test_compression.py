@@ -3,7 +3,7 @@ import zlib
 
 import pytest
 
-from sparkplug.compression import COMPRESSED, INFLATED_BYTES_MAX, read, uncompressed
+from sparkplug.compression import COMPRESSED, INFLATED_BYTES_MAX, METRICS_MAX, read, uncompressed
 from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
@@ -40,3 +40,12 @@ def test_other_payloads_stay_as_they_are() -> None:
 def test_a_bad_body_is_refused(body: bytes, why: str) -> None:
     with pytest.raises(PayloadError, match=why):
         read(wrapped(body))
+
+
+def test_too_many_metrics_are_refused_and_a_bomb_is_not_parsed() -> None:
+    empty_metric = b"\x12\x00"
+    assert len(read(empty_metric * METRICS_MAX).metrics) == METRICS_MAX
+    damaged_bomb = wrapped(zlib.compress(empty_metric * 2_000_000 + b"\xff"))
+    for data in (empty_metric * (METRICS_MAX + 1), damaged_bomb):
+        with pytest.raises(PayloadError, match="more than 100000 metrics"):
+            read(data)

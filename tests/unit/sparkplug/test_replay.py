@@ -3,6 +3,7 @@
 import pytest
 
 from sparkplug import replay as limits
+from sparkplug.compression import COMPRESSED
 from sparkplug.model import PayloadError
 from sparkplug.node_replay import REWINDS_MAX, TOO_LARGE, NodeReplay
 from sparkplug.record import Record
@@ -189,3 +190,41 @@ def test_a_dead_node_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -
     rig.source.death(None)
     other.birth(None)
     assert (list(rig.replay.nodes), rig.replay.forgotten) == ([NodeId("g", "m")], [NodeId("g", "n")])
+
+
+def test_data_after_an_unreadable_birth_does_not_get_the_old_names() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    rig.sent()
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.publish("spBv1.0/g/DBIRTH/n/plc", Pb(uuid=COMPRESSED, body=b"damaged").SerializeToString())
+    rig.source.data()
+    assert rig.catch_up() == ["DDEATH"]
+    assert ([record.offset for record, _ in rig.node.refused], rig.node.needs_birth) == ([3, 4], True)
+    rig.source.births()
+    rig.catch_up()
+    assert rig.host.live == rig.source.latest
+
+
+def test_a_birth_that_the_stream_missed_does_not_rename_earlier_history() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    made, missed = set(rig.source.made), []
+    rig.source.publish = lambda topic, payload: missed.append((topic, payload))
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    for offset, (topic, payload) in enumerate(missed, 100):
+        rig.replay.seed(topic, payload, T0, offset)
+    rig.node.start(1, T0)
+    rig.catch_up()
+    assert made <= rig.host.got <= set(rig.source.made)
+    assert (rig.node.live, rig.host.live) == (True, {})
+
+
+def test_an_empty_command_is_dropped_and_one_with_only_a_body_is_delivered() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    for device in (None, "plc"):
+        with pytest.raises(PayloadError, match="empty"):
+            rig.node.command(device, b"", T0)
+        assert rig.node.command(device, Pb(body=b"x").SerializeToString(), T0)

@@ -131,3 +131,11 @@ def test_a_reader_needs_the_right_to_read_the_source(device: str | None) -> None
 def test_invalid_prefixes(prefix: str) -> None:
     with pytest.raises(SettingsError, match=r"decoded\.prefix"):
         load(Sources(sets=(f"decoded.prefix={prefix}",)), {})
+
+
+def test_a_long_name_cannot_multiply_a_small_message() -> None:
+    d = decoder(per_metric=False)
+    feed(d, "NBIRTH", Metric("n" * 60_000, 1, None, Type.Int16, 0))
+    result = feed(d, "NDATA", *[Metric(None, 1, None, Type.Int16, 1)] * 500)
+    assert "exceed" in result.fault
+    assert len(result.outputs[0].payload) < 5_000_000
