@@ -14,7 +14,7 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import Publish
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from tests.bench.measuring import Bench, Figures
+from tests.bench.measuring import Bench, Figures, cores, pinned
 from tests.bench.workloads import FOREBAY
 from tests.harness import Mosquitto, Server, free_port
 from tests.sparkplug_relay import utc_ms
@@ -125,7 +125,8 @@ def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
     port, backlog = free_port(), RATE * outage_s
     uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{port}"], "sparkplug": {"primary_host": "host"}}
     settings = {"uplink": json.dumps([uplink]), "store.max_bytes": "4GiB", "log.level": "warning"}
-    with Mosquitto(bench.directory / "central", port=port), bench.serving(FOREBAY, settings, 32) as gateway:
+    central = Mosquitto(bench.directory / "central", port=port)
+    with bench.serving(FOREBAY, settings, 32) as gateway, pinned(cores()[1]), central:
         source = Nodes(gateway.port, nodes)
         while source.published < backlog:
             source.publish(min(5000, backlog - source.published))

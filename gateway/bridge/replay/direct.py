@@ -62,9 +62,9 @@ class Direct:
         for topic, payload in self._port.take_requests():
             self._on_request(topic, payload)
 
-    def has_room(self) -> bool:
+    def room(self) -> int:
         client = self._client
-        return client is not None and not client.congested and client.unsent + client.out.size < BUFFER_BYTES_MAX
+        return 0 if client is None or client.congested else BUFFER_BYTES_MAX - client.unsent - client.out.size
 
     def serve(self, node: NodeReplay, ready: bool) -> None:
         client, utc = self._client, self._site.utc()

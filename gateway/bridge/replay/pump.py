@@ -18,6 +18,9 @@ from sparkplug.replay import Replay
 TICK_MS: Final = 250
 GATHER_S: Final = 0.01  # between two reads of the live cursor, so that each takes several commits
 RETRY_S: Final = 1.0
+STEP_BYTES: Final = 1_048_576  # of history between two reads of the live cursor
+STEP_READS: Final = 5
+MESSAGE_BYTES: Final = 48  # that a topic and the MQTT header add to a payload, roughly
 BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded then, so the nodes count as dead
 
 
@@ -54,8 +57,8 @@ class Destination(Protocol):
     def available(self) -> bool:
         """Whether the host can receive."""
 
-    def has_room(self) -> bool:
-        """Whether more history may be sent now."""
+    def room(self) -> int:
+        """Return how many bytes of history may be sent now."""
 
     def serve(self, node: NodeReplay, ready: bool) -> None:
         """Send a node's output. Only if ``ready`` is its cache current, so that births may be made from it."""
@@ -84,6 +87,7 @@ class Pump:
         self._pace = Pace(0, 0)
         self._stored_at = site.turn.now()  # when the store last worked
         self._history: Batch | None = None  # read, and not sent yet
+        self._room = 0  # bytes of history that this step may still send
         self._history_at = 0  # arrival time of the last message that the history cursor has read
         self._current = False  # the live cursor is at the end of the stream
         self._read_commit = 0  # it has read all commits up to this one
@@ -211,16 +215,22 @@ class Pump:
         self._serve()
 
     async def _read_history(self) -> float:
-        turn, destination, idle_s = self.site.turn, self.destination, TICK_MS / 1000
-        start = self.replay.history_start()
-        if start is None or destination is None:
-            self._history = None
-            return idle_s
-        if not destination.has_room():
-            return GATHER_S
-        wait_ms = self._pace.wait_ms(turn.now())
-        if wait_ms:
-            return min(wait_ms / 1000, idle_s)
+        """Gather as much history as the destination takes, since each write and confirmation has a cost per node."""
+        idle_s = TICK_MS / 1000
+        self._room = 0 if self.destination is None else min(self.destination.room(), STEP_BYTES)
+        for _ in range(STEP_READS):
+            start = self.replay.history_start()
+            if start is None:
+                self._history = None
+                return idle_s
+            if self._room <= 0:
+                return GATHER_S / 2
+            if wait_ms := self._pace.wait_ms(self.site.turn.now()):
+                return min(wait_ms / 1000, idle_s)
+            await self._recall(start)
+        return 0
+
+    async def _recall(self, start: int) -> None:
         batch = self._history
         if batch is None or not batch.after <= start < batch.upto:
             batch = await self.stream.read(start) or Batch([], start, self.replay.head, False)
@@ -234,10 +244,10 @@ class Pump:
             self._history_at = last.received
             if used < len(batch.records):
                 self._history = Batch(batch.records[used:], last.offset, batch.upto, False)
-        return 0
 
     def _spend(self, size: int) -> bool:
-        return self._pace.spend(size, self.site.turn.now())
+        self._room -= size + MESSAGE_BYTES
+        return self._pace.spend(size, self.site.turn.now()) and self._room > 0
 
     def _serve(self) -> None:
         replay = self.replay

@@ -35,7 +35,7 @@ class Upstream:
         self._sessions: dict[NodeReplay, EdgeSession] = {}
         self._retries: dict[NodeId, tuple[int, int, str]] = {}  # failures in a row, next attempt, error
         self._unused: dict[NodeId, int] = {}  # the bdSeq of an attempt that no broker accepted
-        self._window = 8 * WINDOW_BYTES_MIN
+        self._window = 2 * WINDOW_BYTES_MIN
         self._limited = False  # by the window, since it last changed
         self._adapted_at = 0
         self._round_trip_ms = 60_000
@@ -70,10 +70,10 @@ class Upstream:
             self._watch.close()
             self._watch = None
 
-    def has_room(self) -> bool:
+    def room(self) -> int:
         unconfirmed = sum(session.history_bytes for session in self._sessions.values())
-        self._limited |= unconfirmed >= self._window
-        return unconfirmed < self._window
+        self._limited |= unconfirmed >= self._window // 2
+        return self._window - unconfirmed if unconfirmed < self._window // 2 else 0  # few large writes cost less
 
     def serve(self, node: NodeReplay, ready: bool) -> None:
         session = self._sessions.get(node)
@@ -123,7 +123,7 @@ class Upstream:
         if round_trip_ms > self._round_trip_ms + DELAY_MS:
             self._window, self._adapted_at = max(self._window // 2, WINDOW_BYTES_MIN), now
         elif self._limited:
-            self._window, self._adapted_at = min(self._window * 5 // 4, WINDOW_BYTES_MAX), now
+            self._window, self._adapted_at = min(self._window * 3 // 2, WINDOW_BYTES_MAX), now
         self._limited = False
 
     def ended(self, session: EdgeSession, error: str) -> None:

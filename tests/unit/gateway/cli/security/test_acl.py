@@ -27,7 +27,12 @@ def test_allow_deny_list_remove(forebay: Forebay, tmp_path: Path) -> None:
         {"from": "settings", "allow": "read", "topic": "site/#"},
         {"number": 1, "from": "acl", "allow": "write", "topic": "plant/%u/#", "username": "plc-*"},
     ]
-    assert {row.get("role") for row in rows if row["from"] == "role"} == {"device", "application", "operator"}
+    assert {row.get("role") for row in rows if row["from"] == "role"} == {
+        "device",
+        "application",
+        "operator",
+        "sparkplug-host",
+    }
     assert "plant/%u/#" in forebay("acl", "list").out
     assert forebay("acl", "remove", "1").out == (
         '{ allow = "write", topic = "plant/%u/#", username = "plc-*" }: removed\n'

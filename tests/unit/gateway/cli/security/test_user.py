@@ -62,7 +62,7 @@ def test_roles(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("user", "role", "anna", "packer") == (
         2,
         "",
-        "forebay: --role packer: expected one of admin, application, device, none, operator\n",
+        "forebay: --role packer: expected one of admin, application, device, none, operator, sparkplug-host\n",
     )
     assert forebay("acl", "allow", "read", "pack/#", "--role", "packer").code == 0
     assert forebay("user", "role", "anna", "packer").code == 0
