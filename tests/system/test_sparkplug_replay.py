@@ -220,7 +220,7 @@ async def test_what_cannot_be_forwarded_is_dead_lettered_and_reported(site: Site
     assert row["refused"] == control(site.gateway, "status")["drops"]["refused"] == 3
     assert "live, 1 of 1 nodes live, 3 dead letters" in " ".join((await site.forebay("status")).split())
     assert "alias 99" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan", "--json")
-    findings = json.loads(await site.forebay("doctor", "--json", code=4))["findings"]
+    findings = json.loads(await site.forebay("doctor", "--json", code=1))["findings"]
     assert "replay_dead_letters" in {one["code"] for one in findings}
     assert [one["code"] for one in findings if "$sparkplug" in one["collector"]] == ["messages_dropped"]
 
