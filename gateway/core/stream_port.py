@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import REFUSED
 from gateway.core.base.uplink_config import STREAM_PREFIX
-from gateway.core.log.durable_queue import write_off
+from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
@@ -86,6 +86,11 @@ class StreamPort:
 
     def exists(self, name: str) -> bool:
         return STREAM_PREFIX + name in self._core.sessions
+
+    def takes(self, name: str, topic: str) -> bool:
+        """Tell whether a stream subscribes to a topic."""
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        return s is not None and any(sub.sid == s.sid for sub in self._core.trie.match(topic))
 
     def lost(self, name: str) -> int:
         """Count the messages that were dropped from the stream, by the quota, a limit or an operator."""
@@ -172,13 +177,8 @@ class StreamPort:
                 break
             done.append(segment)
         for segment in done:
-            n = b.owed[segment.id]
-            b.loaded = max(b.loaded, segment.last)
-            b.read_to = max(b.read_to, segment.upto)
-            b.session.settled += n
-            write_off(core, b, segment, n, now)
-        if done and not b.count:
-            b.live = True
+            b.session.settled += b.owed[segment.id]
+            release_segment(core, b, segment, now)
 
     def refused(self, name: str) -> None:
         """Count a message that the service could not forward. It is released with the others."""

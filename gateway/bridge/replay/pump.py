@@ -97,17 +97,18 @@ class Pump:
         self._dead_lettered = 0
         for warning in self.checkpoints.load(rows):
             site.log.warning(warning)
-        self.configure(options, first=True)
+        self.configure(options)
 
-    def configure(self, options: Options, first: bool = False) -> None:
-        before, self.options = self.options, options
+    def configure(self, options: Options) -> None:
+        self.options = options
         self.replay.configure(options.live_first, options.window_ms)
         self.checkpoints.interval_ms = min(max(options.window_ms, 1000), INTERVAL_MS)
         self._pace = Pace(options.max_rate, options.max_bytes_per_s)
-        new = self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
         nodes = [node for node in self.site.turn.router.bridge.nodes() if _selects(options.nodes, node)]
-        if new or not first:
-            self._seed([node for node in nodes if new or not _selects(before.nodes, node)])
+        name = self.stream.name
+        missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
+        self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
+        self._seed(missed)
 
     def start(self) -> None:
         if self._task is None:
@@ -294,9 +295,9 @@ class Pump:
         self.stream.release(min(self.replay.floor(), self.checkpoints.head))
 
     def _is_suspect(self, node: NodeReplay) -> bool:
-        """Tell whether a node that the cache has as alive is not connected. Its NDEATH may still be unread."""
+        """Tell whether a node that is alive in the cache has left or is deselected. Its NDEATH may be unread."""
         local = self.site.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
-        if local is None or local.client is not None:
+        if local is None or (local.client is not None and _selects(self.options.nodes, local)):
             self._suspects.pop(node, None)
             return False
         if node not in self._suspects:
@@ -314,14 +315,14 @@ class Pump:
             node.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:
-        """Take the births of nodes that came before the stream began."""
+        """Take the births of nodes whose messages the stream did not take so far."""
         for node in nodes:
             stored = [source for source in node.sources if source.kind in (NBIRTH, DBIRTH) and source.births]
             since = max((source.births[-1].id for source in stored if source.kind == NBIRTH), default=0)
             for source in sorted(stored, key=lambda source: source.kind):
                 birth = source.births[-1]
                 if birth.id >= since:
-                    self.replay.seed(source.topic, birth.payload, birth.received)
+                    self.replay.seed(source.topic, birth.payload, birth.received, birth.id)
         if nodes:
             self.checkpoints.save_all()
 

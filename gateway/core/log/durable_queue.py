@@ -282,6 +282,15 @@ def unreachable(core: Core, b: Backlog, segment: Segment, readable: set[int]) ->
     return b.owed.get(segment.id, 0) - in_ram(b, segment) - len(readable)
 
 
+def release_segment(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
+    """Remove the oldest segment from a queue whose reader does not consume it message by message."""
+    b.loaded = max(b.loaded, segment.last)
+    b.read_to = max(b.read_to, segment.upto)
+    write_off(core, b, segment, b.owed[segment.id], now)
+    if not b.count:
+        b.live = True
+
+
 def write_off(core: Core, b: Backlog, segment: Segment, n: int, now: i64) -> None:
     """Take ``n`` messages of unknown size out of the queue; the caller accounts for them."""
     release(core, b, segment, n, min(b.bytes * n // b.count, segment.bytes), now)
