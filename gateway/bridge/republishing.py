@@ -25,6 +25,7 @@ from sparkplug.republish import Republisher
 from sparkplug.topic import CERTIFICATES
 
 _TICK_S: Final = 0.05
+_BACKLOG_TICK_S: Final = 0.01
 _RETRY_S: Final = 2.0
 _LEAVE_S: Final = 5.0
 
@@ -175,6 +176,7 @@ class Republishing:
 
     def _on_arrival(self, one: Delivery) -> None:
         self._machine.arrived()
+        self._wake.set()
         one.ack()
 
     async def _pass_commands(self) -> None:
@@ -314,8 +316,8 @@ class Republishing:
     async def _sleep(self) -> None:
         """Until something comes, or the next tick."""
         self._wake.clear()
-        try:
-            async with asyncio.timeout(_TICK_S):
+        try:  # the source sends only a window at a time, so a long sleep would limit the drain
+            async with asyncio.timeout(_BACKLOG_TICK_S if self._machine.waiting else _TICK_S):
                 await self._wake.wait()
         except TimeoutError:
             pass
