@@ -1,10 +1,12 @@
 """Which commands work on a remote gateway: all but those listed as local."""
 
+import functools
 from collections.abc import Sequence
 from typing import Any, Final
 
 from gateway.cli.common.remote import Remote
-from gateway.manage.errors import UsageError
+from gateway.cli.common.terminal import print_error
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 
 LOCAL: Final = {
     "run": "starts a broker on this machine",
@@ -42,8 +44,23 @@ def check_remote(words: Sequence[str], by_url: bool) -> None:
 def mqtt_defaults(remote: Remote) -> dict[str, Any]:
     """Point the MQTT client commands at the gateway's TLS listener, as a ``default_map`` of the root command."""
     defaults: dict[str, Any] = {}
+    port = functools.cache(lambda: _mqtt_port(remote))  # called only by an MQTT client without --port
     for command in MQTT_CLIENTS:
         group, _, name = command.rpartition(" ")
         table = defaults.setdefault(group, {}) if group else defaults
-        table[name] = {"host": remote.host, "port": remote.mqtt_port, "tls_ca": remote.ca}
+        table[name] = {"host": remote.host, "port": port, "tls_ca": remote.ca}
     return defaults
+
+
+def _mqtt_port(remote: Remote) -> int:
+    """Ask the gateway, since its listeners may have changed since the login. Raises UsageError if it has none."""
+    from gateway.manage.operations import login
+
+    try:
+        port: int | None = remote.call(login.whoami)["mqtt_tls_port"]
+    except (NoBrokerError, RefusedError) as error:  # MQTT can work without the management API
+        print_error(f"{error}; using the MQTT port of the saved login, {remote.mqtt_port}")
+        return remote.mqtt_port
+    if port is None:
+        raise UsageError(f"{remote.name} has no MQTT TLS listener: set listeners.tls and restart it, or give --port")
+    return port

@@ -16,10 +16,14 @@ PATIENCE_S = 60.0
 
 
 def forebay(gateway: Broker, *words: str) -> Any:
-    line = [sys.executable, "-m", "gateway", *words, "--json", "--data-dir", str(gateway.data_dir)]
+    return json.loads(printed(gateway, *words, "--json"))
+
+
+def printed(gateway: Broker, *words: str) -> str:
+    line = [sys.executable, "-m", "gateway", *words, "--data-dir", str(gateway.data_dir)]
     done = subprocess.run(line, capture_output=True, text=True, env=gateway.environment(), check=False)
     assert done.stdout, done.stderr
-    return json.loads(done.stdout)
+    return done.stdout
 
 
 def with_uplink(folder: Path, port: int, *rules: dict[str, object], **keys: object) -> Broker:
@@ -46,6 +50,7 @@ def test_dead_letters_are_listed_and_replayed(tmp_path: Path) -> None:
         until(lambda: forebay(near, "uplink", "dead-letters", "up"), "no dead letter", PATIENCE_S)
         (dead,) = forebay(near, "uplink", "dead-letters", "up")
         assert (dead["topic"], dead["bytes"], dead["reason"]) == ("line/big", 200, "0x95")
+        assert "packet too large (0x95)" in printed(near, "uplink", "dead-letters", "up")
         assert "uplink_dead_letters" in json.dumps(forebay(near, "doctor"))
         far.settings = {}
         far.restart()

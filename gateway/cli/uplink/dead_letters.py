@@ -1,6 +1,7 @@
 """``forebay uplink dead-letters`` and ``replay``: the messages that a remote broker did not accept."""
 
 import json
+import re
 from typing import Annotated, Any
 
 import typer
@@ -15,6 +16,7 @@ from gateway.cli.status import size
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.manage.errors import NoBrokerError
 from gateway.manage.operations import queues, uplinks
+from gateway.mqtt.reasons import reason_name
 
 _REASON_KEYS = ("dead-letter-reason", "uplink-refused")
 
@@ -41,7 +43,7 @@ def list_dead_letters(
     for heading in ("position", "topic", "bytes", "reason"):
         table.add_column(heading, justify="right" if heading in ("position", "bytes") else "left", overflow="fold")
     for row in rows:
-        table.add_row(str(row["position"]), shown(row["topic"]), size(row["bytes"]), shown(row["reason"]))
+        table.add_row(str(row["position"]), shown(row["topic"]), size(row["bytes"]), shown(_named(row["reason"])))
     stdout().print(table)
 
 
@@ -64,6 +66,11 @@ def _has_none(gateway: Target, name: str) -> bool:
         return any(row["name"] == name and row.get("dead_letters") == 0 for row in gateway.call(uplinks.list_))
     except NoBrokerError:
         return False
+
+
+def _named(reason: str) -> str:
+    """Add the standard's name to an MQTT reason code."""
+    return f"{reason_name(int(reason, 16))} ({reason})" if re.fullmatch(r"0x[0-9A-F]{2}", reason) else reason
 
 
 def _reason(row: dict[str, Any]) -> str:
