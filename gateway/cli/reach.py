@@ -1,6 +1,5 @@
 """Which commands work on a remote gateway: all but those listed as local."""
 
-import functools
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -42,13 +41,15 @@ def check_remote(words: Sequence[str], by_url: bool) -> None:
 
 
 def mqtt_defaults(remote: Remote) -> dict[str, Any]:
-    """Point the MQTT client commands at the gateway's TLS listener, as a ``default_map`` of the root command."""
+    """Point the MQTT client commands at the gateway's TLS listener, as a ``default_map`` of the root command.
+
+    The port is looked up only when such a command runs without ``--port``.
+    """
     defaults: dict[str, Any] = {}
-    port = functools.cache(lambda: _mqtt_port(remote))  # called only by an MQTT client without --port
     for command in MQTT_CLIENTS:
         group, _, name = command.rpartition(" ")
         table = defaults.setdefault(group, {}) if group else defaults
-        table[name] = {"host": remote.host, "port": port, "tls_ca": remote.ca}
+        table[name] = {"host": remote.host, "port": lambda: _mqtt_port(remote), "tls_ca": remote.ca}
     return defaults
 
 

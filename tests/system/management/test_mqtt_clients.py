@@ -21,10 +21,11 @@ def test_the_port_comes_from_the_gateway_and_else_from_the_login(forebay: Foreba
 
         logins.save(dataclasses.replace(saved, port=free_port()))  # the management API is down
         code, _, err = forebay(*PUB, stdin=SECRET)
-        assert code == 0 and f"port of the saved login, {gateway.mqtts}" in err
+        assert code == 0 and err.count(f"port of the saved login, {gateway.mqtts}") == 1
 
         logins.save(saved)
         assert forebay("--gateway", "gw", "config", "unset", "listeners.tls").code == 0
         code, _, err = forebay(*PUB, stdin=SECRET)
         assert code == 2 and "gw has no MQTT TLS listener" in err
         assert forebay(*PUB, "--port", str(gateway.mqtts), stdin=SECRET) == (0, "", "")  # open until a restart
+        assert "(dynamic)" in forebay("--gateway", "gw", "pub", "--help").out
