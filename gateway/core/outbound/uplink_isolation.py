@@ -16,7 +16,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.core.outbound import uplink_rate
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
@@ -274,10 +274,14 @@ def next_suspect(p: Progress, more: bool) -> Suspect | None:
     for x in p.suspects.values():
         if x.due:
             return x
-    if more or p.misses or len(p.suspects) < 2:
+    if more or p.misses > 1 or len(p.suspects) < 2:
         return None
+    others = list(p.suspects.values())[1:]
+    if p.misses:
+        # Some brokers close the connection just after a refusal, which fails the probe whatever it is.
+        others = [x for x in others if x.kind == CLOSED and first(p).kind != CLOSED]
     least: Suspect | None = None
-    for x in list(p.suspects.values())[1:]:
+    for x in others:
         if least is None or x.failures < least.failures:
             least = x
     return least

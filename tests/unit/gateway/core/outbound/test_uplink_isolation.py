@@ -221,3 +221,22 @@ def test_an_isolated_large_message_may_outlast_the_keep_alive() -> None:
         lasted.append((b.now - start) // 1000)
     assert max(lasted[:2]) < 10
     assert lasted[2] > 100
+
+
+def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> None:
+    """mosquitto refuses an oversized message, and closes the connection while the next one is on its way."""
+    refused_on = set()
+
+    def judge(p: Publish) -> Verdict:
+        if remote.connections in refused_on:
+            return CLOSE
+        if p.payload == b"0":
+            refused_on.add(remote.connections)
+            return ("nack", 0x95)
+        return None
+
+    remote = ScriptedRemote(backlog(1), judge)
+    remote.run(10, lambda: refused_on)
+    connect(remote.b, "late").put("t", b"1", 1)
+    drain(remote, 120)
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([1], 1)
