@@ -1,18 +1,15 @@
 """Import the decoder, and with it protobuf, only if decoded topics are enabled."""
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, final
 
+from gateway.bridge.decoded.keys import POSITION_KEY, PREFIX_KEY, STREAM
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 
 if TYPE_CHECKING:
     from gateway.bridge.decoded.service import Decoding
-
-STREAM: Final = "decoded"
-POSITION_KEY: Final = "decoded position"  # rows of the bridge's table
-PREFIX_KEY: Final = "decoded prefix"
 
 
 def decoded_rows(rows: Iterable[tuple[str, bytes]]) -> dict[str, bytes]:

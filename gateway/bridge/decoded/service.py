@@ -9,7 +9,7 @@ import asyncio
 from typing import Any, Final, final
 
 from gateway.bridge.decoded.decoder import Decoder, Result, Shape
-from gateway.bridge.decoded.late import POSITION_KEY, STREAM
+from gateway.bridge.decoded.keys import POSITION_KEY, STREAM
 from gateway.bridge.replay.pump import Site
 from gateway.bridge.stream import Stream, StreamError
 from gateway.core.model.message import Message

@@ -150,6 +150,7 @@ def test_every_file_that_the_settings_name_comes_along(forebay: Forebay, tmp_pat
     create(data / "forebay.db")
     lines = [f'data_dir = "{data}"', *(f'{name} = "{tmp_path / "etc" / name}"' for name in keys)]
     lines += ["[[uplink]]", 'name = "far"', 'addresses = ["mqtts://far.example"]', 'user = "gateway"']
+    lines += ['proxy = "http://proxy.example:3128"', 'proxy_user = "gateway"']
     lines += ['rules = [{ direction = "out", filter = "#" }]']
     lines += [f'{name} = "{tmp_path / "etc" / "uplink" / name}"' for name in of_uplink]
     config.write_text("\n".join(lines))
