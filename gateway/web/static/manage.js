@@ -26,7 +26,8 @@
 
   const onSubmit = (form, work) =>
     form.addEventListener("submit", async (event) => {
-      if (event.defaultPrevented) return; // not confirmed
+      // The user may have declined the confirmation.
+      if (event.defaultPrevented) return;
       event.preventDefault();
       const status = form.querySelector("[role=status]");
       const button = form.querySelector("button");
