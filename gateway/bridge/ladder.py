@@ -187,7 +187,7 @@ def _advise_keep_alive(profile: Profile | None, facts: NodeFacts | None, advice:
     window = f"up to {seconds * 1.5:g} s of data" if seconds else "an unlimited amount of data"
     goal = f"{max(least or 5, 5)} s"
     advice.append(
-        Advice(Step.KEEP_ALIVE, f"set its keep alive to {goal}: {window} can be lost before a link failure is detected")
+        Advice(Step.KEEP_ALIVE, f"set its keep alive to {goal}: now {window} can be lost before a failure is detected")
     )
 
 

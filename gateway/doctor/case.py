@@ -33,12 +33,18 @@ class Case:
                 self._connected[client.host, root] += client.connected
         self.edge_nodes = {node["client_id"] for node in snapshot.nodes}
         self.sparkplug_hosts: dict[str, str] = {}  # host ids, by client id
+        self.direct_hosts = {row["primary_host"] for row in snapshot.replays if not row["uplink"]}  # host ids
         for route in snapshot.routes:
             self._note_sparkplug(route)
         self.sessions = {**snapshot.sessions, **{session.client_id: session for session in self._ended()}}
         self.collectors = [session for session in self.sessions.values() if self._collects(session)]
         self.names = {session.client_id for session in self.collectors}
-        self._gone = [session for session in self.collectors if session.client_id not in snapshot.sessions]
+        # not among a route's targets: ended sessions, and the primary host, which the replay serves
+        self._unrouted = [
+            session
+            for session in self.collectors
+            if session.client_id not in snapshot.sessions or self.is_direct_host(session.client_id)
+        ]
         self._in_use: dict[frozenset[str], list[Session]] = {}  # by their filters
         for session in self.collectors:
             if session.connected and session.persistent:
@@ -75,8 +81,19 @@ class Case:
         """The row of the settings that declares this collector."""
         if client_id not in self._rules:
             found = (rule for rule in self.gateway.collectors if matches(client_id, rule.client_id))
-            self._rules[client_id] = next(found, None)
+            self._rules[client_id] = next(found, None) or self._rule_of_host(client_id)
         return self._rules[client_id]
+
+    def is_direct_host(self, client_id: str) -> bool:
+        """Tell whether this client has published the STATE of the primary host that the gateway replays to."""
+        return client_id in self.sparkplug_hosts and self.sparkplug_hosts[client_id] in self.direct_hosts
+
+    def _rule_of_host(self, client_id: str) -> CollectorRule | None:
+        """Find the primary host's row by its user: the replay does not depend on its client id."""
+        client = self.clients.get(client_id)
+        if client is None or not self.is_direct_host(client_id):
+            return None
+        return next((rule for rule in self.gateway.collectors if rule.name == client.user and replayed(rule)), None)
 
     def product(self, client_id: str) -> Product:
         if client_id not in self._products:
@@ -144,13 +161,18 @@ class Case:
 
     def _collectors_of(self, route: Route) -> dict[str, int]:
         found = {name: qos for name, qos in route.targets.items() if name in self.names and name != route.publisher}
-        for session in self._gone:
+        for session in self._unrouted:
             if session.client_id == route.publisher:
                 continue
             granted = [qos for name, qos in session.subscriptions.items() if filter_matches(name, route.topic)]
             if granted:
                 found[session.client_id] = max(granted)
         return found
+
+
+def replayed(rule: CollectorRule) -> bool:
+    """Tell whether the replay covers all topics of this row, if it declares the primary host."""
+    return bool(rule.topics) and all(topic.startswith("spBv1.0/") for topic in rule.topics)
 
 
 def span(seconds: float) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from gateway.core.base.topics import check_filter, matches, split_share
-from gateway.doctor.case import REFUSED, Case, setting_span, span
+from gateway.doctor.case import REFUSED, Case, replayed, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -292,7 +292,8 @@ def _expected(case: Case) -> Iterator[Finding]:
     """Check the collectors declared in the settings."""
     for rule in case.gateway.collectors:
         mine = [session for session in case.collectors if case.rule(session.client_id) is rule]
-        if not mine and not any(case.rule(name) is rule for name in case.clients):
+        queued = rule.name in case.direct_hosts and replayed(rule)  # even before the host's first connection
+        if not mine and not queued and not any(case.rule(name) is rule for name in case.clients):
             yield Finding(
                 "collector_missing", ERROR, f"the collector {rule.name} has no session",
                 "messages are not queued for a collector until it has connected and subscribed once",

@@ -187,7 +187,8 @@ def _keep_alives(case: Case) -> Iterator[Finding]:
 def _no_subscriber(case: Case) -> Iterator[Finding]:
     by_publisher: dict[str, list[Route]] = {}
     for route, _ in case.routes:
-        if not route.targets:
+        state = case.is_direct_host(route.publisher) and route.topic.startswith(("spBv1.0/STATE/", "STATE/"))
+        if not route.targets and not state:  # the gateway itself reads that STATE
             by_publisher.setdefault(route.publisher, []).append(route)
     for name, routes in by_publisher.items():
         yield Finding(

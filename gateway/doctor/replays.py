@@ -37,13 +37,10 @@ def _delivery(row: Mapping[str, Any], name: str, table: str) -> Iterator[Finding
     waits = f"about {row['backlog']} messages wait on disk"
     if row["state"] in ("disconnected", "waiting_for_host"):
         unreachable = row["uplink"] and row["state"] == "disconnected"
-        why = (
-            row["error"] or "it is connecting" if unreachable else f"{row['primary_host']} has not published its STATE"
-        )
-        yield Finding(
-            "replay_waiting", WARNING, f"{name} gets no Sparkplug data: {why}", waits,
-            "the link" if unreachable else f"the host, or its id in {table}", GATEWAY, HERE,
-        )  # fmt: skip
+        why = row["error"] or "it is connecting" if unreachable else f"{row['primary_host']} has no online STATE"
+        key = f"{table}.primary_host" if row["uplink"] else f"{table}.id"
+        fix = "restore the link to that broker" if unreachable else f"start the host, or correct {key}"
+        yield Finding("replay_waiting", WARNING, f"{name} gets no Sparkplug data: {why}", waits, fix, GATEWAY, HERE)
     elif row["error"]:
         yield Finding(
             "replay_error", WARNING, f"{name} does not get all Sparkplug data: {row['error']}", waits,

@@ -23,10 +23,9 @@ def check(case: Case) -> Iterator[Finding]:
 
 
 def _hosts(case: Case) -> Iterator[Finding]:
-    served = {row["primary_host"] for row in case.snapshot.replays if not row["uplink"]}
     for session in case.collectors:
         host_id = case.sparkplug_hosts.get(session.client_id)
-        if host_id is not None and host_id not in served and not session.persistent:
+        if host_id is not None and host_id not in case.direct_hosts and not session.persistent:
             yield Finding(
                 "sparkplug_host_unbuffered", ERROR,
                 f"the Sparkplug host {session.client_id} misses what is published while it is away",

@@ -12,8 +12,8 @@ def test_a_working_replay_has_no_finding() -> None:
 
 def test_the_cause_of_a_wait_is_named() -> None:
     assert "TCP: refused" in found(state="disconnected", error="TCP: refused")["replay_waiting"]
-    assert "scada has not published its STATE" in found(state="waiting_for_host")["replay_waiting"]
-    assert "scada has not published its STATE" in found(state="disconnected", uplink=None)["replay_waiting"]
+    assert "scada has no online STATE" in found(state="waiting_for_host")["replay_waiting"]
+    assert "scada has no online STATE" in found(state="disconnected", uplink=None)["replay_waiting"]
     assert "node g/n: not authorized" in found(error="node g/n: not authorized")["replay_error"]
 
 

@@ -5,8 +5,10 @@ import dataclasses
 import pytest
 
 from gateway.doctor import sparkplug_flows
-from gateway.doctor.snapshot import Route, Session
-from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, codes, only, scene
+from gateway.doctor.snapshot import Gateway, Route, Session, Snapshot
+from gateway.settings.collector import CollectorRule
+from tests.replay_rig import status_row
+from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, codes, only, report, scene
 
 NODE = {"node": "g/n", "client_id": PLC, "step": "ingest", "remains": "", "why": (), "advice": []}
 
@@ -46,3 +48,27 @@ def test_raw_sparkplug_on_a_plain_uplink(filter: str, nodes: object, replayed: b
     if replayed:
         snapshot = dataclasses.replace(snapshot, replays=({"uplink": "wan", "primary_host": ""},))
     assert [found.code for found in sparkplug_flows.check(case(snapshot))] == ["uplink_raw_sparkplug"] * warned
+
+
+@pytest.mark.parametrize("user", ["scada", "ign"])
+@pytest.mark.parametrize("connected", [True, False])
+def test_the_declared_host_may_use_any_client_id(user: str, connected: bool) -> None:
+    host, filters = "engine", {"spBv1.0/#": 1}
+    targets = {host: 1} if connected else {}
+    snapshot = scene(
+        collector={"client_id": host, "user": user, "clean": True, "connected": connected, "asked": filters},
+        session={"persistent": False, "subscriptions": filters},
+        route={"topic": "spBv1.0/g/NDATA/n", "sparkplug": True, "targets": {"$sparkplug/host": 1}},
+        routes=(Route(publisher=host, topic="spBv1.0/STATE/scada", qos=(1,), targets=targets),),
+        gateway={"collectors": (CollectorRule(user, user, "ignition", ("spBv1.0/#",)),)},
+    )
+    sessions = snapshot.sessions if connected else {}
+    found = report(dataclasses.replace(snapshot, sessions=sessions, replays=(status_row(uplink=None),)))
+    assert [finding.code for finding in found.findings] == []
+    assert [(flow.publisher, flow.collector, flow.buffered) for flow in found.flows] == [(PLC, host, "yes")]
+
+
+@pytest.mark.parametrize(("topics", "missing"), [(("spBv1.0/#",), False), (("spBv1.0/#", "line/#"), True)])
+def test_only_sparkplug_is_queued_before_the_host_first_connects(topics: tuple[str, ...], missing: bool) -> None:
+    gateway = Gateway(collectors=(CollectorRule("scada", "scada", "ignition", topics),))
+    assert ("collector_missing" in codes(Snapshot(gateway=gateway, replays=(status_row(uplink=None),)))) is missing
