@@ -9,7 +9,11 @@ from gateway.settings.kinds import quoted
 
 KEPT_LEAST_S: Final = 7 * 86_400  # of a session that is granted: a weekend and a public holiday
 WINDOW: Final = 1000  # messages that a collector may leave unacknowledged which acknowledges in batches
-BATCHING: Final = ("telegraf", "redpanda")  # acknowledge when their output has written
+BATCHING: Final = ("telegraf", "redpanda")  # they need a large window
+_ACKNOWLEDGES_EARLY: Final = (
+    "acknowledges a message before it is stored, so a crash loses what it is processing. While it catches up, that "
+    "can be most of the backlog: set application_log.drain_rate below the rate at which it stores."
+)
 
 
 @final
@@ -25,6 +29,11 @@ class Wanted:
     port: int
     outage_s: int
     host_id: str = ""  # of a Sparkplug primary host
+    tls: bool = False
+
+    @property
+    def url(self) -> str:
+        return f"{'ssl' if self.tls else 'tcp'}://{self.host}:{self.port}"
 
 
 def rows(wanted: Wanted) -> dict[str, list[Mapping[str, Any]]]:
@@ -55,7 +64,8 @@ def is_ours(name: str, client_id: str) -> dict[str, Callable[[Mapping[str, Any]]
 
 def client_config(wanted: Wanted, password: str) -> list[str]:
     """Return the configuration to enter on the collector."""
-    return _LINES[wanted.product](wanted, password)
+    trust = ["# Connect with TLS, and trust the file from: forebay cert ca ca.crt"] if wanted.tls else []
+    return [*_LINES[wanted.product](wanted, password), *trust]
 
 
 def limits(product: str) -> dict[str, int]:
@@ -81,7 +91,8 @@ def _telegraf(wanted: Wanted, password: str) -> list[str]:
     return [
         "telegraf.conf:",
         "[[inputs.mqtt_consumer]]",
-        f'  servers = ["tcp://{wanted.host}:{wanted.port}"]',
+        f'  servers = ["{wanted.url}"]',
+        *(['  tls_ca = "ca.crt"'] if wanted.tls else []),
         f"  topics = [{', '.join(quoted(topic) for topic in wanted.topics)}]",
         f"  username = {quoted(wanted.name)}",
         f"  password = {quoted(password)}",
@@ -90,13 +101,17 @@ def _telegraf(wanted: Wanted, password: str) -> list[str]:
         f"  client_id = {quoted(wanted.client_id)}",
         f"  max_undelivered_messages = {WINDOW}",
         '  keepalive = "30s"',
+        '  data_format = "value"',
+        '  data_type = "string"',
+        "# This keeps each payload as text. Telegraf acknowledges and discards what its data_format cannot parse,",
+        '# so test another format, such as "json", before you use it. For Sparkplug, collect the decoded topics.',
         "# Removing a topic in Telegraf does not unsubscribe it. Resetting the session does, but deletes its queue: "
         "forebay sessions remove " + wanted.client_id,
     ]
 
 
 def _ignition(wanted: Wanted, password: str) -> list[str]:
-    server = f"  server             tcp://{wanted.host}:{wanted.port}, user {wanted.name}, password {password}"
+    server = f"  server             {wanted.url}, user {wanted.name}, password {password}"
     custom = [topic for topic in wanted.topics if not (wanted.host_id and is_sparkplug(topic))]
     lines = ["Ignition, MQTT Engine:", server]
     if custom:
@@ -130,6 +145,7 @@ def _node_red(wanted: Wanted, password: str) -> list[str]:
         f"  Security           user {wanted.name}, password {password}",
         "  Auto-unsubscribe   unticked: a redeploy would unsubscribe and drop queued messages",
         f"mqtt in nodes: topics {', '.join(wanted.topics)}; QoS 1",
+        f"Node-RED {_ACKNOWLEDGES_EARLY}",
     ]
 
 
@@ -138,7 +154,8 @@ def _redpanda(wanted: Wanted, password: str) -> list[str]:
         "Redpanda Connect:",
         "input:",
         "  mqtt:",
-        f"    urls: [ tcp://{wanted.host}:{wanted.port} ]",
+        f"    urls: [ {wanted.url} ]",
+        *(["    tls: { enabled: true, root_cas_file: ca.crt }"] if wanted.tls else []),
         f"    topics: [ {', '.join(quoted(topic) for topic in wanted.topics)} ]",
         f"    client_id: {quoted(wanted.client_id)}",
         "    clean_session: false",
@@ -146,6 +163,7 @@ def _redpanda(wanted: Wanted, password: str) -> list[str]:
         "    keepalive: 30",
         f"    user: {quoted(wanted.name)}",
         f"    password: {quoted(password)}",
+        f"# Redpanda Connect {_ACKNOWLEDGES_EARLY}",
     ]
 
 

@@ -16,7 +16,15 @@ from gateway.core.base.topics import check_filter
 from gateway.util.hostname import is_host
 
 _SIZES = {"": 1, "b": 1, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}
+_SIZES |= {"kb": 10**3, "mb": 10**6, "gb": 10**9, "tb": 10**12}
 _DURATIONS_MS = {"": 1000, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+_UNIT_NAMES = {"s": "sec second", "m": "min minute", "h": "hr hour", "d": "day", "w": "week"}
+_DURATIONS_MS |= {
+    name + plural: _DURATIONS_MS[unit]
+    for unit, names in _UNIT_NAMES.items()
+    for name in names.split()
+    for plural in ("", "s")
+}
 SIZE_MAX: Final = 1 << 50  # bytes; what is compiled counts them in 64 bits
 KEYS: Final = Path("/etc/forebay/credentials")  # what forebay.service loads from there, only its process can read
 KEY_PREFIX: Final = "keys_"  # what systemd puts before the names of that folder
@@ -142,8 +150,8 @@ class Size:
 
     def parse(self, value: object) -> int:
         if isinstance(value, str):
-            if value in self.words:
-                return self.words[value]
+            if value.lower() in self.words:
+                return self.words[value.lower()]
             amount = _quantity(value, _SIZES)
             if amount > self.high:  # and so what is no int at all
                 raise ValueError
@@ -184,8 +192,8 @@ class Duration:
 
     def parse(self, value: object) -> int:
         if isinstance(value, str):
-            if value in self.words:
-                return self.words[value]
+            if value.lower() in self.words:
+                return self.words[value.lower()]
             value = _quantity(value, _DURATIONS_MS) / 1000
         if not isinstance(value, int | float) or isinstance(value, bool) or not _within(value, self.low, self.high):
             raise ValueError
@@ -243,9 +251,10 @@ class Choice:
     def parse(self, value: object) -> str:
         if isinstance(value, bool):
             value = "true" if value else "false"
-        if not isinstance(value, str) or value not in self.words:
-            raise ValueError
-        return value
+        for word in self.words:
+            if isinstance(value, str) and value.lower() == word.lower():
+                return word
+        raise ValueError
 
     def from_text(self, text: str) -> object:
         return text

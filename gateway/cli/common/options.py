@@ -1,5 +1,6 @@
 """Options shared by several commands."""
 
+import codecs
 import functools
 import os
 import sys
@@ -45,7 +46,7 @@ def read_password(file: Path | None, prompt: str, twice: bool = False) -> bytes 
             data = _first_line(sys.stdin) if str(file) == "-" else file.read_bytes()
         except OSError as error:
             raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-        return data.split(b"\n", 1)[0].rstrip(b"\r")
+        return data.removeprefix(codecs.BOM_UTF8).split(b"\n", 1)[0].rstrip(b"\r")
     if "FOREBAY_PASSWORD" in os.environ:
         return os.fsencode(os.environ["FOREBAY_PASSWORD"])
     if prompt and sys.stdin.isatty():

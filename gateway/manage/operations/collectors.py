@@ -48,9 +48,10 @@ def add(
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
     address, port = _address(settings)
+    tls = not settings.listen and bool(settings.listeners_tls)
     if not host_id and product == "ignition" and any(map(is_sparkplug, topics)):
         host_id = name
-    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s, host_id)
+    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s, host_id, tls)
     low = {key: value for key, value in limits(product).items() if settings.limits().max_inflight < value}
     changes = {**low, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))

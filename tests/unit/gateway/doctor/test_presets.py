@@ -43,3 +43,16 @@ def test_its_own_rows_are_known_again() -> None:
 def test_who_acknowledges_in_batches_needs_a_wide_window() -> None:
     assert limits("telegraf") == {"mqtt.max_inflight": 1000}
     assert limits("factry") == {}
+
+
+def test_the_printed_settings_do_not_lose_messages_unannounced() -> None:
+    def printed(product: str, tls: bool = False) -> str:
+        return "\n".join(client_config(dataclasses.replace(WANTED, product=product, tls=tls), "pw"))
+
+    (telegraf,) = tomllib.loads(printed("telegraf", True).partition("\n")[2])["inputs"]["mqtt_consumer"]
+    assert (telegraf["servers"], telegraf["tls_ca"], telegraf["data_format"]) == (
+        ["ssl://10.0.0.1:1883"],
+        "ca.crt",
+        "value",
+    )
+    assert all("acknowledges a message before" in printed(product) for product in ("node-red", "redpanda"))

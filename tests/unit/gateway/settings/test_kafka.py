@@ -46,7 +46,7 @@ def test_variables_of_tbmq() -> None:
         ("prefix", "a" * 173),
         ("pack", "0"),
         ("replication", "0"),
-        ("mechanism", "plain"),
+        ("mechanism", "plane"),
     ],
 )
 def test_what_is_wrong_is_named(key: str, value: str) -> None:

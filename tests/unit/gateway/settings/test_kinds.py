@@ -218,3 +218,9 @@ def test_a_key_that_systemd_has_copied_for_this_process_is_read_there(
     assert file.parse("/etc/ssl/tls.key") == Path("/etc/ssl/tls.key")
     for path in (Path(key), Path(other), Path("/etc/ssl/tls.key")):
         assert kinds.lasting(file.parse(str(path)) or Path()) == path
+
+
+def test_values_as_people_write_them() -> None:
+    assert [Size().parse(text) for text in ("10 GB", "500mb", "1.5 GiB")] == [10**10, 5 * 10**8, 3 << 29]
+    assert [Duration().parse(text) for text in ("5min", "7 Days", "1 hour")] == [300, 604_800, 3600]
+    assert Choice("info", "debug").parse("INFO") == "info"
