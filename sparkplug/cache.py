@@ -7,6 +7,7 @@ held encoded, and are merged into a birth only when one is needed.
 from base64 import b64decode, b64encode
 from collections import Counter
 from typing import Any, Final, final
+from weakref import WeakSet
 
 from sparkplug.birth import Birth
 from sparkplug.merging import PbMetric, merged
@@ -20,15 +21,40 @@ EPOCHS_MAX: Final = 8
 VALUE_BYTES_MAX: Final = 4_194_304
 """Of a source's updated values, beyond the size of its birth. Then the largest are null in the cache."""
 
+TOTAL_BYTES_MAX: Final = 16_777_216
+"""The same limit for all sources that share a ``Budget``. Both are enforced when twice as much may be held."""
+
+
+@final
+class Budget:
+    """Limits the updated values of many sources. The sources that exceed their births most lose values first."""
+
+    def __init__(self) -> None:
+        self.members: WeakSet[Values] = WeakSet()
+        self._bytes = 0  # beyond the births; an upper bound
+
+    def spend(self, size: int) -> None:
+        self._bytes += size
+        if self._bytes <= 2 * TOTAL_BYTES_MAX:
+            return
+        excess = Counter({values: values.shrink(VALUE_BYTES_MAX) for values in self.members})
+        self._bytes = excess.total()
+        for values, before in excess.most_common():
+            if self._bytes <= TOTAL_BYTES_MAX:
+                break
+            self._bytes -= before - values.shrink(max(before - (self._bytes - TOTAL_BYTES_MAX), 0))
+
 
 @final
 class Values:
     """The current values of one node or device."""
 
-    __slots__ = ("_bytes", "_plain", "_whole", "birth")
+    __slots__ = ("__weakref__", "_budget", "_bytes", "_plain", "_whole", "birth")
 
-    def __init__(self, birth: Birth) -> None:
+    def __init__(self, birth: Birth, budget: Budget) -> None:
         self.birth = birth
+        self._budget = budget
+        budget.members.add(self)
         self._whole: list[bytes] = []  # complete metrics; empty until an update has to be merged
         self._plain: dict[int, bytes] = {}  # later updates that replace the value and nothing else
         self._bytes = 0  # of both; an upper bound
@@ -50,9 +76,10 @@ class Values:
             else:
                 data = plain[index] = metric.SerializeToString()
                 size += len(data)
-        self._bytes = size
+        added, self._bytes = size - self._bytes, size
         if size > 2 * (VALUE_BYTES_MAX + len(self.birth.data)):
-            self._shrink()
+            self.shrink(VALUE_BYTES_MAX)
+        self._budget.spend(added)
 
     def message(self) -> Pb:
         """Return the birth with the current values."""
@@ -74,13 +101,16 @@ class Values:
         self._whole[index] = merged(whole, metric).SerializeToString()
         return len(self._whole[index])
 
-    def _shrink(self) -> None:
-        """Count the bytes, and replace the largest values by null until they are within the limit."""
+    def shrink(self, limit: int) -> int:
+        """Replace the largest values by null until at most ``limit`` bytes exceed the birth; return how many do."""
         sizes = Counter({index: len(data) for index, data in enumerate(self._whole)})
         sizes.update({index: len(data) for index, data in self._plain.items()})
-        self._bytes, most = sizes.total(), VALUE_BYTES_MAX + len(self.birth.data)
-        if self._bytes <= most:
-            return
+        self._bytes, most = sizes.total(), limit + len(self.birth.data)
+        if self._bytes > most:
+            self._drop_largest(sizes, most)
+        return max(self._bytes - len(self.birth.data), 0)
+
+    def _drop_largest(self, sizes: Counter[int], most: int) -> None:
         born = self.birth.message().metrics
         for index, size in sizes.most_common():
             last = PbMetric.FromString(self._plain.get(index) or self._whole[index])
@@ -102,8 +132,8 @@ class SourceCache:
 
     __slots__ = ("alive", "epochs", "last", "missed", "values")
 
-    def __init__(self, birth: Birth) -> None:
-        self.values = Values(birth)
+    def __init__(self, birth: Birth, budget: Budget) -> None:
+        self.values = Values(birth, budget)
         self.epochs: list[tuple[int, Birth | None]] = [(birth.offset, birth)]
         self.alive = True
         self.last = birth.offset
@@ -131,7 +161,8 @@ class SourceCache:
 class NodeCache:
     """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape."""
 
-    def __init__(self) -> None:
+    def __init__(self, budget: Budget | None = None) -> None:
+        self._budget = budget or Budget()
         self.sources: dict[str | None, SourceCache] = {}
         self.changed_at = 0
         self.bd_seq: int | None = None  # of the source's own session
@@ -155,14 +186,14 @@ class NodeCache:
                 other.missed += 1
         source = self.sources.get(device)
         if source is None:
-            source = self.sources[device] = SourceCache(birth)
+            source = self.sources[device] = SourceCache(birth, self._budget)
         elif source.epoch.shape != birth.shape or not source.defined:
             birth.former = Birth(source.epoch.message(), source.epoch.offset, device is None)
             source.epochs.append((birth.offset, birth))
             self.changed_at = birth.offset
             while len(source.epochs) > EPOCHS_MAX:
                 source.epochs[1:3] = [(source.epochs[1][0], None)]
-        source.values, source.last, source.missed = Values(birth), birth.offset, 0
+        source.values, source.last, source.missed = Values(birth, self._budget), birth.offset, 0
         source.alive = device is None or self.alive
 
     def died(self, device: str | None) -> None:
@@ -201,13 +232,13 @@ class NodeCache:
         return {"sources": sources, "changed_at": self.changed_at, "bd_seq": self.bd_seq}
 
     @classmethod
-    def restore(cls, snapshot: dict[str, Any]) -> "NodeCache":
+    def restore(cls, snapshot: dict[str, Any], budget: Budget | None = None) -> "NodeCache":
         """Rebuild a cache. Raises ValueError, KeyError or TypeError for an invalid snapshot."""
-        cache = cls()
+        cache = cls(budget)
         cache.changed_at, cache.bd_seq = int(snapshot["changed_at"]), snapshot["bd_seq"]
         for row in snapshot["sources"]:
             device = None if row["device"] is None else str(row["device"])
-            source = cache.sources[device] = SourceCache(_unpack(row["values"], 0, device))
+            source = cache.sources[device] = SourceCache(_unpack(row["values"], 0, device), cache._budget)
             source.alive, source.last = bool(row["alive"]), int(row["last"])
             epochs: list[tuple[int, Birth | None]] = []
             for since, data, former in row["epochs"]:

@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from sparkplug.aware import split_fields
-from sparkplug.source import GOOD, QUALITY
+from sparkplug.source import GOOD, QUALITY, VENDOR_QUALITY
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 PbMetric: TypeAlias = Pb.Metric
@@ -92,6 +92,9 @@ def _properties(whole: Pb.PropertySet, part: Pb.PropertySet) -> Pb.PropertySet:
     """Merge by key. A value without a quality is good, whatever the previous quality was."""
     result = Pb.PropertySet()
     result.CopyFrom(whole)
+    if VENDOR_QUALITY in whole.keys and QUALITY in whole.keys:  # it describes the previous quality
+        at = list(whole.keys).index(VENDOR_QUALITY)
+        del result.keys[at], result.values[at : at + 1]
     known = dict(zip(result.keys, result.values, strict=False))
     if QUALITY in known and QUALITY not in part.keys:
         known[QUALITY].CopyFrom(Pb.PropertyValue(type=3, int_value=GOOD))

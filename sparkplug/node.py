@@ -5,7 +5,7 @@ UTC in ms. The caller must persist ``bd_seq`` after ``connect()`` and before ope
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from enum import Enum, auto
 from types import MappingProxyType
@@ -41,7 +41,8 @@ class EdgeNode:
     number of servers to cycle through. ``aliases``: assign metric aliases. ``history_max``: values buffered per source
     while offline; on overflow the oldest are dropped and counted in ``dropped``. ``host_wait_ms``: how long to wait for
     the primary host before trying the next server. ``fresh_aliases``: a device that is born again without an NBIRTH
-    gets new aliases, since Eclipse Tahu rejects those that it has seen.
+    gets new aliases, since Eclipse Tahu rejects those that it has seen. ``values_of``: returns a device's current
+    metrics by name; with it, the caller keeps the last values of devices.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class EdgeNode:
         history_max: int = 10_000,
         host_wait_ms: int = 30_000,
         fresh_aliases: bool = False,
+        values_of: Callable[[str], Mapping[str, Metric]] | None = None,
     ) -> None:
         self.id = id
         self.bd_seq = bd_seq
@@ -71,6 +73,7 @@ class EdgeNode:
         self._aliases = aliases
         self._last_alias = 0
         self._fresh_aliases = fresh_aliases
+        self._values_of = values_of
         self._born: set[str] = set()  # devices with a DBIRTH since the NBIRTH
         self._wait_ms = host_wait_ms
         self._since = 0
@@ -79,38 +82,49 @@ class EdgeNode:
         self._backlogs: dict[str | None, deque[Metric]] = {}
         self._node = Source(None)
         self._node.online = True
-        self.devices: dict[str, Source] = {}
+        self._devices: dict[str, Source] = {}
         self._define(self._node, metrics)
+
+    @property
+    def devices(self) -> dict[str, Source]:
+        """The devices by id, with their current values."""
+        for source in self._devices.values():
+            self._refresh(source)
+        return self._devices
+
+    def is_online(self, device: str) -> bool:
+        """Tell whether the device's birth is published and no death has followed."""
+        return self.phase is Phase.BORN and device in self._devices and self._devices[device].online
 
     # What the program does
 
     def add_device(self, device: str, metrics: Iterable[Metric], now: int) -> list[Action]:
         """Add a device. Raises TopicError for an invalid id, ValueError for invalid metrics or a duplicate."""
         build(MessageType.DBIRTH, self.id, device)
-        if device in self.devices:
+        if device in self._devices:
             raise ValueError(f"device {device!r} already exists")
         source = Source(device)
         self._define(source, metrics)
-        self.devices[device] = source
+        self._devices[device] = source
         source.online = True
         return [self._birth(source, now)] if self.phase is Phase.BORN else []
 
     def device_lost(self, device: str, now: int) -> list[Action]:
         """Mark a device offline and buffer its writes [tck-id-operational-behavior-device-ddeath]."""
-        source = self.devices[device]
+        source = self._devices[device]
         was, source.online = source.online, False
         if not was or self.phase is not Phase.BORN:
             return []
         return [self._publish(MessageType.DDEATH, device, [], now)]
 
     def device_back(self, device: str, now: int) -> list[Action]:
-        source = self.devices[device]
+        source = self._devices[device]
         was, source.online = source.online, True
         return [self._birth(source, now)] if not was and self.phase is Phase.BORN else []
 
     def define(self, device: str | None, metric: Metric, now: int) -> list[Action]:
         """Add a metric, which requires a new birth [tck-id-topics-nbirth-metric-reqs]. Raises ValueError."""
-        source = self.source(device)
+        source = self._source(device)
         self._define(source, [metric])
         if self.phase is not Phase.BORN or not source.online:
             return []
@@ -118,7 +132,7 @@ class EdgeNode:
 
     def redefine(self, device: str | None, metrics: Iterable[Metric], now: int) -> list[Action]:
         """Replace the metrics with a new birth; unchanged names keep their aliases. Raises ValueError."""
-        source, fresh = self.source(device), Source(device)
+        source, fresh = self._source(device), Source(device)
         self._define(fresh, metrics, {name: known.alias for name, known in source.metrics.items()})
         source.replace(fresh.metrics.values())
         if self.phase is not Phase.BORN or not source.online:
@@ -127,7 +141,9 @@ class EdgeNode:
 
     def learn(self, device: str | None, metrics: Iterable[Metric], now: int) -> None:
         """Record values for the next birth, unless newer ones exist. Publishes nothing."""
-        source = self.source(device)
+        if device is not None and self._values_of is not None:
+            return
+        source = self._source(device)
         for metric in metrics:
             known = source.metrics[metric.name or ""]
             if (metric.timestamp or now) >= (known.timestamp or 0):
@@ -139,7 +155,7 @@ class EdgeNode:
         Returns [] before the source's birth. Raises KeyError for an unknown device or metric, PayloadError for a value
         that does not fit its datatype.
         """
-        source = self.source(device)
+        source = self._source(device)
         if self.phase is not Phase.BORN or not source.online:
             return []
         said = []
@@ -158,7 +174,7 @@ class EdgeNode:
         Values that cannot be sent now are sent later as historical; one older than the latest is historical too.
         Raises KeyError for an unknown device or metric, PayloadError for a value that does not fit its datatype.
         """
-        source = self.source(device)
+        source = self._source(device)
         online = self.phase is Phase.BORN and source.online
         changed, metrics = [], []
         for name, value in values.items():
@@ -238,7 +254,7 @@ class EdgeNode:
         if self.phase is not Phase.BORN:
             return []
         for device, waiting in self._backlogs.items():
-            source = self.source(device)
+            source = self._source(device)
             if source.online and waiting:
                 batch = [waiting.popleft() for _ in range(min(len(waiting), _BATCH))]
                 return [self._data(source, batch, now)]
@@ -247,7 +263,18 @@ class EdgeNode:
     # Inside
 
     def source(self, device: str | None) -> Source:
-        return self._node if device is None else self.devices[device]
+        source = self._source(device)
+        self._refresh(source)
+        return source
+
+    def _source(self, device: str | None) -> Source:
+        return self._node if device is None else self._devices[device]
+
+    def _refresh(self, source: Source) -> None:
+        """Fetch a device's values, if the caller keeps them."""
+        if self._values_of is not None and source.device is not None:
+            current = self._values_of(source.device)
+            source.replace([replace(current.get(name, one), alias=one.alias) for name, one in source.metrics.items()])
 
     def _define(
         self, source: Source, metrics: Iterable[Metric], aliases: Mapping[str, int | None] = MappingProxyType({})
@@ -275,10 +302,11 @@ class EdgeNode:
         self._seq = 0
         self._born.clear()
         actions: list[Action] = [self._birth(self._node, now)]
-        actions.extend(self._birth(source, now) for source in self.devices.values() if source.online)
+        actions.extend(self._birth(source, now) for source in self._devices.values() if source.online)
         return actions
 
     def _birth(self, source: Source, now: int) -> Publish:
+        self._refresh(source)
         if self._fresh_aliases and source.device is not None:
             if source.device in self._born:
                 fresh = Source(source.device)
@@ -340,7 +368,7 @@ class EdgeNode:
     def _on_command(self, topic: Topic, payload: bytes, now: int, retained: bool) -> list[Action]:
         if topic.id != self.id or topic.type not in (MessageType.NCMD, MessageType.DCMD):
             return []
-        source = self._node if topic.device is None else self.devices.get(topic.device)
+        source = self._node if topic.device is None else self._devices.get(topic.device)
         if retained or self.phase is not Phase.BORN or source is None or not source.online:
             reason = "a retained command is outdated" if retained else "the target has not published a birth"
             return [Refused(str(topic), reason)]

@@ -8,6 +8,7 @@ from typing import final
 
 from sparkplug.actions import Action
 from sparkplug.epochs import Epochs
+from sparkplug.latest import Latest
 from sparkplug.model import Metric, PropertySet
 from sparkplug.topic import NodeId
 
@@ -59,13 +60,26 @@ class Node:
 class Target:
     """Our device for a node (``device`` None) or a device of the sources."""
 
-    __slots__ = ("alive", "barriers", "device", "doubt_since", "id", "latest", "name", "queue", "restate", "unheard")
+    __slots__ = (
+        "alive",
+        "announced",
+        "barriers",
+        "device",
+        "doubt_since",
+        "id",
+        "latest",
+        "name",
+        "queue",
+        "restate",
+        "unheard",
+    )
 
-    def __init__(self, name: str, id: NodeId, device: str | None) -> None:
+    def __init__(self, name: str, id: NodeId, device: str | None, latest: Latest) -> None:
         self.name = name
         self.id = id
         self.device = device
-        self.latest: dict[str, Metric] = {}  # as the source's birth has them, with the newest values that came
+        self.latest = latest  # the source's birth, with the newest values
+        self.announced: Latest | None = None  # that of our last birth; ``latest`` unless a birth is queued
         self.alive = False  # at the source, as far as its messages were read
         self.queue: deque[Entry] = deque()
         self.barriers = 0  # births and deaths in the queue

@@ -140,7 +140,7 @@ class Outflow:
                     target.queue.popleft()
                     target.barriers -= 1
                     actions += self._birth_or_death(entry, now)
-            if not target.queue and not target.alive and target.name in self.node.devices:
+            if not target.queue and not target.alive and target.announced is not None:
                 actions += self.node.device_lost(target.name, now)  # it was born for its history alone
         return actions
 
@@ -157,19 +157,24 @@ class Outflow:
     def _birth_or_death(self, entry: Entry, now: int) -> list[Action]:
         target = entry.target
         if entry.kind is Kind.DEATH:
-            actions = self.node.device_lost(target.name, now) if target.name in self.node.devices else []
-        elif target.name in self.node.devices:
-            actions = self.node.redefine(target.name, target.latest.values(), now)
-            actions += self.node.device_back(target.name, now)
+            actions = self.node.device_lost(target.name, now) if target.announced is not None else []
         else:
-            actions = self.node.add_device(target.name, target.latest.values(), now)
+            actions = self.announce(target, now)
         self._out(entry, bool(actions))
         return actions
 
+    def announce(self, target: Target, now: int) -> list[Action]:
+        """Publish the device's birth with its latest values."""
+        define = self.node.add_device if target.announced is None else self.node.redefine
+        target.announced = target.latest
+        target.latest.outdated.clear()
+        return define(target.name, target.latest.metrics().values(), now) + self.node.device_back(target.name, now)
+
     def say(self, entry: Entry, now: int) -> list[Told]:
         """One DATA; before it a birth, where the device is not online or its birth lacks a metric of another epoch."""
-        target, node = entry.target, self.node
-        known = node.devices[target.name].metrics
+        target, node, announced = entry.target, self.node, entry.target.announced
+        assert announced is not None
+        known = announced.datatypes
         lacking = [
             Metric(metric.name, datatype=metric.datatype, timestamp=metric.timestamp, is_null=True)
             for metric in {metric.name: metric for metric in entry.metrics}.values()
@@ -177,14 +182,13 @@ class Outflow:
         ]
         actions: list[Told] = []
         if lacking:
-            target.latest |= {metric.name: metric for metric in lacking if metric.name}
-            actions += node.redefine(target.name, [*known.values(), *lacking], now)
-            known = node.devices[target.name].metrics
+            target.latest.add(lacking)
+            announced.add(lacking)
+            actions += node.redefine(target.name, announced.metrics().values(), now)
         actions += node.device_back(target.name, now)
         metrics = []
         for metric in entry.metrics:
-            one = known.get(metric.name or "")
-            said = sayable(metric) if one is not None and one.datatype == metric.datatype else None
+            said = sayable(metric) if known.get(metric.name or "") == metric.datatype else None
             if said is None:
                 actions.append(
                     self.refuse(target.name, f"{metric.name!r}: the value does not match the metric in the birth")
@@ -208,8 +212,7 @@ class Outflow:
         return Refused(topic, reason)
 
     def online(self, target: Target) -> bool:
-        own = self.node.devices.get(target.name)
-        return self.node.phase is Phase.BORN and own is not None and own.online
+        return self.node.is_online(target.name)
 
 
 def sayable(metric: Metric) -> Metric | None:

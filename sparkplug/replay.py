@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
 from sparkplug.birth import Birth
-from sparkplug.cache import NodeCache
+from sparkplug.cache import Budget, NodeCache
 from sparkplug.compression import read
 from sparkplug.intake import BIRTHS, DEATHS
 from sparkplug.merging import mark_historical
@@ -44,6 +44,7 @@ class Replay:
         self._live_first = live_first
         self._window_ms = window_ms
         self._topics: dict[str, Topic | None] = {}
+        self._budget = Budget()
         self._birth_bytes = 0  # an upper bound
         self._sources = 0  # likewise
 
@@ -138,7 +139,7 @@ class Replay:
 
     def restore(self, id: NodeId, snapshot: dict[str, Any], end: int) -> NodeReplay:
         """Add a node from ``snapshot_of``; ``end`` is the last offset. Raises ValueError, KeyError, TypeError."""
-        cache = NodeCache.restore(snapshot["cache"])
+        cache = NodeCache.restore(snapshot["cache"], self._budget)
         safe, last, seen = (min(int(snapshot[key]), end) for key in ("safe", "last", "seen"))
         node = self._add(id, cache)
         node.safe, node.position, node.last, node.seen = safe, safe, last, seen
@@ -150,7 +151,7 @@ class Replay:
         return [node for node in self.nodes.values() if node.connected and node.position < node.backlog_end]
 
     def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
-        node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache)
+        node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))
         return node
 
     def _topic(self, name: str) -> Topic | None:

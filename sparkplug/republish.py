@@ -10,8 +10,10 @@ from dataclasses import replace
 from typing import Final, final
 
 from sparkplug.actions import Command, Connect, Publish
+from sparkplug.cache import Budget
 from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
+from sparkplug.latest import Latest
 from sparkplug.mapping import is_definition, own_device, to_own, to_source
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.node import EdgeNode, Phase
@@ -19,7 +21,7 @@ from sparkplug.origin import Entry, Kept, Kind, Node, Target, Told, ToSource, sh
 from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
 from sparkplug.sequence import due
-from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of, update
+from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
 
 __all__ = ["Republisher"]
@@ -55,8 +57,14 @@ class Republisher:
         replay_window_ms: int = 0,
     ) -> None:
         self.node = EdgeNode(
-            id, bd_seq=bd_seq, primary_host=primary_host, legacy_state=legacy_state, fresh_aliases=True
+            id,
+            bd_seq=bd_seq,
+            primary_host=primary_host,
+            legacy_state=legacy_state,
+            fresh_aliases=True,
+            values_of=self._values_of,
         )
+        self._budget = Budget()
         self._out = Outflow(self.node, rate, replay_window_ms)
         self.births_changed = False  # set here, cleared by whoever has written the snapshot down
         self.rate_limited = rate > 0
@@ -171,7 +179,7 @@ class Republisher:
                 if target.restate and not target.queue:
                     target.restate = False
                     if self._out.online(target):
-                        actions += self.node.redefine(target.name, target.latest.values(), now)
+                        actions += self._out.announce(target, now)
         return actions
 
     def leave(self, now: int) -> list[Told]:
@@ -265,10 +273,10 @@ class Republisher:
         if target is None:
             target = self._new_target(topic)
         target.doubt_since, target.unheard = None, False
-        if target.alive and shape(target.latest.values()) == shape(metrics.values()):
-            new = [metric for name, metric in metrics.items() if _differs(metric, target.latest[name])]
+        if target.alive and shape((latest := target.latest.metrics()).values()) == shape(metrics.values()):
+            new = [metric for name, metric in metrics.items() if _differs(metric, latest[name])]
             return actions + (self._values(key, target, new, now, False, received) if new else [])
-        target.latest, target.alive, target.restate = metrics, True, False
+        target.latest, target.alive, target.restate = Latest(metrics.values(), self._budget), True, False
         self._out.queue(Entry(Kind.BIRTH, target, key, []))
         return actions
 
@@ -309,10 +317,9 @@ class Republisher:
     def _flag_outdated(self) -> None:
         """Make the values of the next births historical if they may not be the newest; later births correct them."""
         for target in self._out.targets.values() if self._behind else ():
-            own = self.node.devices.get(target.name)
-            for metric in () if own is None else own.metrics.values():
-                metric.is_historical = True
-            target.restate = own is not None
+            if target.announced is not None:
+                target.announced.outdated.update(target.announced.datatypes)
+            target.restate = target.announced is not None
 
     def _data(self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None) -> list[Told]:
         node = self._nodes.setdefault(topic.id, Node(topic.id))
@@ -325,7 +332,8 @@ class Republisher:
         node.alive = node.alive or not late
         if target is None:
             target = self._new_target(topic)
-            target.latest, actions = self._own(topic, source)
+            born, actions = self._own(topic, source)
+            target.latest = Latest(born.values(), self._budget)
             target.alive = not late
             self._out.queue(Entry(Kind.BIRTH, target, None, []))
             if target.alive:
@@ -356,33 +364,28 @@ class Republisher:
         """Publish live values at once and queue historical ones."""
         aged = received is not None and now - received > self._live_ms
         direct = not (late or aged) and self._out.online(target) and not target.barriers
-        live = []
+        live, latest = [], target.latest
         for metric in metrics:
-            latest = target.latest.get(metric.name or "")
-            new = latest is not None and metric.datatype == latest.datatype and not late and not metric.is_historical
-            if new and latest is not None and (latest.timestamp or 0) > now + _AHEAD_MS:
-                self._forget_time(target, latest)
-            if new and latest is not None and (metric.timestamp or 0) >= (latest.timestamp or 0):
-                update(latest, metric, now)
+            name, at = metric.name or "", metric.timestamp or now
+            new = metric.datatype == latest.datatypes.get(name) and not late and not metric.is_historical
+            if new and not at < latest.times[name] <= now + _AHEAD_MS:
+                latest.times[name] = at
                 live.append(metric)
             else:
                 metric.is_historical = True
+        latest.update(live)
         entry = Entry(Kind.DATA, target, key, metrics)
         if direct:
             return self._out.say(self._out.counted(entry), now)
         self._out.queue(entry)
-        if live and not target.barriers and target.name in self.node.devices:
-            self.node.learn(target.name, live, now)
         if live and self.node.phase is Phase.BORN:
             target.restate = True
         self._backlog_at = now
         return []
 
-    def _forget_time(self, target: Target, latest: Metric) -> None:
-        latest.timestamp = None
-        own = self.node.devices.get(target.name)
-        if own is not None and (known := own.metrics.get(latest.name or "")) is not None:
-            known.timestamp = None
+    def _values_of(self, device: str) -> dict[str, Metric]:
+        target = self._out.targets.get(device)
+        return {} if target is None or target.announced is None else target.announced.metrics()
 
     def _death(self, key: Hashable, topic: Topic, data: bytes) -> list[Told]:
         node = self._nodes.get(topic.id)
@@ -433,7 +436,7 @@ class Republisher:
 
     def _new_target(self, topic: Topic) -> Target:
         build(MessageType.DBIRTH, self.node.id, own_device(topic.id, topic.device))  # raises when it is too long
-        target = Target(own_device(topic.id, topic.device), topic.id, topic.device)
+        target = Target(own_device(topic.id, topic.device), topic.id, topic.device, Latest((), self._budget))
         self._out.targets[target.name] = target
         return target
 

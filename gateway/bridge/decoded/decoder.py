@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.decoded_topics import metric_levels, source_topic
-from sparkplug.cache import NodeCache
+from sparkplug.cache import Budget, NodeCache
 from sparkplug.decoded import Dictionary
 from sparkplug.intake import BIRTHS, Kind, Taken, take
 from sparkplug.record import Record
@@ -48,6 +48,7 @@ class Decoder:
     def __init__(self, shape: Shape, births: Callable[[Topic, int], list[Record]]) -> None:
         self.shape = shape
         self._births = births
+        self._budget = Budget()
         self._caches: dict[NodeId, NodeCache] = {}
         self._dictionaries: dict[tuple[NodeId, str | None], Dictionary] = {}
         self._bytes = 0
@@ -85,7 +86,7 @@ class Decoder:
         """Return the node's cache, after loading any birth that it lacks for this message."""
         cache = self._caches.get(topic.id)
         if cache is None:
-            cache = self._caches[topic.id] = NodeCache()
+            cache = self._caches[topic.id] = NodeCache(self._budget)
             self._bytes += SOURCE_BYTES
         if topic.device not in cache.sources:
             for birth in self._births(topic, offset):

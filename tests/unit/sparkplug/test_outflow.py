@@ -1,7 +1,9 @@
 import pytest
 
 from sparkplug.actions import Publish
+from sparkplug.cache import Budget
 from sparkplug.datatypes import DataType
+from sparkplug.latest import Latest
 from sparkplug.model import Metric, PropertySet, PropertyValue
 from sparkplug.node import EdgeNode
 from sparkplug.origin import Entry, Kind, Target
@@ -17,8 +19,8 @@ class Rig:
         self.node = EdgeNode(NodeId("G", "E"))
         self.out = Outflow(self.node, rate)
         for name in "ab":
-            target = Target(name, NodeId("g", name), None)
-            target.latest, target.alive = {"speed": metric("speed")}, True
+            target = Target(name, NodeId("g", name), None, Latest([metric("speed")], Budget()))
+            target.alive = True
             self.out.targets[name] = target
             self.put(Kind.BIRTH, name)
 
