@@ -39,7 +39,8 @@ class NodeReplay:
     """``live_first``: live values overtake the backlog, unless that needs other births.
 
     The owner takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
-    ``host_missed`` is set by a rebirth request. The owner resets all three.
+    ``host_missed`` is set by a rebirth request, and ``unrepeated`` counts the data messages that the host may have
+    missed, but does not get again. The owner resets all four.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -53,6 +54,7 @@ class NodeReplay:
         self.refused: list[tuple[Record, str]] = []
         self.needs_birth = False
         self.host_missed = False
+        self.unrepeated = 0
         self._unheard: list[str | None] = []  # the sources that only ``source_lost`` has declared dead
         self.sent_live = self.sent_history = 0
         self._session: Presenter | None = None
@@ -62,6 +64,7 @@ class NodeReplay:
         self._asked: int | None = None  # the position whose confirmation is awaited
         self._confirmed = 0
         self._rewinds = 0
+        self._sent_before = 0  # data messages up to the last rewind or rebirth request
         self._held: list[Input] = []
         self._held_bytes = 0
         self._past: dict[str | None, Birth] = {}  # births that the history has passed and the cache has dropped
@@ -263,6 +266,7 @@ class NodeReplay:
         self.end()
         self.position = self._confirmed = self.safe
         self._asked = None
+        self._sent_before = self.sent_live + self.sent_history
         self._past.clear()
         if host_lost:
             self.window.clear()
@@ -410,9 +414,13 @@ class NodeReplay:
         """A host asks because it has missed something. One that keeps asking gets only births."""
         self.host_missed = True
         if self._rewinds < REWINDS_MAX:
-            self._rewinds += 1
+            self._rewinds += self.safe < self.last  # only if something is repeated
             self.rewind(True)
             self._session = session
+        else:
+            sent = self.sent_live + self.sent_history
+            self.unrepeated += sent - self._sent_before
+            self._sent_before = sent
         self._open(session, now)
 
     def _birth_too_large(self, device: str | None, birth: Birth) -> None:

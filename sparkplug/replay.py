@@ -29,7 +29,7 @@ class Replay:
     """``head``: the live cursor. ``expecting``: a node can get a session at once.
 
     ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
-    as well as ``refused``, ``forgotten`` and ``unknown``.
+    as well as ``refused``, ``failed``, ``forgotten`` and ``unknown``.
     """
 
     def __init__(self, live_first: bool, window_ms: int) -> None:
@@ -38,6 +38,7 @@ class Replay:
         self.expecting = False
         self.touched: set[NodeReplay] = set()
         self.refused: list[tuple[Record, str]] = []  # of no node
+        self.failed: list[tuple[Record, Exception]] = []  # history that a bug kept from being sent
         self.forgotten: list[NodeId] = []
         self.unknown: set[NodeId] = set()  # they sent data, but no birth
         self._sent = (0, 0)  # live and historical messages of forgotten nodes
@@ -100,7 +101,11 @@ class Replay:
         for at, record in enumerate(records):
             topic = self._topic(record.topic)
             node = None if topic is None else takers.get(topic.id)
-            if topic is None or node is None or not node.recall(record, topic.type, topic.device, now):
+            try:
+                if topic is None or node is None or not node.recall(record, topic.type, topic.device, now):
+                    continue
+            except Exception as e:  # one message must not block all others
+                self.failed.append((record, e))
                 continue
             if not spend(len(record.payload)):
                 used, upto = at + 1, record.offset

@@ -151,5 +151,5 @@ def status_row(**changes: object) -> dict[str, Any]:
     return {
         **dict.fromkeys(counts.split(), 0), "uplink": "wan", "primary_host": "scada", "stand_in": True, "state": "live",
         "error": None, "session": "$sparkplug/uplink/wan", "nodes_alive": 2, "nodes_live": 2, "sent_live": 7,
-        "sent_history": 5, **changes,
+        "sent_history": 5, "unrepeated": 0, **changes,
     }  # fmt: skip

@@ -115,6 +115,7 @@ REPLAY_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily],
     (GaugeMetricFamily, "dead_letters", "Messages in the replay's dead-letter queue.", "dead_letters"),
     (CounterMetricFamily, "live_messages", "Data messages sent live.", "sent_live"),
     (CounterMetricFamily, "history_messages", "Data messages sent as history, repeats included.", "sent_history"),
+    (CounterMetricFamily, "unrepeated_messages", "Messages that the host may have missed for good.", "unrepeated"),
     (CounterMetricFamily, "refused_messages", "Messages that could not be forwarded in full.", "refused"),
     (CounterMetricFamily, "commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"),
 )

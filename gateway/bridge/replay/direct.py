@@ -1,5 +1,6 @@
 """The destination for a primary host that is connected to the gateway itself."""
 
+from contextlib import suppress
 from typing import Any, Final, final
 
 from gateway.bridge.replay.pump import Pump
@@ -8,9 +9,10 @@ from sparkplug import state
 from sparkplug.announcer import node_death, topic_of
 from sparkplug.model import PayloadError
 from sparkplug.node_replay import NodeReplay
-from sparkplug.topic import NAMESPACE, Topic, parse
+from sparkplug.topic import NAMESPACE, NodeId, Topic, parse
 
 BUFFER_BYTES_MAX: Final = 65_536  # unsent; no history is added beyond it
+RETRY_MS: Final = 5000  # after an internal error in a node's session
 SUBSCRIBE_MS: Final = 5000  # after its STATE; then the host counts as not wanting the nodes that it cannot receive
 WINDOW_MARGIN_MS: Final = 2000  # beyond the time in which the gateway notices a silent host
 _PACKET_MARGIN: Final = 32  # for MQTT 5 properties
@@ -32,6 +34,7 @@ class Direct:
         self._online_at = 0
         self._receives = False  # the host has been given a node
         self._bypass = False
+        self._failures: dict[NodeId, tuple[int, str]] = {}  # next attempt, error
 
     @property
     def available(self) -> bool:
@@ -73,6 +76,7 @@ class Direct:
         if not node.connected:
             if not (ready and node.wanted and self._may_start(node)):
                 return
+            self._failures.pop(node.id, None)
             max_bytes = max(client.max_packet - _PACKET_MARGIN, 1) if client.max_packet else 0
             node.start(self._pump.checkpoints.next_bd_seq(node.id), utc, max_bytes)
         if client.congested:
@@ -89,6 +93,12 @@ class Direct:
             self._end(node)
             self._pump.wake(node)
 
+    def abort(self, node: NodeReplay, error: str) -> None:
+        self._failures[node.id] = (self._site.turn.now() + RETRY_MS, error)
+        with suppress(Exception):  # sending the NDEATH may fail like the send that was just logged
+            self._end(node)
+        node.rewind(False)
+
     def tick(self) -> None:
         self.look()
         client = self._client
@@ -101,6 +111,7 @@ class Direct:
         session = None if self._connection is None else self._connection.session
         waiting = "disconnected" if self._connection is None else "waiting_for_host"
         wanted = any(node.wanted for node in self._pump.replay.nodes.values())
+        failing = [f"node {id}: {why}" for id, (at, why) in self._failures.items() if self._site.turn.now() < at]
         deaf = (
             self.available and wanted and not self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
         )
@@ -110,8 +121,10 @@ class Direct:
             "primary_host": self.host_id,
             "stand_in": self.stand_in,
             "state": "paused" if self._bypass else "" if self.available else waiting,
-            "error": "the host does not subscribe to any node, or may not read them" if deaf else "",
-            "nodes_failing": 0,
+            "error": "the host does not subscribe to any node, or may not read them"
+            if deaf
+            else next(iter(failing), ""),
+            "nodes_failing": len(failing),
             "commands": 0,
             "commands_dropped": self._port.commands_dropped(),
         }
@@ -122,6 +135,8 @@ class Direct:
         self._port.bypass(False)
 
     def _may_start(self, node: NodeReplay) -> bool:
+        if self._site.turn.now() < self._failures.get(node.id, (0, ""))[0]:
+            return False
         if self._port.receives(topic_of(node.id, "BIRTH", None)):
             self._receives = True
             return True
@@ -149,6 +164,7 @@ class Direct:
             self._pump.wake(node)
 
     def _end_all(self) -> None:
+        self._failures.clear()
         for node in self._pump.replay.nodes.values():
             self._end(node)
             node.rewind(True)

@@ -63,6 +63,9 @@ class Destination(Protocol):
     def serve(self, node: NodeReplay, ready: bool) -> None:
         """Send a node's output. Only if ``ready`` is its cache current, so that births may be made from it."""
 
+    def abort(self, node: NodeReplay, error: str) -> None:
+        """End a node's session after ``serve`` has failed, and rewind it, since output may have been lost."""
+
     def tick(self) -> None: ...
 
     def view(self) -> dict[str, Any]: ...
@@ -95,6 +98,7 @@ class Pump:
         self._tick_at = 0
         self._lost = self._port.lost(name)
         self._dead_lettered = 0
+        self._unrepeated = 0
         for warning in self.checkpoints.load(rows):
             site.log.warning(warning)
         self.configure(options)
@@ -155,6 +159,7 @@ class Pump:
             "dropped": max(self._port.lost(self.stream.name), 0),
             "sent_live": self.replay.sent_live,
             "sent_history": self.replay.sent_history,
+            "unrepeated": self._unrepeated,
             "refused": self._dead_lettered,
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
         }
@@ -207,8 +212,7 @@ class Pump:
             try:
                 node = replay.take(record, utc)
             except Exception as e:  # one message must not block all others
-                self.site.log.defect(self.stream.client_id, e)
-                self._dead_letter(record, f"internal error: {type(e).__name__}")
+                self._message_failed(record, e)
                 continue
             if node is not None:
                 self.checkpoints.changed(node, batch.after, now)
@@ -254,8 +258,13 @@ class Pump:
         replay = self.replay
         touched, replay.touched = replay.touched, set()
         for node in touched:
-            if self.destination is not None:
-                self.destination.serve(node, self._current and not self._is_suspect(node))
+            try:
+                if self.destination is not None:
+                    self.destination.serve(node, self._current and not self._is_suspect(node))
+            except Exception as e:  # one node must not block all others
+                self._node_failed(node, e)
+            if node.unrepeated:
+                self._report_unrepeated(node)
             if node.refused:
                 replay.refused += node.refused
                 node.refused = []
@@ -267,11 +276,31 @@ class Pump:
                 self.site.ask(str(node.id))
         for record, why in replay.refused:
             self._dead_letter(record, why)
+        for record, error in replay.failed:
+            self._message_failed(record, error)
         for id in replay.unknown:
             self.site.ask(str(id))
         for id in replay.forgotten:
             self.checkpoints.forget(id)
-        replay.refused, replay.forgotten, replay.unknown = [], [], set()
+        replay.refused, replay.failed, replay.forgotten, replay.unknown = [], [], [], set()
+
+    def _report_unrepeated(self, node: NodeReplay) -> None:
+        text = (
+            f"{self.stream.client_id}: the host keeps requesting rebirths of node {node.id}; "
+            f"it may have missed up to {node.unrepeated} messages, which are not repeated"
+        )
+        self.site.log.noise(f"unrepeated {self.stream.name}", text, "warning")
+        self._unrepeated += node.unrepeated
+        node.unrepeated = 0
+
+    def _node_failed(self, node: NodeReplay, error: Exception) -> None:
+        self.site.log.defect(f"{self.stream.client_id}: node {node.id}", error)
+        if self.destination is not None:
+            self.destination.abort(node, f"internal error: {type(error).__name__}")
+
+    def _message_failed(self, record: Record, error: Exception) -> None:
+        self.site.log.defect(self.stream.client_id, error)
+        self._dead_letter(record, f"internal error: {type(error).__name__}")
 
     def _dead_letter(self, record: Record, why: str) -> None:
         self._dead_lettered += 1
@@ -285,9 +314,12 @@ class Pump:
             self._stored_at = now
         blind = now - self._stored_at > BLIND_MS
         for node in self.replay.nodes.values():
-            node.tick(utc)
-            if blind or (self._is_suspect(node) and self._suspects[node] <= self._read_commit):
-                node.source_lost(utc)
+            try:
+                node.tick(utc)
+                if blind or (self._is_suspect(node) and self._suspects[node] <= self._read_commit):
+                    node.source_lost(utc)
+            except Exception as e:  # one node must not block all others
+                self._node_failed(node, e)
         if self.destination is not None:
             self.destination.tick()
         self.replay.touched.update(self.replay.nodes.values())

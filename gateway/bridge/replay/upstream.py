@@ -85,6 +85,11 @@ class Upstream:
             )
             self._sessions[node] = EdgeSession(self, node, bd_seq)
 
+    def abort(self, node: NodeReplay, error: str) -> None:
+        session = self._sessions.get(node)
+        if session is not None:
+            session.link.abort(error)  # its task rewinds the node, and the will reports its death
+
     def tick(self) -> None:
         if self._watch is not None:
             self._watch.tick()

@@ -30,6 +30,8 @@ def card(row: dict[str, Any]) -> dict[str, Any]:
         ("dead letters", count(row["dead_letters"])),
         ("dropped", f"{count(row['dropped'])} messages, {count(row['commands_dropped'])} commands"),
     ]
+    if row["unrepeated"]:
+        facts.append(("possibly missed", f"up to {count(row['unrepeated'])} messages, after repeated rebirth requests"))
     return {
         "name": title(row),
         "state": row["state"].replace("_", " "),

@@ -146,6 +146,34 @@ def test_a_rebirth_request_rewinds_but_not_for_ever() -> None:
         assert rig.node.command(None, rebirth_request(), T0) is None
         answers.append(rig.catch_up())
     assert answers == [["NBIRTH", "DBIRTH", "ddata"]] * REWINDS_MAX + [["NBIRTH", "DBIRTH"]]
+    assert rig.node.unrepeated == 1
+    rig.source.data(times=2)
+    for _ in range(2):
+        rig.node.command(None, rebirth_request(), T0)
+    assert rig.node.unrepeated == 3
+
+
+def test_rebirth_requests_with_nothing_to_repeat_do_not_use_up_the_rewinds() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    for _ in range(REWINDS_MAX):
+        rig.node.command(None, rebirth_request(), T0)
+    rig.source.data()
+    rig.sent()
+    rig.node.command(None, rebirth_request(), T0)
+    assert (rig.catch_up(), rig.node.unrepeated) == (["NBIRTH", "DBIRTH", "ddata"], 0)
+
+
+def test_history_that_raises_does_not_block_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    recall = rig.node.recall
+    monkeypatch.setattr(
+        rig.node, "recall", lambda record, *rest: 1 / 0 if record.offset == 3 else recall(record, *rest)
+    )
+    assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+    assert [record.offset for record, _ in rig.replay.failed] == [3]
 
 
 def test_sessions_shorter_than_the_window_make_progress() -> None:
