@@ -38,7 +38,7 @@ class Latest:
         """Record live values of known metrics, except those that cannot be encoded."""
         message, indexes = Pb(), []
         for metric in metrics:
-            encoded = _encoded(metric) or _encoded(replace(metric, properties=None, metadata=None))
+            encoded = try_encode(metric) or try_encode(replace(metric, properties=None, metadata=None))
             if encoded is not None:
                 message.metrics.append(encoded)
                 indexes.append(self._values.birth.by_name[encoded.name])
@@ -61,7 +61,8 @@ class Latest:
         self._values = Values(Birth(message, 0, False), self._budget)
 
 
-def _encoded(metric: Metric) -> PbMetric | None:
+def try_encode(metric: Metric) -> PbMetric | None:
+    """Return the metric as a protobuf message, or None if it is invalid."""
     encoded = PbMetric()
     try:
         Writer(False).metric(encoded, metric)

@@ -9,10 +9,10 @@ from dataclasses import replace
 from typing import Final, final
 
 from sparkplug.actions import Action, Refused
-from sparkplug.model import Metric, Payload, PayloadError
+from sparkplug.latest import try_encode
+from sparkplug.model import Metric
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.origin import Entry, Kind, Target, Told
-from sparkplug.payload import encode
 from sparkplug.topic import NodeId
 from sparkplug.window import ReplayWindow
 
@@ -219,10 +219,7 @@ def sayable(metric: Metric) -> Metric | None:
     """The metric as far as it can be written: without what is only about it, if need be."""
     if not metric.datatype:
         return None
-    for one in (metric, replace(metric, properties=None, metadata=None)):
-        try:
-            encode(Payload(metrics=[one]))
-        except PayloadError:
-            continue
-        return one
-    return None
+    if try_encode(metric) is not None:
+        return metric
+    bare = replace(metric, properties=None, metadata=None)
+    return None if try_encode(bare) is None else bare
