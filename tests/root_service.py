@@ -6,10 +6,12 @@ The system's commands are replaced by scripts that append their arguments to ``r
 import multiprocessing
 import os
 import socket
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
 from gateway.root_service.call import System
 from gateway.root_service.server import serve
@@ -50,7 +52,8 @@ def root_service(system: System, path: Path) -> Iterator[None]:
         listener.bind(str(path))
         listener.listen()
         process = multiprocessing.get_context("spawn").Process(target=_serve, args=(listener, system))
-        process.start()
+        with mock.patch.object(sys, "path", [*sys.path, str(Path(__file__).parents[1])]):  # for this module
+            process.start()
     assert process.pid is not None
     try:
         yield

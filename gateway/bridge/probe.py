@@ -281,8 +281,9 @@ class Probe:
             findings.skipped["acknowledge"] = "data at QoS 0 is never acknowledged"
             return
         self._tell("withholding acknowledgements, then disconnecting the node")
-        start = len(self._messages)
         self._do("withhold")
+        yield  # what arrives until the action takes effect is still acknowledged, and will not come again
+        start = len(self._messages)
         wait = max(plan.settle_ms, 3 * UNACKED * findings.interval_ms)
         yield from self._until(lambda: len(self._data(start)) >= UNACKED, wait)
         waiting = [message.digest for message in self._data(start) if message.qos > 0]

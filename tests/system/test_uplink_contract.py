@@ -70,7 +70,9 @@ def start_remote(stack: ExitStack, folder: Path, name: str, version: str) -> Rem
         port = stack.enter_context(Mosquitto(folder, {limit: 10_000})).port
         return Remote(port, subscriber(stack, port, 1), [("line/a", 20_000), ("line/a\r", 0)], {})
     if name == "forebay":
-        port = stack.enter_context(Broker(folder, {"mqtt.max_packet_size": 10_000, "mqtt.max_topic_levels": 8})).port
+        limits = {"mqtt.max_packet_size": 10_000, "mqtt.max_topic_levels": 8}
+        # The receiver has a clean session, whose queue would otherwise overflow when it reads slowly.
+        port = stack.enter_context(Broker(folder, limits | {"mqtt.max_mqueue_len": "unlimited"})).port
         return Remote(port, subscriber(stack, port, 1), [("line/a", 20_000), ("line" + "/a" * 9, 0)], {})
     if name == "nats":
         if not nats_binary()[0]:

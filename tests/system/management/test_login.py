@@ -85,6 +85,7 @@ def test_a_fleet(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
         assert forebay("--gateway", "gw,two", "cert", "ca", "{gateway}.crt").code == 0
         assert (tmp_path / "two.crt").read_text() == other.ca.read_text() != (tmp_path / "gw.crt").read_text()
         assert "listening on" in forebay("--gateway", "two", "logs").out, "without a journal, the broker's own lines"
+    wait_for(lambda: forebay("--gateway", "two", "time", "show").code == 3, "its web process is still running")
     code, out, _ = forebay("--gateway", "two,gw", "user", "bans", "--json")
     assert (code, json.loads(out)) == (
         3,
