@@ -198,23 +198,30 @@ class Lab:
     """Runs a probe to its end; ``told`` are its lines, ``asked`` its questions, ``done`` the actions."""
 
     def __init__(
-        self, policy: Policy, plan: Plan = SHORT, answer: Callable[[Ask], bool] = lambda _: True, limit_s: int = 600
-    ) -> None:
+        self, policy: Policy, plan: Plan = SHORT, answer: Callable[[Ask], bool] = lambda _: True, limit_s: int = 600,
+        lag_ms: int = 0,
+    ) -> None:  # fmt: skip
+        """``lag_ms`` passes before each action takes effect."""
         self.device = Device(policy)
         self.probe = Probe("plant/press", plan, 0)
         self.told: list[str] = []
         self.asked: list[Ask] = []
         self.done: list[str] = []
         self.now = 0
+        unread: list = []
         while not self.probe.done:
             assert self.now < limit_s * 1000, (self.told, self.done)
             self.now += STEP_MS
-            for sighting in self.device.step(self.now):
+            for sighting in [*unread, *self.device.step(self.now)]:
                 self.probe.feed(sighting)
+            unread = []
             self.probe.tick(self.now)
             for output in self.probe.take():
                 if isinstance(output, Do):
                     self.done.append(output.action)
+                    for _ in range(lag_ms // STEP_MS):
+                        self.now += STEP_MS
+                        unread += self.device.step(self.now)
                     self.device.do(output.action, self.now)
                 elif isinstance(output, Tell):
                     self.told.append(output.text)

@@ -150,3 +150,8 @@ def test_the_interval_is_that_of_the_counter() -> None:
 def test_a_counter_that_is_not_there_ends_it() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, counter="None"))
     assert lab.probe.findings.failed == "no data with the counter None arrived"
+
+
+def test_a_message_acknowledged_before_the_fault_takes_effect_is_not_expected_again() -> None:
+    found = Lab(Policy(), lag_ms=2000).probe.findings
+    assert found.unacked and found.resent == found.unacked
