@@ -14,7 +14,7 @@ from tests.browser.conftest import visit
 from tests.browser.test_page import see, serious
 from tests.harness import Broker
 from tests.managed import PASSWORD, managed
-from tests.page import wait_for
+from tests.page import status_of, wait_for
 from tests.signed import authority, bundle, needs_rauc
 from tests.wire import Wire
 
@@ -37,6 +37,9 @@ def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
             serious(page, axe, page.url)
         page.get_by_role("navigation").get_by_role("link", name=tab).click()
         page.get_by_role("heading", name=tab, exact=True).wait_for()
+
+    def uplinks() -> list[dict]:
+        return status_of(gateway.broker)["uplinks"]
 
     def downloaded(control: Any) -> Path:
         with page.expect_download() as download:
@@ -79,12 +82,8 @@ def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
             wait_for(lambda: (plc.publish_done("line/speed", b"1200", qos=1), live.count())[1], "no live row")
 
         leave_for("Uplinks")
-        wait_for(
-            lambda: (page.get_by_role("button", name="Remove central").click(), page.get_by_text("No uplinks").count())[
-                1
-            ],
-            "not removed",
-        )
+        wait_for(lambda: not any(row["queue_messages"] + row["inflight"] for row in uplinks()), "it does not drain")
+        submit("Remove central", {}, "Uplink central is removed")
 
         leave_for("System")
         assert downloaded(page.get_by_role("link", name="Download ca.crt")).read_bytes() == gateway.ca.read_bytes()

@@ -23,4 +23,4 @@ def test_a_heartbeat_is_an_event() -> None:
 
 def test_a_message_is_dead_before_its_copy_is_made() -> None:
     d = Delivery(Message(b"t", b"", 1, False), 1, False, None, None)
-    assert DeadLetter(Session(1, "s"), d, "refused", 0x87).copy is None
+    assert DeadLetter(Session(1, "s"), d, "refused", "0x87").copy is None
