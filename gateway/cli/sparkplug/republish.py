@@ -1,6 +1,7 @@
 """``forebay sparkplug republish``: forward local nodes to another broker as one edge node."""
 
 import asyncio
+import contextlib
 import json
 import math
 import signal
@@ -176,7 +177,8 @@ async def _run(
         retry_s=math.inf if retry_s is None else retry_s, first_retry_s=FIRST_RETRY_S if retry_s is None else retry_s,
     )  # fmt: skip
     start, loop = time.monotonic(), asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGTERM, running.stop)
+    with contextlib.suppress(NotImplementedError):  # Windows has no signal handlers
+        loop.add_signal_handler(signal.SIGTERM, running.stop)
     stopping = None if duration_s is None else loop.call_later(duration_s, running.stop)
     try:
         await running.run()

@@ -217,3 +217,9 @@ def test_every_setting_of_the_manual_is_known() -> None:
     words = {"dlt", "file", "ipv4", "ipv6", "mosquitto", "stderr", "stdout", "syslog", "value", "websockets"}
     assert len(found) > 100
     assert found - words - mosquitto.known() - mosquitto_bridge.known() == {"include_dir"}
+
+
+def test_rules_before_the_first_user_are_for_anonymous_clients_only(folder: Path) -> None:
+    settings, _ = imported(folder, "listener 1\nallow_anonymous true\npassword_file users\nacl_file acl\n")
+    acl = settings.limits().acl
+    assert [acl.of(user, "c").may_read("$SYS/broker/uptime") for user in ("", "line1")] == [True, False]

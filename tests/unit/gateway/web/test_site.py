@@ -88,3 +88,11 @@ async def test_the_doctor_judges_here_what_the_broker_knows(tmp_path: Path) -> N
         rig.site.poll.number += 1
         assert "durability" in await rig.site.view("flows")
     assert len([one for one in rig.asked if one["cmd"] == "doctor"]) == 1
+
+
+@pytest.mark.parametrize("error", ["", "disk I/O error"])
+async def test_the_header_follows_doctor(tmp_path: Path, error: str) -> None:
+    async with Rig(tmp_path) as rig:
+        rig.answers["doctor"] = TOLD | {"gateway": TOLD["gateway"] | {"durability": "full", "store_error": error}}
+        await rig.site.poll.fresh()
+        assert ("Doctor reports 1 error" in (await rig.get("/")).text) == bool(error)
