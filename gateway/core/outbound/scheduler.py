@@ -25,9 +25,7 @@ def send_staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
     s.inflight.unstage(d)
     c = s.client
     if c is None or not d.counted:
-        if c is not None and c.connected:  # otherwise it is sent after the CONNACK
-            s.inflight.schedule_resend(packet_id)
-            pump(core, s, now)
+        pump(core, s, now)  # staged on an earlier connection: it goes with the retransmissions
         return
     write(core, c, d, False, now)
     if s.inflight.staged == 0:
@@ -239,6 +237,8 @@ def retransmit_inflight(core: Core, s: Session, c: Client, now: i64) -> bool:
         d = s.inflight.by_id.get(packet_id)
         if d is None:
             s.inflight.resent()
+        elif d.state == STAGED:
+            return False  # nothing may overtake it while its commit is pending
         elif d.state == SENT and is_late_command(core, d, now):
             s.inflight.resent()
             expire_inflight(core, s, d, now)

@@ -245,7 +245,7 @@ def advance(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None
     if not p.isolating or c.closing:
         return
     c.window = 0
-    if s.inflight.used:
+    if s.inflight.used or s.inflight.staged:
         return
     p.single = False
     if p.until or remote.on_trial or (remote.asked and now - c.opened < SUBACK_MS):

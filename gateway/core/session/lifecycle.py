@@ -18,7 +18,7 @@ from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory,
 from gateway.core.model.broker_state import CONNACKED, Core
 from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
 from gateway.core.model.client_history import ClientHistory, remember
-from gateway.core.model.inflight import RELEASED, SENT
+from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
 from gateway.core.outbound import uplink_nack
@@ -332,7 +332,7 @@ def resume_session(core: Core, c: Client, s: Session, now: i64) -> None:
     for packet_id, d in s.inflight.by_id.items():
         b = d.backlog
         waits = b is not None and b.session is s and not d.held  # retransmitted in queue order
-        if d.state == RELEASED or (d.state == SENT and not waits):
+        if d.state in (STAGED, RELEASED) or (d.state == SENT and not waits):
             s.inflight.schedule_resend(packet_id)
     pump(core, s, now)
     pump_groups(core, s, now)

@@ -89,6 +89,24 @@ def test_staged_when_the_connection_went() -> None:
     assert (s.owed(), len(s.inflight), s.inflight.used, s.inflight.staged) == (0, 0, 0, 0)
 
 
+@pytest.mark.parametrize("window", [1, 2, 5])
+def test_nothing_overtakes_a_delivery_that_was_staged_on_the_last_connection(window: int) -> None:
+    b = gateway(uplink(Rule(OUT, "t", qos=2)))
+    peer = dial(b)
+    peer.accept(receive_maximum=1)
+    peer.link.close()
+    fill(b, "t", 3, qos=2)
+    b.hold()
+    peer = dial(b)
+    peer.accept(True, receive_maximum=1)
+    assert session_of(b, SESSION).inflight.staged == 1
+    peer.link.close()
+    peer = dial(b)
+    peer.accept(True, receive_maximum=window)
+    b.release()
+    assert [p.payload for p in peer.publishes()] == [b"0", b"1", b"2"][:window]
+
+
 def test_ids_that_came_from_the_remote_mean_nothing_any_more() -> None:
     b = gateway(uplink(Rule(IN, "t")))
     reader = connect(b, "r")
