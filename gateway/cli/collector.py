@@ -37,22 +37,40 @@ def add(
     stand_in: Annotated[
         bool, typer.Option("--stand-in", help="Keep the nodes of this primary host publishing while it is away.")
     ] = False,
+    decoded: Annotated[
+        bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
+    ] = False,
+    payload: Annotated[
+        str, typer.Option(metavar="json|number|text", help="What Telegraf parses the payloads as.")
+    ] = "json",
+    tls: Annotated[
+        bool | None,
+        typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener."),
+    ] = None,
+    max_inflight: Annotated[
+        int | None, typer.Option(min=1, max=65_535, help="Messages that this collector may leave unacknowledged.")
+    ] = None,
+    drain_rate: Annotated[
+        int | None, typer.Option(min=0, max=1_000_000, help="Messages per second while it catches up; 0 = unlimited.")
+    ] = None,
     outage: OutageOption = "8h",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Create a collector's user, ACL rules and settings, and print its configuration. The password is shown once."""
+    """Start queueing for a collector, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
     added = gateway_at(config, data_dir).call(
-        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in
-    )
+        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
+        max_inflight, drain_rate,
+    )  # fmt: skip
     if as_json:
         typer.echo(json.dumps(added, indent=2, ensure_ascii=False))
         return
-    raised = "".join(f", {key} = {value}" for key, value in added["raised"].items())
-    typer.echo(f"{added['file']}: collector {name} added{raised}")
-    typer.echo("The password is shown only once.\n")
+    changed = "".join(f", {key} = {json.dumps(value)}" for key, value in added.get("changed", {}).items())
+    typer.echo(f"# {added['file']}: collector {name} added{changed}")
+    since = "now on" if added.get("running", True) else "the gateway's next start"
+    typer.echo(f"# Its messages are queued from {since}. The password is shown only once.\n")
     for line in added["set"]:
         typer.echo(line)
 

@@ -28,7 +28,7 @@ from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.core.queue_edit import EDIT, QueueEditor
-from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
+from gateway.core.session import declared, lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
 from gateway.core.sparkplug.port import BridgePort
@@ -108,6 +108,7 @@ class Router:
 
     def finish_load(self, rows: list[ReadRow], now: int) -> None:
         startup.finish(self.core, rows, now)
+        declared.ensure(self.core, now)
 
     # in: connections
 
@@ -324,6 +325,7 @@ class Router:
         priority_queues.reload(self.core, now)
         owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
+        declared.ensure(self.core, now)
         full_store.configure(self.core, now)
         self.core.trie.generation += 1
         for g in list(self.core.group_by_sid.values()):

@@ -15,12 +15,12 @@ from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
 from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
 from gateway.core.base.topics import split_share
-from gateway.doctor.presets import Wanted, is_ours, limits, rows
+from gateway.doctor.presets import Wanted, is_ours, rows
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset
 from gateway.provisioning.host import Ports, read_host, write_host
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
-from gateway.settings.file import check, edited, read, write
+from gateway.settings.file import edited, read, write
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.addresses import wired_ports
@@ -143,10 +143,7 @@ def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     path = places.settings
     wanted = Wanted(preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S)
     text = without_rows(path, read(path), is_ours(preset.name, preset.client_id))
-    text = with_rows(path, text, rows(wanted))
-    inflight = check(path, text).limits().max_inflight
-    low = {key: value for key, value in limits(preset.product).items() if inflight < value}
-    _write(places, edited(text, low) if low else text, stamp)
+    _write(places, with_rows(path, text, rows(wanted)), stamp)
     access = Access(places.access)
     with access.change():
         mine = [Rule(True, READ, split_share(topic)[1], preset.name) for topic in preset.topics]

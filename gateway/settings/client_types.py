@@ -11,13 +11,13 @@ from gateway.settings.kinds import Duration, Integer, Size, one_of, quoted
 class ClientTypes:
     """A list of tables {client_id = pattern, username = pattern, type = "application" or "device"}.
 
-    One of the two patterns may be left out. An application may have start, max_bytes, max_age and drain_rate of its
-    own. As text: PATTERN=application;drain_rate=500,username:PATTERN=device.
+    One of the two patterns may be left out. An application may have start, max_bytes, max_age, drain_rate and
+    max_inflight of its own. As text: PATTERN=application;drain_rate=500,username:PATTERN=device.
     """
 
     allowed = (
         'tables with client_id and/or username (patterns with * and ?) and type ("application" or "device"), an '
-        'application also with start ("end" or "earliest"), max_bytes, max_age and drain_rate; '
+        'application also with start ("end" or "earliest"), max_bytes, max_age, drain_rate and max_inflight; '
         "as text PATTERN=TYPE or username:PATTERN=TYPE, each with ;KEY=VALUE for the others, separated by commas"
     )
     _TYPES: Final = {"application": True, "device": False}
@@ -29,6 +29,7 @@ class ClientTypes:
             "max_bytes": Size(words={"unlimited": 0}),
             "max_age": Duration(words={"never": 0}),
             "drain_rate": Integer(0, 1_000_000, {"unlimited": 0}),
+            "max_inflight": Integer(1, 65_535),
         }
 
     def parse(self, value: object) -> list[ClientRule]:
@@ -67,6 +68,7 @@ class ClientTypes:
             found.get("max_bytes", UNSET),
             found.get("max_age", UNSET),
             found.get("drain_rate", UNSET),
+            found.get("max_inflight", UNSET),
         )
 
     def _number(self, row: int, name: str, value: object) -> int:
@@ -101,6 +103,7 @@ class ClientTypes:
             if rule.earliest != UNSET:
                 pairs.append(f'start = "{"earliest" if rule.earliest else "end"}"')
             numbers = {"max_bytes": rule.max_bytes, "max_age": rule.max_age_s, "drain_rate": rule.drain_rate}
+            numbers["max_inflight"] = rule.max_inflight
             pairs += [f"{name} = {self._of_application[name].show(n)}" for name, n in numbers.items() if n != UNSET]
             rows.append("{ " + ", ".join(pairs) + " }")
         return "[" + ", ".join(rows) + "]"

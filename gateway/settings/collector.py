@@ -7,12 +7,15 @@ import dataclasses
 import tomllib
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.limits import UNSET, Collector, Limits
 from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.entry import setting
 from gateway.settings.http import HttpSettings
 from gateway.settings.kinds import quoted
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
+BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
+WINDOW: Final = 1000  # inflight messages for them
 
 
 @final
@@ -21,6 +24,14 @@ class CollectorRule(NamedTuple):
     client_id: str  # a pattern with * and ?
     product: str
     topics: tuple[str, ...]  # filters that it is to hold
+
+    def queued_topics(self) -> tuple[str, ...]:
+        """Ignition reads Sparkplug with a clean session, which has no queue."""
+        return tuple(topic for topic in self.topics if not (self.product == "ignition" and is_sparkplug(topic)))
+
+
+def is_sparkplug(topic: str) -> bool:
+    return topic.startswith("spBv1.0/")
 
 
 @final
@@ -81,5 +92,16 @@ class CollectorSettings(HttpSettings):
         "collector",
         Collectors(),
         [],
-        "Expected collectors and their topics. Written by forebay collector add and checked by forebay doctor.",
+        "Collectors and their topics, written by forebay collector add. Each one with a user gets a session at once.",
     )
+
+    def apply_collectors(self, limits: Limits) -> None:
+        """Declare the collectors, and widen the inflight window of those that acknowledge in batches."""
+        limits.collectors = [rule.client_id for rule in self.collector]
+        limits.declared = [Collector(rule.client_id, rule.name, rule.queued_topics()) for rule in self.collector]
+        batching = {rule.name for rule in self.collector if rule.product in BATCHING}
+        window = max(WINDOW, limits.max_inflight)
+        limits.client_types = [
+            rule._replace(max_inflight=window) if rule.username in batching and rule.max_inflight == UNSET else rule
+            for rule in limits.client_types
+        ]

@@ -340,7 +340,7 @@ class Settings(CollectorSettings):
         for row in self.uplink:
             if rules := inbound_only(row):
                 limits.inbound_only[SESSION_PREFIX + row.name] = [rule.here for rule in rules]
-        limits.collectors = [rule.client_id for rule in self.collector]
+        self.apply_collectors(limits)
         if limits.waiting_bytes_max:  # a commit exists in several copies on its way to the disk
             limits.pending_bytes_max = min(limits.pending_bytes_max, max(limits.waiting_bytes_max // 32, 1 << 20))
         return limits

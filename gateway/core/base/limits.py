@@ -31,6 +31,15 @@ class ClientRule(NamedTuple):
     max_bytes: int = UNSET  # of unread messages; the oldest are dropped above it, 0 = no limit
     max_age_s: int = UNSET  # of unread messages; 0 = no limit
     drain_rate: int = UNSET  # messages/s from the queue; 0 = no limit
+    max_inflight: int = UNSET  # in place of ``Limits.max_inflight``
+
+
+class Collector(NamedTuple):
+    """A collector that the settings declare."""
+
+    client_id: str  # a pattern with * and ?
+    user: str
+    filters: tuple[str, ...]
 
 
 @final
@@ -92,6 +101,7 @@ class Limits:
         self.command_expiry_ms: int = 30_000  # of NCMD and DCMD that wait for their node; 0 = none
         self.store_bytes_max: int = 1_073_741_824
         self.when_full: str = "drop_oldest"  # or "block"
+        self.declared: list[Collector] = []
         self.collectors: list[str] = []  # client id patterns of the declared collectors
         self.retained_bytes_max: int = 536_870_912  # of RAM
         self.push_back_ms: int = 30_000

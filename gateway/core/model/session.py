@@ -268,7 +268,7 @@ class Session:
         self.packet_ids = PacketIds()
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
         self.awaiting_since: dict[int, int] = {}  # their arrival times, if the PUBREL timeout is on
-        self.incomplete: bool = False  # stored rows of it were lost: its client must subscribe again
+        self.incomplete: bool = False  # its client must subscribe: stored rows were lost, or it has never connected
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk
         self.feeds: Fifo[RetainedCursor] = Fifo()  # retained messages that wait for room

@@ -45,6 +45,8 @@ def update_source(core: Core, s: Session) -> None:
 
 def announce(core: Core, s: Session) -> None:
     """Announce an offline session at start-up."""
+    if s.incomplete and s.client_id in core.limits.collectors and ("*" in s.client_id or "?" in s.client_id):
+        return  # it queues locally until a client gives it its id
     update_source(core, s)
     if s.external is not None and s.client is None:
         core.engine.tell(KNOWN, s.client_id, filters_of(core, s))

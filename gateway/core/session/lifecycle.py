@@ -4,7 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.counters import QOS0_OFFLINE, SESSION_END
 from gateway.core.base.identity import UNVERIFIED, describe, quoted
-from gateway.core.base.limits import NEVER
+from gateway.core.base.limits import NEVER, UNSET
 from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import check_name_levels
@@ -22,7 +22,7 @@ from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
 from gateway.core.outbound import uplink_nack
-from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay
+from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay, rule_of
 from gateway.core.outbound.flush_policy import choose
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
@@ -178,6 +178,8 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         turn_away(core, c, PACKET_TOO_LARGE, "its Maximum Packet Size is too small for a CONNACK")  # [MQTT-3.1.2-24]
         return
     s = core.sessions.get(client_id)
+    if s is None and not p.clean_start and c.proof != UNVERIFIED:
+        s = claim(core, client_id, p.username or "")
     rival = ""
     if s is not None and s.client is not None:
         if s.client.order > c.order:  # a later CONNECT was authenticated first [MQTT-3.1.4-3]
@@ -227,6 +229,20 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         send_connack(core, c, data, now)
 
 
+def claim(core: Core, client_id: str, user: str) -> Session | None:
+    """Rename the session that waits under a declared collector's id pattern, if this client is that collector."""
+    for collector in core.limits.declared:
+        if collector.user == user and matches(client_id, collector.client_id):
+            s = core.sessions.get(collector.client_id)
+            if s is not None and s.incomplete and s.client is None and s.user == user:
+                del core.sessions[s.client_id]
+                s.client_id = client_id
+                core.sessions[client_id] = s
+                core.trie.generation += 1  # rights can depend on the client id
+                return s
+    return None
+
+
 def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
     if s.owed():
         who = describe(c.peer, s.client_id, p.username or "")
@@ -272,7 +288,9 @@ def apply_properties(core: Core, c: Client, p: Connect) -> None:
     limits = core.limits
     properties = p.properties if p.properties is not None else Properties()
     receive_maximum = properties.receive_maximum if properties.receive_maximum > 0 else 65535
-    c.window = min(receive_maximum, limits.max_inflight)
+    rule = rule_of(limits, p.client_id, p.username)
+    own = rule.max_inflight if rule is not None else UNSET
+    c.window = min(receive_maximum, limits.max_inflight if own == UNSET else own)
     c.alias_out_max = max(properties.topic_alias_maximum, 0)
     if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
         c.mark = first_mark(core.uplinks.origin)

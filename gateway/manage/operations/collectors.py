@@ -1,22 +1,24 @@
 """Collectors: subscribers that must not miss messages."""
 
 import secrets
-import socket
 from typing import Annotated, Any
 
 from gateway.auth.passwords import AuthError, Passwords, check_user
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
+from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import check_filter, split_share
 from gateway.core.outbound.client_policy import rule_of
-from gateway.doctor.presets import Wanted, client_config, is_ours, is_sparkplug, limits, rows
+from gateway.doctor.client_config import PAYLOADS, WITHOUT_SPARKPLUG, client_config
+from gateway.doctor.presets import Wanted, is_ours, rows
+from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import save
 from gateway.settings.bridge import state_topics
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.collector import PRODUCTS, is_sparkplug
 from gateway.settings.file import check, planned, read
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import Settings
@@ -40,20 +42,31 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 def add(
     gateway: Gateway, product: str, name: str, topics: list[str], client_id: str = "", host: str = "",
     outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] = 28_800, host_id: str = "", stand_in: bool = False,
+    tls: bool | None = None, decoded: bool = False, payload: str = "json",
+    max_inflight: Annotated[int, Range(1, 65_535)] | None = None,
+    drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None,
 ) -> dict[str, Any]:  # fmt: skip
-    """Create a collector's user, ACL rules and settings. Return its password, once, and its configuration.
+    """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
-    Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`.
+    Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`. With `decoded`,
+    Sparkplug topics are collected as JSON. It uses TLS if the gateway has a TLS listener, unless `tls` is false.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
-    address, port = _address(settings)
-    tls = not settings.listen and bool(settings.listeners_tls)
-    if not host_id and product == "ignition" and any(map(is_sparkplug, topics)):
+    if payload not in PAYLOADS:
+        raise UsageError(f"--payload {payload}: expected one of {', '.join(PAYLOADS)}")
+    if not host_id and not decoded and product == "ignition" and any(map(is_sparkplug, topics)):
         host_id = name
-    wanted = Wanted(product, name, client_id or name, tuple(topics), host or address, port, outage_s, host_id, tls)
-    low = {key: value for key, value in limits(product).items() if settings.limits().max_inflight < value}
-    changes = {**low, **_host_settings(gateway, wanted, stand_in)}
+    filters, decoding = _decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
+    prefix = settings.decoded_prefix if decoded or settings.decoded_enabled else ""
+    reads_decoded = bool(prefix) and any(sources_of(prefix, split_share(one)[1]) for one in filters)
+    end = endpoint(gateway, host, tls)
+    wanted = Wanted(
+        product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
+        end.ca_pem, payload, prefix if reads_decoded else "",
+        max_inflight, drain_rate,
+    )  # fmt: skip
+    changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
     check(path, text)
     passwords = Passwords(settings.passwords)
@@ -73,9 +86,13 @@ def add(
     rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
     if rule is not None and not rule.application:
         gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
+    elif rule is not None and rule.username != name:
+        gateway.warn(f"an earlier [[client_type]] row sets the inflight window and drain rate of {name}: move it down")
+    if product in WITHOUT_SPARKPLUG and any(map(is_sparkplug, filters)):
+        gateway.warn(f"{product} gets Sparkplug as binary data without metric names; add it with --decoded for JSON")
     return {
         "name": name, "client_id": wanted.client_id, "password": password, "set": client_config(wanted, password),
-        "file": str(path), "raised": low,
+        "file": str(path), "raised": {}, "changed": changes, "running": saved["running"],
     }  # fmt: skip
 
 
@@ -116,6 +133,23 @@ def _validate(settings: Settings, product: str, name: str, topics: list[str], cl
             raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")
 
 
+def _decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...], dict[str, object]]:
+    """Replace the Sparkplug filters by those of their decoded values; also return the settings that this needs."""
+    settings = gateway.settings
+    prefix = settings.decoded_prefix
+    if not any(is_sparkplug(topic) or topic.startswith(f"{prefix}/") for topic in topics):
+        raise UsageError("--decoded: expected a Sparkplug topic too, such as --topic 'spBv1.0/#'")
+    filters = []
+    for topic in topics:
+        levels = topic.split("/")
+        source = [level for level in (*levels[1:2], *levels[3:5]) if level != "#"]  # group, node, device
+        filters.append("/".join([prefix, *source, "#"]) if is_sparkplug(topic) else topic)
+    if settings.decoded_enabled:
+        return tuple(dict.fromkeys(filters)), {}
+    gateway.warn(f"{prefix}/# now carries decoded Sparkplug values: clients can no longer publish there")
+    return tuple(dict.fromkeys(filters)), {"decoded.enabled": True}
+
+
 def _host_settings(gateway: Gateway, wanted: Wanted, stand_in: bool) -> dict[str, object]:
     """Return the settings that give a primary host the data it has missed."""
     settings = gateway.settings
@@ -148,7 +182,10 @@ def _allow(settings: Settings, wanted: Wanted) -> None:
 
     A primary host may also publish its STATE, and commands to the groups that it reads.
     """
-    rules = [Rule(True, READ, split_share(topic)[1], wanted.name) for topic in wanted.topics]
+    filters = [split_share(topic)[1] for topic in wanted.topics]
+    if prefix := wanted.decoded_prefix:  # a reader of decoded values needs permission for their source
+        filters += [source for one in filters if one.startswith(f"{prefix}/") for source in sources_of(prefix, one)]
+    rules = [Rule(True, READ, one, wanted.name) for one in filters]
     rules += [Rule(True, READ | WRITE, topic, wanted.name) for topic in state_topics(wanted.host_id)]
     everything = bool(wanted.host_id) and "spBv1.0/#" in wanted.topics
     for topic in filter(is_sparkplug, wanted.topics) if wanted.host_id and not everything else ():
@@ -170,12 +207,6 @@ def _forbid(settings: Settings, name: str) -> None:
         access.rules = [rule for rule in access.rules if rule.username != name]
         if access.roles.get(name) == SPARKPLUG_HOST:
             del access.roles[name]
-
-
-def _address(settings: Settings) -> tuple[str, int]:
-    """Guess the externally reachable address of the first listener."""
-    host, port = (settings.listen or settings.listeners_tls or [("0.0.0.0", 1883)])[0]
-    return (socket.gethostname() if host in ("0.0.0.0", "::") else host), port
 
 
 def _is_filter(topic: str) -> bool:

@@ -69,9 +69,11 @@ _STEPS: Final = (
     "INSERT OR REPLACE INTO counter (sid, name, value)"
     f" SELECT sid, '{SUBSCRIPTIONS}', (SELECT count(*) FROM subscription WHERE subscription.sid = session.sid)"
     " FROM session WHERE sid IN (SELECT value FROM json_each(NEW.recount))",
-    "INSERT OR IGNORE INTO counter (sid, name, value)"
+    "INSERT INTO counter (sid, name, value)"
     f" SELECT {_fields('0')}, '{IDENTITY}', {_fields('6')} FROM json_each(NEW.sessions)"
-    f" UNION ALL SELECT {_fields('0')}, '{SUBSCRIPTIONS}', 0 FROM json_each(NEW.sessions)",
+    f" UNION ALL SELECT {_fields('0')}, '{SUBSCRIPTIONS}', 0 FROM json_each(NEW.sessions) WHERE true"
+    f" ON CONFLICT (sid, name) DO UPDATE SET value = excluded.value WHERE name = '{IDENTITY}'"
+    " AND value != excluded.value",  # a collector's session is renamed at its first connection
     _count_rows("retained", "topic", "unretained", "retained"),
     _count_rows("will", "client_id", "unwilled", "wills"),
     _count_rows("delayed", "id", "undelayed", "delayed"),

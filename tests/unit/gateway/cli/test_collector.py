@@ -30,7 +30,7 @@ def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     password = next(line.split('"')[1] for line in out.splitlines() if line.strip().startswith("password"))
     assert Passwords(tmp_path / "data" / "passwd").verify("line1", password.encode())
     found = tomllib.loads(file.read_text())
-    assert found["mqtt"]["max_inflight"] == 1000
+    assert tomllib.loads(out)["inputs"]["mqtt_consumer"], "all of the output can go into telegraf.conf"
     assert found["collector"][0]["product"] == "telegraf"
     assert password not in file.read_text()
     for access, topic, may in (
@@ -48,12 +48,12 @@ def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     assert json.loads(forebay("collector", "list", "-c", str(file), "--json").out) == []
     assert "line1" not in Passwords(tmp_path / "data" / "passwd").names()
     assert json.loads(forebay("acl", "list", "-c", str(file), "--json").out)[0]["from"] == "role", "no rule of its own"
-    assert tomllib.loads(file.read_text()) == {"data_dir": "data", "mqtt": {"max_inflight": 1000}}
+    assert tomllib.loads(file.read_text()) == {"data_dir": "data"}
 
 
 def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
-    assert told.keys() == {"name", "client_id", "password", "set", "file", "raised"}
+    assert told.keys() == {"name", "client_id", "password", "set", "file", "raised", "changed", "running"}
     assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
 
 
@@ -64,6 +64,10 @@ def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, f
         (("add", "other", "h", "-t", "a/#/b"), 2, "--topic a/#/b: expected a topic filter"),
         (("add", "kepware", "h", "-t", "#"), 2, "kepware"),
         (("add", "other", "a:b", "-t", "#"), 2, "expected a user name"),
+        (("add", "other", "h", "-t", "#", "--tls"), 2, "no TLS listener"),
+        (("add", "other", "h", "-t", "#", "--decoded"), 2, "expected a Sparkplug topic"),
+        (("add", "telegraf", "h", "-t", "#", "--payload", "xml"), 2, "--payload xml"),
+        (("add", "other", "h", "-t", "#", "--max-inflight", "0"), 2, "inflight"),
         (("remove", "h"), 2, "no such collector"),
     ],
 )
@@ -110,6 +114,19 @@ def test_a_running_broker_lets_it_in_at_once(forebay: Forebay, tmp_path: Path, f
         assert kept["persistent"], "though it asked for no session expiry"
         assert forebay("collector", "remove", "h", "-c", str(file)).code == 0
         Wire.connect(broker.port, "h", 4, code=4, **login).close()
+
+
+@pytest.mark.parametrize(
+    ("topic", "decoded"),
+    [("spBv1.0/#", "uns/#"), ("spBv1.0/Plant/#", "uns/Plant/#"), ("spBv1.0/+/DDATA/n/d", "uns/+/n/d/#")],
+)
+def test_decoded_topics_replace_the_sparkplug_ones(forebay: Forebay, file: Path, topic: str, decoded: str) -> None:
+    assert "--decoded" in forebay("collector", "add", "telegraf", "raw", "-t", topic, "-c", str(file)).err
+    assert forebay("collector", "add", "telegraf", "t", "-t", topic, "--decoded", "-c", str(file)).code == 0
+    found = tomllib.loads(file.read_text())
+    assert (found["decoded"], found["collector"][1]["topics"]) == ({"enabled": True}, [decoded])
+    assert forebay("acl", "check", "read", "spBv1.0/Plant/DBIRTH/n/d", "--user", "t", "-c", str(file)).code == 0
+    assert forebay("acl", "check", "read", "spBv1.0/Plant/DCMD/n/d", "--user", "t", "-c", str(file)).code == 1
 
 
 @pytest.mark.parametrize(("topic", "other_group"), [("spBv1.0/#", 0), ("spBv1.0/Plant/#", 1)])

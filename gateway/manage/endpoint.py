@@ -1,0 +1,52 @@
+"""The address at which a client reaches this gateway, and the CA that it must trust."""
+
+import socket
+from typing import NamedTuple
+
+from gateway.auth.ca import Authority, CertificateError
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Gateway
+from gateway.system.clock import read_clocks
+
+
+class Endpoint(NamedTuple):
+    host: str
+    port: int
+    tls: bool
+    ca_file: str = "ca.crt"
+    ca_pem: str = ""  # empty unless the gateway's own CA issued its certificate
+
+
+def endpoint(gateway: Gateway, host: str, tls: bool | None) -> Endpoint:
+    """Pick a listener, with TLS if there is one. Without ``host``, guess a name that the certificate covers."""
+    settings = gateway.settings
+    tls = bool(settings.listeners_tls) if tls is None else tls
+    listeners = settings.listeners_tls if tls else settings.listen
+    if tls and not listeners:
+        raise UsageError("--tls: the gateway has no TLS listener; set listeners.tls, tls.cert and tls.key")
+    if not listeners and settings.listeners_tls:
+        raise UsageError("--no-tls: the gateway has only TLS listeners")
+    bound, port = min(listeners or [("0.0.0.0", 1883)], key=lambda one: one[0] in ("127.0.0.1", "::1", "localhost"))
+    guess = socket.gethostname() if bound in ("0.0.0.0", "::") else bound
+    own = _own_certificate(gateway) if tls else None
+    if own is None:
+        return Endpoint(host or guess, port, tls)
+    authority, names = own
+    host = host or (guess if guess.lower() in names or not names else names[0])
+    if host.lower().strip("[]") not in names:
+        gateway.warn(f"the gateway's certificate is for {', '.join(names)}, so clients reject it at {host}")
+    path = "ca.crt" if gateway.caller.address else str(authority.certificate)
+    return Endpoint(host, port, True, path, authority.certificate.read_text())
+
+
+def _own_certificate(gateway: Gateway) -> tuple[Authority, list[str]] | None:
+    """Return the gateway's CA and the names in ``tls.cert``, if that CA issued it."""
+    cert, folder = gateway.settings.tls_cert, gateway.data_dir.resolve() / "ca"
+    if cert is None or cert.resolve().parent != folder / "issued":
+        return None
+    try:
+        authority = Authority(folder, read_clocks().wall_ms)
+        issued = [one for one in authority.issued() if one.name == cert.resolve().stem]
+    except CertificateError:
+        return None
+    return (authority, [name.lower() for name in issued[-1].hosts or (issued[-1].name,)]) if issued else None
