@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.core.base.acl import OPERATOR, READ, WRITE, Acl, Rule
+from gateway.core.base.acl import ANONYMOUS, OPERATOR, READ, WRITE, Acl, Rule
 from gateway.core.base.name_patterns import matches
 from gateway.settings.kinds import quoted
 from gateway.settings.rule_kinds import AclRules
@@ -24,6 +24,7 @@ CLIENT_ID: Final = "client_id"
 USERNAME: Final = "username"
 _KINDS: Final = (ADDRESS, CLIENT_ID, USERNAME)
 _RULES: Final = AclRules()
+_HEALTH: Final = Rule(True, READ | WRITE, HEALTH_TOPIC, client_id=f"{HEALTH_ID}*")
 # A removed user is stored as a deny rule for this role, which nobody has: older versions keep and ignore such a row.
 _REMOVED: Final = "removed-user"
 # An admin is stored likewise, as an operator with a marker row: it can still log in after a rollback, and a role that
@@ -100,8 +101,12 @@ class Access:
         """Combine these rules with those of the settings; None if there are none."""
         if not general and not self.rules and not self.roles:
             return None
-        health = Rule(True, READ | WRITE, HEALTH_TOPIC, client_id=f"{HEALTH_ID}*")
-        return Acl(list(general), [*self.rules, health], dict(self.roles))
+        return Acl(list(general), [*self.rules, _HEALTH], dict(self.roles))
+
+    def acl_for_others(self, general: Sequence[Rule]) -> Acl | None:
+        """Like ``acl``, for names from elsewhere: they get no role, and nothing that is granted to a user here."""
+        rules = [rule for rule in self.rules if not rule.allow or (not rule.username and rule.role in ("", ANONYMOUS))]
+        return Acl(list(general), [*rules, _HEALTH], {}) if general or rules else None
 
     def banned(self, host: str, client_id: str, username: str) -> Ban | None:
         """Return the ban that matches a client. Pass "" for unknown or absent values."""

@@ -57,6 +57,7 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
     if isinstance(ids, int):
         core.log.skip_to(ids)
     load_sessions(core, snapshot)
+    stored_state.restore_counters(core, snapshot)
     load_states(core, snapshot)
     stored_state.restore(core, snapshot, now)
     load_subscriptions(core, snapshot)

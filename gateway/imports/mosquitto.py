@@ -12,6 +12,7 @@ from gateway.imports.convert import Imported, Taken
 from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
 from gateway.imports.mosquitto_bridge import Bridge
 from gateway.imports.mosquitto_file import Line, flag, located, number, read
+from gateway.imports.mosquitto_users import UserConversion
 from gateway.imports.table import ImportFileError
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import EntryError, quoted
@@ -48,6 +49,9 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
     "queue_qos0_messages": (("mqtt.mqueue_store_qos0_persistent",), flag, ""),
     "upgrade_outgoing_qos": (("mqtt.upgrade_qos",), flag, ""),
     "sys_interval": (("sys_interval",), lambda line: max(number(line), 0), ""),
+    "max_keepalive": (
+        ("mqtt.max_keepalive",), lambda line: number(line) if 0 < number(line) < 65535 else "unlimited", "",
+    ),
     "max_topic_alias": (("mqtt.max_topic_alias",), number, ""),
 }  # fmt: skip
 _NOTHING: Final = "not configurable"
@@ -59,7 +63,6 @@ _WHY: Final = {
     "autosave_on_changes": "every commit is saved before it is acknowledged",
     "memory_limit": "queues have their own limits: see mqtt.max_waiting_bytes",
     "max_inflight_bytes": "the inflight window counts messages, not bytes",
-    "max_keepalive": "there is no upper bound; mqtt.server_keepalive forces one value on all 5.0 clients",
     "max_qos": "every QoS is always available",
     "allow_duplicate_messages": "each overlapping subscription gets a delivery with its identifier",
     "retain_available": "retained messages are always enabled; an ACL rule can deny a topic",
@@ -154,6 +157,7 @@ class Conversion:
         for listener in listeners:
             listener.given |= self._security
         AccessConversion(self._folder, listeners, self.require, self.result.remarks).convert()
+        UserConversion(self._folder, listeners, self.require, self.result.remarks).convert()
         if self._bridges:
             self._uplinks()
         return self.result

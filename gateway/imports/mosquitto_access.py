@@ -1,13 +1,10 @@
-"""mosquitto's listeners, TLS, passwords and ACLs as settings that never allow more than the original did."""
+"""mosquitto's listeners, TLS and anonymous access as settings that never allow more than the original did."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NoReturn, final
 
-from gateway.auth.passwords import is_hash
-from gateway.core.base.acl import ANONYMOUS
-from gateway.core.base.topics import check_filter
-from gateway.imports.mosquitto_file import AclLine, Line, flag, located, read_acl, text_of
+from gateway.imports.mosquitto_file import Line, flag, located
 from gateway.imports.table import ImportFileError
 
 OF_LISTENER: Final = frozenset({
@@ -79,8 +76,6 @@ class AccessConversion:
         self._addresses()
         self._tls()
         self._anonymous()
-        self._passwords()
-        self._acl()
 
     def _addresses(self) -> None:
         by_setting: dict[str, list[str]] = {"listen": []}
@@ -120,9 +115,7 @@ class AccessConversion:
                     self._remark(listener.given["tls_version"], "differs: it applies to all TLS listeners")
         for listener in mutual:
             line = listener.given["require_certificate"]
-            if listener.names_by_certificate != mutual[0].names_by_certificate:
-                refuse(line, "use_identity_as_username must be the same on all listeners that require a certificate")
-            self._set("tls.certificate_user", "cn" if listener.names_by_certificate else "off", line)
+            self._set("tls.certificate_user", "cn" if mutual[0].names_by_certificate else "off", line)
             if len(mutual) < len(secure):
                 self._set("tls.optional_client_certificate", False, line)
 
@@ -141,54 +134,6 @@ class AccessConversion:
                 self._remark(line, "differs: the Unix socket refuses anonymous clients")
             addresses = [address for one in admitting if one.port != "0" for address in one.addresses]
             self._set("listeners.anonymous", addresses, line)
-
-    def _passwords(self) -> None:
-        """A listener that admits anyone without a password file gains nothing by another listener's users."""
-        checking = [
-            one
-            for one in self._listeners
-            if not one.names_by_certificate and ("password_file" in one.given or not one.is_on("allow_anonymous"))
-        ]
-        line = self._shared(checking, "password_file")
-        if line is None:
-            return
-        path = located(self._folder, line.value)
-        for number, entry in enumerate(text_of(path, line).splitlines(), 1):
-            if entry.strip() and not entry.startswith("#") and not is_hash(entry.partition(":")[2]):
-                refuse(line, f"{path} line {number}: expected NAME:HASH; hash plain passwords with mosquitto_passwd -U")
-        self._set("password_file", str(path), line)
-        self._remark(line, f"{path} stays in use: the gateway must be able to read it, and forebay user add changes it")
-
-    def _acl(self) -> None:
-        line = self._shared(self._listeners, "acl_file")
-        if line is None:
-            return
-        path = located(self._folder, line.value)
-        rules = read_acl(text_of(path, line), path.name)
-        for listener in self._listeners:
-            if listener.is_on("use_username_as_clientid") and any(r.pattern and "%c" in r.topic for r in rules):
-                refuse(listener.given["use_username_as_clientid"], "clients choose their ids, so replace %c by %u")
-        rows = [row for rule in rules if (row := self._rule(rule))]
-        self._set("acl", rows or [{"deny": "readwrite", "topic": "#"}], line)
-
-    def _rule(self, rule: AclLine) -> dict[str, str] | None:
-        line = Line(rule.where, "pattern" if rule.pattern else "topic", rule.topic)
-        if not check_filter(rule.topic, 0):
-            raise ImportFileError(f"{rule.where}: {line.key} {rule.topic}: expected a topic filter")
-        if rule.user is not None and ("*" in rule.user or "?" in rule.user):
-            refuse(line, f"in the user name {rule.user}, * and ? would be wildcards")
-        if rule.topic.startswith("$share/") or (not rule.pattern and ("%u" in rule.topic or "%c" in rule.topic)):
-            if rule.access == "deny":
-                refuse(line, "a rule cannot name $share, or %u and %c as literal text")
-            self._remark(line, "not imported: a rule cannot name $share, or %u and %c as literal text")
-            return None
-        row = {"deny": "readwrite"} if rule.access == "deny" else {"allow": rule.access}
-        row["topic"] = rule.topic
-        if rule.user is not None:
-            row["username"] = rule.user
-        elif not rule.pattern:
-            row["role"] = ANONYMOUS
-        return row
 
     def _shared(self, listeners: Sequence[Listener], key: str) -> Line | None:
         """Return the value of a key that has one value for all listeners here, or None if none sets it."""

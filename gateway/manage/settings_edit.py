@@ -16,7 +16,7 @@ from gateway.settings.table import Settings, SettingsError, Sources, load
 
 UPLOADS: Final = "certs"  # in the data folder
 _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
-_USER_SETTINGS: Final = ("data_dir", "password_file")  # they decide who is an admin
+_USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
 
 
 def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
@@ -96,7 +96,8 @@ def _passwords_sent(settings: Settings) -> set[tuple[object, Path]]:
 
 def _is_secret(gateway: Gateway, settings: Settings, real: Path) -> bool:
     """Return whether a resolved path leads to the gateway's own secrets, also through a bind mount."""
-    for file in (gateway.settings_file.resolve(), settings.passwords.resolve()):
+    realms = [row.password_file.resolve() for row in settings.realm if row.password_file]
+    for file in (gateway.settings_file.resolve(), settings.passwords.resolve(), *realms):
         for one in (real, *real.parents):  # the file, its history and its copies
             if (one.name == file.name or one.name.startswith(f"{file.name}.")) and _is_same(one.parent, file.parent):
                 return True

@@ -6,7 +6,7 @@ import os
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.model.session import Client
@@ -23,6 +23,13 @@ WAITING_MAX: Final = 4096
 KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
 
 
+class Logins(NamedTuple):
+    """How a realm authenticates; see ``Admission``."""
+
+    verify: Callable[[str, bytes], bool] | None
+    certificate_user: str
+
+
 @final
 class Admission:
     """Handles the router's authentication requests.
@@ -30,12 +37,14 @@ class Admission:
     ``verify(username, password)`` blocks. It is None if there are no users, and then all clients count as anonymous.
     ``banned(host, client id, user)`` takes "" for unknown values. ``certificate_user`` is the setting
     tls.certificate_user. ``failures`` throttles failed logins, and the optional ``flapping`` bans flapping clients.
+    ``realms`` replaces ``verify`` and ``certificate_user`` on the listeners of a realm.
     """
 
     def __init__(self, turn: Turn) -> None:
         self.verify: Callable[[str, bytes], bool] | None = None
         self.banned: Callable[[str, str, str], bool] = _nobody
         self.certificate_user = "cn"
+        self.realms: dict[int, Logins] = {}
         self.failures = Failures(0)
         self.flapping: Flapping | None = None
         self._turn = turn
@@ -70,14 +79,19 @@ class Admission:
         self._waiting.clear()
         self._pool.shutdown(wait=False, cancel_futures=True)
 
+    def logins(self, client: Client) -> Logins:
+        return self.realms.get(client.realm) or Logins(self.verify, self.certificate_user)
+
     def _decide(self, client: Client, link: Connection) -> None:
         connect = client.connect
         assert connect is not None
         client.proof = UNVERIFIED
+        client.realm = link.realm
+        logins = self.logins(client)
         connect.username = connect.username or None  # some clients cannot omit it
-        certificate = link.certificate() if self.certificate_user != "off" else None
+        certificate = link.certificate() if logins.certificate_user != "off" else None
         if certificate:
-            name = user_of(certificate, self.certificate_user)
+            name = user_of(certificate, logins.certificate_user)
             if not name:
                 self._refuse(client, NOT_AUTHORIZED, "its certificate contains no user name")
                 return
@@ -92,7 +106,7 @@ class Admission:
         elif client.peer == VOUCHED and connect.username is not None:
             client.proof = PASSWORD
             self._answer(client, True)
-        elif connect.username is None or self.verify is None:
+        elif connect.username is None or logins.verify is None:
             self._answer(client, link.anonymous)
         elif self._answer_without_hash(client, connect):
             pass
@@ -103,7 +117,7 @@ class Admission:
 
     def _answer_without_hash(self, client: Client, connect: Connect) -> bool:
         """Answer the logins that need no hash: cached or throttled ones."""
-        if self._digest(connect) in self._known:
+        if self._digest(client.realm, connect) in self._known:
             client.proof = PASSWORD
             self._answer(client, True)
             return True
@@ -125,7 +139,7 @@ class Admission:
         self._next_login()
 
     def _begin(self, client: Client) -> None:
-        connect, verify = client.connect, self.verify
+        connect, verify = client.connect, self.logins(client).verify
         if client.closing or client.closed:
             return
         assert connect is not None
@@ -164,13 +178,13 @@ class Admission:
             client.proof = PASSWORD
             if len(self._known) >= KNOWN_MAX:
                 del self._known[next(iter(self._known))]
-            self._known[self._digest(connect)] = None
+            self._known[self._digest(client.realm, connect)] = None
         self._answer(client, ok)
         self._next_login()
 
-    def _digest(self, connect: Connect) -> bytes:
+    def _digest(self, realm: int, connect: Connect) -> bytes:
         made = hashlib.blake2b(
-            (connect.username or "").encode(errors="surrogatepass"), key=self._secret, digest_size=32
+            f"{realm}:{connect.username or ''}".encode(errors="surrogatepass"), key=self._secret, digest_size=32
         )
         made.update(b"\0" + (connect.password or b""))  # a user name holds no zero [MQTT-1.5.4-2]
         return made.digest()

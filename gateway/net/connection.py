@@ -123,6 +123,7 @@ class Connection:
         self.turn = turn
         self.peer = peer
         self.anonymous = anonymous
+        self.realm: int = 0  # of its listener
         self._login = login
         self._client: Client | None = None  # None before connection_made() and once closing
         self._transport: asyncio.Transport | None = None

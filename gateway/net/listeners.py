@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
+from gateway.core.base.realm import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import ShortPath
@@ -136,6 +137,7 @@ class Listener:
         self._kept = kept
         self.secure = kind in (TLS, MTLS, WSS)
         self.anonymous = False
+        self.realm = DEFAULT_REALM
         self.tls: ssl.SSLContext | None = None
         self.origins: Sequence[str] = ()
         self.bucket: Bucket | None = None
@@ -221,8 +223,9 @@ class Listener:
         tls = self.tls
         timeout = HANDSHAKE_TIMEOUT_S if tls is not None else None
         try:
-            # a compiled class cannot inherit from asyncio.Protocol
-            connection = cast(asyncio.Protocol, Connection(self._turn, peer, self.anonymous))
+            mqtt = Connection(self._turn, peer, self.anonymous)
+            mqtt.realm = self.realm
+            connection = cast(asyncio.Protocol, mqtt)  # a compiled class cannot inherit from asyncio.Protocol
             if self.kind in (WS, WSS):
                 connection = self._over_websocket(connection, peer)
             await self._loop.connect_accepted_socket(lambda: connection, sock, ssl=tls, ssl_handshake_timeout=timeout)

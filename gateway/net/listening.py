@@ -6,11 +6,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
+from gateway.core.base.realm import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Turn
 from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix
 from gateway.net.throttle import Throttle, network_of
 from gateway.net.tls import Files, Stamp, TlsError
+from gateway.settings.realm_kinds import UNIX_SOCKET
 from gateway.settings.table import Settings
 from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
@@ -29,6 +31,7 @@ class Listeners:
         self.all: list[Listener] = []
         self._log = log
         self._bound: list[tuple[str, socket.socket, Path | None, bool]] = []
+        self._realms: dict[socket.socket, int] = {}
         self._files: Files | None = None
         self._tried: Stamp = ()  # the files as they were last read
         self._seen: Stamp = ()  # as they were at the last poll
@@ -45,13 +48,17 @@ class Listeners:
         """
         ways = [(TCP, settings.listen), (TLS, settings.listeners_tls), (MTLS, settings.listeners_mtls)]
         ways += [(WS, settings.listeners_ws), (WSS, settings.listeners_wss)]
+        realms = {address: row.id for row in settings.realm for address in row.listeners}
         for kind, addresses in ways:
             for host, port in addresses:
-                self._bound += [(kind, sock, None, False) for sock in bind(host, port, handed)]
+                for sock in bind(host, port, handed):
+                    self._bound.append((kind, sock, None, False))
+                    self._realms[sock] = realms.get((host, port), DEFAULT_REALM)
         path = settings.listeners_unix
         if path is not None:
             given = handed.take(socket.AF_UNIX, str(path))
             self._bound.append((UNIX, given or bind_unix(path, settings.listeners_unix_mode), path, given is not None))
+            self._realms[self._bound[-1][1]] = realms.get(UNIX_SOCKET, DEFAULT_REALM)
         for kind, _ in ways:
             self._bound += [(kind, sock, None, False) for sock in handed.named(kind)]
         for address in handed.left():
@@ -62,8 +69,9 @@ class Listeners:
         """Create the listeners. ``banned(host)`` rejects addresses."""
         self._turn, self._banned = turn, banned
         self.all = [Listener(sock, turn, self._log, kind, path, kept) for kind, sock, path, kept in self._bound]
-        for listener in self.all:
+        for listener, (_, sock, _, _) in zip(self.all, self._bound, strict=True):
             listener.refuses = self._refuses
+            listener.realm = self._realms.get(sock, DEFAULT_REALM)
 
     def read(self, settings: Settings) -> Contexts:
         """Load the certificate files that the listeners need. Raises TlsError."""
@@ -85,7 +93,7 @@ class Listeners:
             )
             listener.anonymous |= any(_is_at(listener, *address) for address in settings.listeners_anonymous)
             by_certificate = listener.secure and settings.tls_client_ca and settings.tls_certificate_user != "off"
-            if not users and not listener.anonymous and not by_certificate:
+            if not users and not listener.anonymous and not by_certificate and listener.realm == DEFAULT_REALM:
                 self._log.warning(
                     f"{listener} rejects all clients: no users in {settings.passwords} (forebay user add NAME)"
                 )

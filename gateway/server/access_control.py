@@ -3,9 +3,7 @@
 from typing import Any, final
 
 from gateway.auth.hash_worker import HashWorkers
-from gateway.auth.passwords import Passwords
-from gateway.auth.policy import HEALTH_ID, Access
-from gateway.core.base.identity import PASSWORD, Users
+from gateway.core.base.identity import PASSWORD
 from gateway.core.base.limits import GATEWAY_ID, Limits
 from gateway.mqtt.reasons import BANNED, NOT_AUTHORIZED
 from gateway.net.admission import Admission
@@ -14,6 +12,7 @@ from gateway.net.flapping import Flapping
 from gateway.net.listening import Contexts, Listeners
 from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import TlsError
+from gateway.server.realms import UserFiles
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 
@@ -26,21 +25,18 @@ class AccessControl:
         self.listeners = Listeners(log)
         self._log = log
         self._hashing = HashWorkers()
-        self._passwords: Passwords
-        self._access: Access
+        self._files: UserFiles
         self._admission: Admission
         self._turn: Turn
 
     def read(self, settings: Settings) -> None:
         """Read the user files. Raises AuthError and AccessError."""
-        self._passwords = Passwords(settings.passwords, self._hashing.verify)
-        self._access = Access(settings.access_file)
+        self._files = UserFiles(settings, self._hashing.verify)
 
     def limits(self, settings: Settings) -> Limits:
         """The core's limits, with the rules of the users' file."""
         limits = settings.limits()
-        limits.acl = self._access.acl(settings.acl)
-        limits.users = self._users(settings)
+        self._files.fill(limits, settings)
         limits.log_connections = settings.log_level in ("debug", "info")
         if settings.uplink:
             from gateway.uplink.login import client_id_of, status_topic_of  # only loaded where there are uplinks
@@ -48,15 +44,6 @@ class AccessControl:
             rows = [row for row in settings.uplink if row.status_topics != "off"]
             limits.uplink_status_topics = [status_topic_of(row, client_id_of(row, GATEWAY_ID)) for row in rows]
         return limits
-
-    def _users(self, settings: Settings) -> Users:
-        users, names = Users(), set(self._passwords.names())
-        users.passwords = names if settings.passwords.exists() else None
-        users.certificates = settings.tls_client_ca is not None and settings.tls_certificate_user != "off"
-        users.removed = self._access.removed - names
-        users.reserved = {row.client_id: row.name for row in settings.collector if row.client_id and row.name in names}
-        users.reserved |= {HEALTH_ID: "", f"{HEALTH_ID}-publisher": ""}
-        return users
 
     def open(self, turn: Turn, settings: Settings) -> None:
         """Open the bound listeners. A certificate error affects only the TLS ones."""
@@ -79,9 +66,7 @@ class AccessControl:
 
     def reread(self) -> None:
         """Reload users, roles, rules and bans. Raises AuthError and AccessError."""
-        passwords = self._passwords.read()
-        self._access.reload()
-        self._passwords.adopt(passwords)  # both or neither: a new user without its role could do everything
+        self._files.reread()
 
     def apply(self, settings: Settings, contexts: Contexts) -> None:
         """Apply the settings and the result of ``prepare`` to new connections."""
@@ -104,8 +89,9 @@ class AccessControl:
     def apply_users(self, settings: Settings) -> None:
         """Apply the current users, and disconnect banned clients."""
         self._admission.forget()
-        self._admission.verify = self._passwords.verify if settings.passwords.exists() else None
-        for line in self._passwords.damage + self._access.damage:
+        self._admission.verify = self._files.passwords.verify if settings.passwords.exists() else None
+        self._admission.realms = self._files.logins(settings)
+        for line in self._files.damage():
             self._log.warning(line)
         router = self._turn.router
         for client in router.clients():
@@ -119,7 +105,7 @@ class AccessControl:
                     session is not None
                     and client.remote is None
                     and client.proof == PASSWORD
-                    and self._admission.verify is None
+                    and self._admission.logins(client).verify is None
                 ):
                     router.disconnect(client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")
         self._turn.touch()
@@ -128,7 +114,7 @@ class AccessControl:
         """List the manual bans and the temporary flapping bans."""
         flapping = self._admission.flapping
         return {
-            "bans": [{ban.kind: ban.value} for ban in self._access.bans],
+            "bans": [{ban.kind: ban.value} for ban in self._files.access.bans],
             "flapping": [] if flapping is None else flapping.bans(now),
         }
 
@@ -151,4 +137,4 @@ class AccessControl:
         self._hashing.close()
 
     def _is_banned(self, host: str, client_id: str, username: str) -> bool:
-        return self._access.banned(host, client_id, username) is not None
+        return self._files.access.banned(host, client_id, username) is not None

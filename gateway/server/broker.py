@@ -57,7 +57,7 @@ WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so
 NEEDS_RESTART: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
-    *("store_cache_bytes", "board", "safe_mode_crashes", "safe_mode_within"),
+    *("store_cache_bytes", "realm", "board", "safe_mode_crashes", "safe_mode_within"),
     *(
         field
         for entry in TABLE.values()

@@ -7,6 +7,7 @@ from gateway.core.base.acl import Rule
 from gateway.settings.board import BoardSettings
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, FilePath, Integer
+from gateway.settings.realm_kinds import CERTIFICATE_USER, RealmRow, Realms
 from gateway.settings.rule_kinds import AclRules, Origins, Rates
 from gateway.settings.uplink_kinds import Text
 
@@ -64,7 +65,7 @@ class SecuritySettings(BoardSettings):
     )
     tls_certificate_user: str = setting(
         "tls.certificate_user",
-        Choice("cn", "san", "off"),
+        CERTIFICATE_USER,
         "cn",
         'User name of a client with a certificate: the common name, the first subject alternative name, or "off" for '
         "password authentication.",
@@ -81,6 +82,19 @@ class SecuritySettings(BoardSettings):
         [],
         "Publish and subscribe permissions. If any rule is set, everything not allowed is denied "
         "(docs/reference/security.md).",
+    )
+    acl_wide_subscriptions: bool = setting(
+        "acl_wide_subscriptions",
+        Boolean(),
+        False,
+        "Grant subscriptions that are wider than the ACL, as mosquitto does, and deliver only the allowed topics.",
+        "acl_wide_subscriptions",
+    )
+    realm: list[RealmRow] = setting(
+        "realm",
+        Realms(),
+        [],
+        "Listeners with their own password file or ACL rules (docs/reference/security.md).",
     )
     auth_failures_per_minute: int = setting(
         "auth.failures_per_minute",

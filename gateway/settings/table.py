@@ -46,6 +46,7 @@ from gateway.settings.kinds import (
     Size,
     quoted,
 )
+from gateway.settings.realm_kinds import UNIX_SOCKET, stray_listener
 from gateway.settings.replay import NODE_TOPICS
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
@@ -209,6 +210,13 @@ class Settings(CollectorSettings):
         0,
         "Keep alive forced on 5.0 clients; 0 = the client's own.",
         "server_keep_alive_s",
+    )
+    mqtt_max_keepalive: int = setting(
+        "mqtt.max_keepalive",
+        Duration(1, 65535, _UNLIMITED),
+        "unlimited",
+        "Longest keep alive. A 5.0 client that asks for more, or for none, gets this value; older clients are refused.",
+        "max_keep_alive_s",
     )
     mqtt_keepalive_multiplier: int = setting(
         "mqtt.keepalive_multiplier",
@@ -376,6 +384,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
     settings.on_board = board
     _check_together(settings)
+    _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)
     return settings
 
@@ -451,6 +460,15 @@ def _check_together(settings: Settings) -> None:
                 settings.notes.append(note)
     if settings.tls_crl is not None and settings.tls_client_ca is None:
         raise SettingsError(f'tls.crl = "{settings.tls_crl}": expected tls.client_ca as well')
+
+
+def _check_realms(settings: Settings, plain: list[object]) -> None:
+    """``plain`` holds each value given for ``listen``, since --listen may have replaced a realm's listener."""
+    known = [*settings.listen, *settings.listeners_tls, *settings.listeners_mtls]
+    known += [*settings.listeners_ws, *settings.listeners_wss, *[UNIX_SOCKET] * bool(settings.listeners_unix)]
+    known += [address for value in plain for address in Addresses().parse(value)]
+    if stray := stray_listener(settings.realm, known):
+        raise SettingsError(stray)
 
 
 def _check_replay(settings: Settings) -> None:

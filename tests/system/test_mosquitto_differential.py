@@ -19,9 +19,14 @@ from tests.system.test_mosquitto_files import Gateway
 from tests.wire import Wire, WireError
 
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))
-CONFIGURATIONS = int(os.environ.get("FOREBAY_IMPORTS", "12"))
+CONFIGURATIONS = int(os.environ.get("FOREBAY_IMPORTS", "20"))
 TOPICS = ("line/1", "line/secret", "own/ann", "own/probe")
 FILTERS = ("#", "line/#", "line/+", "line/secret", "own/#")
+ACLS = ("acl1", "acl2")
+USERS = {
+    "users1": (("ann", "right", "sha512-pbkdf2"), ("bob", "right", "sha512")),
+    "users2": (("ann", "wrong", "sha512"), ("eve", "right", "sha512-pbkdf2")),
+}
 LOGINS = ((None, None), ("ann", "right"), ("ann", "wrong"), ("bob", "right"), ("eve", "right"))
 
 pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="mosquitto is not installed")
@@ -42,19 +47,17 @@ def generate(rng: random.Random, folder: Path, issued: Path) -> dict[int, bool]:
         kinds = ("read", "write", "readwrite", "readwrite", "deny")
         return [f"{word} {rng.choice(kinds)} {name}" for name in rng.sample(filters, rng.randint(0, 2))]
 
-    acl = [*rules("topic", FILTERS), "user ann", *rules("topic", FILTERS), "user bob", *rules("topic", FILTERS)]
-    (folder / "acl").write_text("\n".join([*acl, *rules("pattern", ("own/%u", "own/%c", "line/1"))]) + "\n")
-    (folder / "users").touch()
-    for user, scheme in (("ann", "sha512-pbkdf2"), ("bob", "sha512")):
-        subprocess.run(["mosquitto_passwd", "-H", scheme, "-b", folder / "users", user, "right"], check=True)
-    files = [
-        f"{key} {folder / name}"
-        for key, name in (("password_file", "users"), ("acl_file", "acl"))
-        if rng.random() < 0.8
-    ]
-    per_listener, identity = rng.random() < 0.4, flag(rng.random() < 0.5)
+    def security() -> list[str]:
+        chosen = [f"password_file {rng.choice(sorted(issued.parent.glob('users*')))}"] * (rng.random() < 0.75)
+        chosen += [f"acl_file {folder / rng.choice(ACLS)}"] * (rng.random() < 0.75)
+        return chosen + [f"allow_anonymous {flag(rng.random() < 0.6)}"] * (rng.random() < 0.85)
+
+    for name in ACLS:
+        acl = [*rules("topic", FILTERS), "user ann", *rules("topic", FILTERS), "user bob", *rules("topic", FILTERS)]
+        (folder / name).write_text("\n".join([*acl, *rules("pattern", ("own/%u", "own/%c", "line/1"))]) + "\n")
+    per_listener = rng.random() < 0.6
     lines = ["user root", "set_tcp_nodelay true", f"per_listener_settings {flag(per_listener)}"]
-    lines += [] if per_listener else [*files, f"allow_anonymous {flag(rng.random() < 0.5)}"]
+    lines += [] if per_listener else security()
     ports = {free_port(): number > 0 and rng.random() < 0.8 for number in range(rng.randint(1, 3))}
     for port, tls in ports.items():
         lines.append(f"listener {port} 127.0.0.1")
@@ -65,10 +68,9 @@ def generate(rng: random.Random, folder: Path, issued: Path) -> dict[int, bool]:
                 f"cafile {issued.parent}/ca.crt",
             ]
             if rng.random() < 0.5:
-                lines += [f"require_certificate {flag(True)}", f"use_identity_as_username {identity}"]
+                lines += [f"require_certificate {flag(True)}", f"use_identity_as_username {flag(rng.random() < 0.5)}"]
         if per_listener:
-            lines += [line for line in files if rng.random() < 0.9]
-            lines += [f"allow_anonymous {flag(True)}"] * (rng.random() < 0.5)
+            lines += security()
     (folder / "mosquitto.conf").write_text("\n".join(lines) + "\n")
     return ports
 
@@ -93,8 +95,8 @@ def allowed(ports: dict[int, bool], issued: Path) -> set[tuple]:
                         wire = Wire.connect(port, name, 5, username=user, password=password, tls=context, timeout=30)
                         clients[port, certificate, user, password] = stack.enter_context(wire)
                         found.add(("connects", port, certificate, user, password))
-        for wire in clients.values():
-            wire.subscribe(*TOPICS)
+        for number, wire in enumerate(clients.values()):
+            wire.subscribe(*(TOPICS, ("#",), ("line/+", "+/ann", "own/probe"))[number % 3])
         for who, wire in clients.items():
             for topic in TOPICS:
                 wire.publish_done(topic, repr(who).encode())
@@ -112,6 +114,12 @@ def test_an_import_never_allows_what_mosquitto_denies(tmp_path: Path) -> None:
     authority.create("plant")
     authority.issue("gateway", server=True, hosts=("127.0.0.1", "localhost"))
     authority.issue("ann")
+    for file, users in USERS.items():
+        (authority.folder / file).touch()
+        for user, password, scheme in users:
+            subprocess.run(
+                ["mosquitto_passwd", "-H", scheme, "-b", authority.folder / file, user, password], check=True
+            )
     issued, outcomes = authority.folder / "issued", []
     for number in range(CONFIGURATIONS):
         folder = tmp_path / str(number)
@@ -127,7 +135,7 @@ def test_an_import_never_allows_what_mosquitto_denies(tmp_path: Path) -> None:
             theirs = allowed(ports, issued)
         with Gateway(folder, next(iter(ports)), False):
             ours = allowed(ports, issued)
-        assert not ours - theirs, f"{text}\n{(folder / 'acl').read_text()}"
+        assert not ours - theirs, "\n".join([text, *((folder / name).read_text() for name in ACLS)])
         outcomes.append("identical" if ours == theirs else "stricter")
     print({outcome: outcomes.count(outcome) for outcome in sorted(set(outcomes))})
-    assert outcomes.count("identical") >= CONFIGURATIONS / 2, outcomes
+    assert outcomes.count("identical") >= 0.9 * CONFIGURATIONS, outcomes

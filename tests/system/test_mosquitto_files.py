@@ -224,8 +224,8 @@ def rules(site: Site) -> None:
     line = site.guest("l", user="line1", version=5)
     seen = site.guest("all", user="boss")
     assert seen.subscribe("line/#") == [1]
-    assert line.subscribe("line/1/orders") == [1]
-    assert line.subscribe("line/2/#") == [0x87]
+    assert line.subscribe("$share/g/line/#") == [0x87]
+    assert line.subscribe("line/#") == [1]  # granted, but it gets only its orders
     line.publish("line/1/secret")
     line.publish("line/2/data")
     line.publish("line/1/data")
@@ -318,7 +318,7 @@ CASES: Final = {
         "listener P 127.0.0.1\nallow_anonymous true\nmax_inflight_messages 2\nmax_queued_messages 0\n"
         "max_packet_size 4096\npersistent_client_expiration 2m\nqueue_qos0_messages true\nsys_interval 0\n"
         "max_keepalive 60\n",
-        ("max_queued_messages", "max_keepalive"), limits,
+        ("max_queued_messages",), limits,
     ),
     "rules": Case(
         "listener P 127.0.0.1\nallow_anonymous true\npassword_file users\nacl_file acl\n", ("password_file",),

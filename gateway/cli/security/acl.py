@@ -91,8 +91,9 @@ def check(
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
+    realm: Annotated[str, typer.Option("--realm", help="The realm of the client's listener, if any.")] = "",
 ) -> None:
     """Check whether a client may read a filter or write a topic, and show the deciding rule. Exit code 1 if denied."""
-    verdict = gateway_at(config, data_dir).call(acl.check, access, topic, user, client_id)
+    verdict = gateway_at(config, data_dir).call(acl.check, access, topic, user, client_id, realm)
     say(as_json, f"{'allowed' if verdict['allowed'] else 'denied'}: {verdict['why']}", **verdict)
     raise typer.Exit(0 if verdict["allowed"] else 1)

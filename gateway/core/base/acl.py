@@ -72,6 +72,7 @@ class Rights:
         self.readable: list[str] = []
         self.unreadable: list[str] = []
         self.revoked: bool = False  # the user was removed
+        self.wide: bool = False  # it may subscribe to more than it may read
         self.decoded_prefix: str = ""  # below it, a reader must also be allowed to read the Sparkplug source
         self._whole: dict[str, bool] = {}
         for rule in rules:
@@ -97,6 +98,10 @@ class Rights:
         if not self.decoded_prefix:
             return True
         return all(self._allows(source, shared) for source in sources_of(self.decoded_prefix, filter))
+
+    def grants(self, filter: str, shared: bool) -> bool:
+        """Check a SUBSCRIBE. A shared group picks a member before the ACL applies, so it is never wide."""
+        return (self.wide and not shared) or self.may_subscribe(filter, shared)
 
     def may_subscribe(self, filter: str, shared: bool) -> bool:
         """Check that one rule allows the whole filter and that none denies all of it.

@@ -16,6 +16,7 @@ class Identity(NamedTuple):
 
     user: str
     proof: int
+    realm: int = 0
 
 
 @final

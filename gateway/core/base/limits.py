@@ -4,6 +4,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.acl import Acl
 from gateway.core.base.identity import Users
+from gateway.core.base.realm import Realm
 
 GATEWAY_ID: Final = "\0"  # stands for the id of this gateway in ``uplink_status_topics``
 NEVER: Final = 0xFFFFFFFF  # a session expiry interval that never ends, seconds
@@ -47,6 +48,8 @@ class Limits:
     def __init__(self) -> None:
         self.acl: Acl | None = None  # None = unrestricted
         self.users = Users()
+        self.realms: dict[int, Realm] = {}  # by id; ``acl`` and ``users`` apply to all other ids
+        self.acl_wide_subscriptions: bool = False  # grant any filter, and check each delivery
         self.uplink_status_topics: list[str] = []  # closed to clients where they are under $SYS
         self.log_connections: bool = False  # report each connect and disconnect
         self.max_packet_bytes: int = 1_048_576
@@ -63,6 +66,7 @@ class Limits:
         self.receive_maximum: int = 1000  # inbound, announced in CONNACK
         # sessions
         self.server_keep_alive_s: int = 0  # 0 = use the client's value
+        self.max_keep_alive_s: int = 0
         self.retry_ms: int = 0  # retransmission interval for 3.1 and 3.1.1, 0 = never
         self.await_rel_ms: int = 0  # PUBREL timeout of an inbound QoS 2 id, 0 = never
         self.keepalive_percent: int = 150
@@ -132,3 +136,8 @@ class Limits:
         self.flush_cache_expiration_ms: int = 300_000
         self.flush_interval_ms: int = 100
         self.flush_idle_ms: int = 200
+
+
+def users_of(limits: Limits, realm: int) -> Users:
+    found = limits.realms.get(realm)
+    return limits.users if found is None else found.users

@@ -51,7 +51,7 @@ def schedule(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None
     deadline: i64 = now + p.expiry * 1000 if p.expiry >= 0 else 0
     m = Message(route.onward.encode(), p.payload, p.qos, p.retain, p.props, deadline)
     at: i64 = now + route.delay_s * 1000
-    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof))
+    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof, s.realm))
     d = core.delayed
     id = d.next_id
     d.next_id += 1

@@ -190,7 +190,10 @@ def read_message(r: Reader) -> Message:
 
 def pack_publisher(publisher: Identity | None) -> bytes:
     """Pack the optional end of a will or delayed message, which older versions ignore."""
-    return b"" if publisher is None else field(publisher.user.encode()) + number(publisher.proof)
+    if publisher is None:
+        return b""
+    realm = number(publisher.realm) if publisher.realm else b""
+    return field(publisher.user.encode()) + number(publisher.proof) + realm
 
 
 def read_publisher(r: Reader) -> Identity | None:
@@ -200,7 +203,8 @@ def read_publisher(r: Reader) -> Identity | None:
         return None
     user = text(r)
     proof: int = r.number()
-    return Identity(user, proof)
+    realm: int = r.number() if r.more() else 0
+    return Identity(user, proof, realm)
 
 
 def will_publisher(data: bytes) -> Identity | None:

@@ -285,6 +285,7 @@ class Session:
         # set by client_policy.py; 0 = no limit
         self.user: str = ""  # from the last CONNECT; rules also use it while offline
         self.proof: int = UNRECORDED  # how ``user`` was verified
+        self.realm: int = 0  # of its last connection
         self.rights: Rights | None = None  # None = unrestricted
         self.max_bytes: i64 = 0
         self.max_age_ms: i64 = 0
@@ -378,6 +379,7 @@ class Client:
         self.session: Session | None = None
         self.connect: Connect | None = None
         self.proof: int = PASSWORD  # how the driver verified the user name of its CONNECT
+        self.realm: int = 0  # of its listener
         self.order: i64 = 0  # sequence number of its CONNECT
         self.seen: ClientHistory | None = None  # set when it is admitted
         self.connected: bool = False  # CONNACK was sent

@@ -1,9 +1,10 @@
 """Apply ACLs and client type rules to sessions."""
 
 from gateway.core.base.acl import Rights
-from gateway.core.base.identity import UNVERIFIED
-from gateway.core.base.limits import UNSET, ClientRule, Limits
+from gateway.core.base.identity import CERTIFICATE, UNVERIFIED
+from gateway.core.base.limits import UNSET, ClientRule, Limits, users_of
 from gateway.core.base.name_patterns import matches
+from gateway.core.base.realm import DEFAULT_REALM, REALM_COUNTER
 from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, STREAM_PREFIX
@@ -40,17 +41,23 @@ def is_internal(client_id: str) -> bool:
     return client_id.startswith(SESSION_PREFIX) or client_id.startswith(STREAM_PREFIX) or client_id == ENGINE_ID
 
 
-def rights_for(core: Core, client_id: str, user: str, proof: int) -> Rights | None:
+def rights_for(core: Core, client_id: str, user: str, proof: int, realm: int = DEFAULT_REALM) -> Rights | None:
     """Return what a client may do under the current users and rules; None = everything."""
-    if core.limits.users.is_removed(user, proof):
+    if users_of(core.limits, realm).is_removed(user, proof):
         nothing = Rights(user, client_id, [])
         nothing.revoked = True
         return nothing
     acl = core.limits.acl
+    verified = proof != UNVERIFIED
+    found = core.limits.realms.get(realm)
+    if found is not None:
+        acl = found.foreign_acl if found.foreign_users and proof != CERTIFICATE else found.acl
+        verified = verified or found.trusts_names
     if acl is None:
         return None
-    rights = acl.of_unverified(user, client_id) if proof == UNVERIFIED else acl.of(user, client_id)
+    rights = acl.of(user, client_id) if verified else acl.of_unverified(user, client_id)
     if rights is not None:
+        rights.wide = core.limits.acl_wide_subscriptions
         rights.decoded_prefix = core.limits.decoded_prefix
     return rights
 
@@ -59,7 +66,7 @@ def rights_of(core: Core, s: Session) -> Rights | None:
     """Return the session's permissions; None = unrestricted, as for internal sessions."""
     if is_internal(s.client_id) or (s.client is None and s.client_id.startswith(DEAD_PREFIX)):
         return None
-    return rights_for(core, s.client_id, s.user, s.proof)
+    return rights_for(core, s.client_id, s.user, s.proof, s.realm)
 
 
 def apply(core: Core, s: Session) -> None:
@@ -142,7 +149,18 @@ def apply_all(core: Core) -> None:
 def apply_login(core: Core, s: Session, username: str | None) -> None:
     """Apply the user name of a new connection."""
     c = s.client
+    if c is not None:
+        set_realm(core, s, c.realm)
     set_user(core, s, username or "", UNVERIFIED if c is None else c.proof)
+
+
+def set_realm(core: Core, s: Session, realm: int) -> None:
+    """Move the session to a realm; ``set_user`` then applies its rules."""
+    if s.realm != realm:
+        s.realm = realm
+        core.trie.generation += 1
+        if s.durable:
+            core.commit.counters.append((s.sid, REALM_COUNTER, realm))
 
 
 def set_user(core: Core, s: Session, user: str, proof: int) -> None:

@@ -1,8 +1,9 @@
 """Authorize a CONNECT, the use of an existing session, and a publication that happens later."""
 
 from gateway.core.base.acl import Rights, overlaps_denial
-from gateway.core.base.identity import UNRECORDED, UNVERIFIED, Identity, quoted
-from gateway.core.base.limits import GATEWAY_ID
+from gateway.core.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Identity, quoted
+from gateway.core.base.limits import GATEWAY_ID, users_of
+from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.base.uplink_config import DEAD_PREFIX, source_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
@@ -10,13 +11,13 @@ from gateway.core.outbound.client_policy import is_internal, rights_for
 from gateway.mqtt.packets import Connect
 
 
-def connect_refusal(core: Core, p: Connect, proof: int) -> str:
+def connect_refusal(core: Core, p: Connect, proof: int, realm: int = DEFAULT_REALM) -> str:
     """Return why an authenticated client may not connect, "" if it may."""
     user = p.username or ""
-    users = core.limits.users
+    users = users_of(core.limits, realm)
     if users.is_removed(user, proof):
         return "the user was removed"
-    rights = rights_for(core, p.client_id, user, proof)
+    rights = rights_for(core, p.client_id, user, proof, realm)
     w = p.will
     if rights is not None and w is not None and not rights.may_write(w.topic.decode()):
         if not is_bridge_state(core, p.client_id, w.topic, w.payload, w.props):
@@ -30,11 +31,26 @@ def connect_refusal(core: Core, p: Connect, proof: int) -> str:
         if proof != UNVERIFIED and users.reserved.get(p.client_id, user) != user:
             return "the client id is reserved for a declared collector or the gateway itself"
         return ""
+    if s.realm != realm and not may_change_realm(core, s, proof, realm, rights):
+        return "the session was last used on a listener with other users or rules (see forebay sessions reassign)"
     if may_use(core, s, user, proof, rights):
         return ""
     owner = f"user {quoted(s.user)}" if s.user else "an anonymous client"
     unproven = ", and this client only stated that name" if s.user == user else ""
     return f"the session belongs to {owner}{unproven} (see forebay sessions reassign)"
+
+
+def may_change_realm(core: Core, s: Session, proof: int, realm: int, rights: Rights | None) -> bool:
+    """Keep a session from its owner's namesake in another password file, and its queue from a narrower ACL."""
+    same_users = users_of(core.limits, s.realm) is users_of(core.limits, realm)
+    if has_owner(core, s) and not same_users and not (proof == CERTIFICATE and s.proof == CERTIFICATE):
+        return False
+    if rights is None or not s.owed():
+        return True
+    before = None if s.realm == UNKNOWN_REALM else s.rights
+    if before is not None and before.readable == rights.readable and before.unreadable == rights.unreadable:
+        return True
+    return may_read_queue(core, s, rights)
 
 
 def may_use(core: Core, s: Session, user: str, proof: int, rights: Rights | None) -> bool:
@@ -131,6 +147,6 @@ def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topi
         if s is None:
             acl = core.limits.acl
             return acl is None or acl.anyone_may_write(client_id, topic)
-        publisher = Identity(s.user, s.proof)
-    rights = rights_for(core, client_id, publisher.user, publisher.proof)
+        publisher = Identity(s.user, s.proof, s.realm)
+    rights = rights_for(core, client_id, publisher.user, publisher.proof, publisher.realm)
     return rights is None or rights.may_write(topic)

@@ -65,7 +65,7 @@ def on_connect(core: Core, c: Client, p: Connect) -> None:
         if properties.authentication_method is not None:
             refuse(core, c, BAD_AUTHENTICATION_METHOD, "enhanced authentication is not supported")
             return
-    why = client_id_refusal(core, p)
+    why = client_id_refusal(core, p) or keep_alive_refusal(core, p)
     if why:
         refuse(core, c, CLIENT_IDENTIFIER_NOT_VALID, why)
         return
@@ -106,6 +106,23 @@ def client_id_refusal(core: Core, p: Connect) -> str:
     return ""
 
 
+def keep_alive_refusal(core: Core, p: Connect) -> str:
+    """Before 5.0, a server cannot lower the keep alive. mosquitto refuses such a client with the same code."""
+    most = core.limits.max_keep_alive_s
+    if p.version == V5 or most == 0 or 0 < p.keep_alive <= most:
+        return ""
+    return f"its keep alive of {p.keep_alive} s (0 = none) exceeds mqtt.max_keepalive"
+
+
+def server_keep_alive(core: Core, p: Connect) -> int:
+    """Return the keep alive that replaces a 5.0 client's own, in seconds; 0 = none does."""
+    forced = core.limits.server_keep_alive_s
+    most = core.limits.max_keep_alive_s
+    if p.version != V5:
+        return 0
+    return most if most and not 0 < (forced or p.keep_alive) <= most else forced
+
+
 def refuse(core: Core, c: Client, reason: int, why: str) -> None:
     """Send a failing CONNACK and close the connection [MQTT-3.2.2-7]."""
     core.ledger.connections_refused += 1
@@ -135,7 +152,7 @@ def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
     if not p.username:
         c.proof = UNVERIFIED
     if ok:
-        why = connect_refusal(core, p, c.proof)
+        why = connect_refusal(core, p, c.proof, c.realm)
         if why:
             turn_away(core, c, NOT_AUTHORIZED, why)
         elif not quota_shares.admits_connect(core, p, expiry_of(core, p)[0] > 0):
@@ -211,7 +228,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         reserve_ids(core, s, now)
     note_connect(core, c, s, p, rival, now)
     apply_properties(core, c, p)
-    other_user = s.user != (p.username or "") or s.proof != c.proof
+    other_user = s.user != (p.username or "") or s.proof != c.proof or s.realm != c.realm
     choose_path(core, c, s, p)
     store_will(core, s, p.will)
     identify_host(core, s)
@@ -295,9 +312,7 @@ def apply_properties(core: Core, c: Client, p: Connect) -> None:
     if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
         c.mark = first_mark(core.uplinks.origin)
     c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark
-    keep_alive = p.keep_alive
-    if limits.server_keep_alive_s and p.version == V5:
-        keep_alive = limits.server_keep_alive_s
+    keep_alive = server_keep_alive(core, p) or p.keep_alive
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
 
 
@@ -320,8 +335,9 @@ def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, exp
     out.topic_alias_maximum = limits.max_topic_alias
     if assigned:
         out.assigned_client_identifier = assigned
-    if limits.server_keep_alive_s:
-        out.server_keep_alive = limits.server_keep_alive_s
+    keep_alive = server_keep_alive(core, p)
+    if keep_alive:
+        out.server_keep_alive = keep_alive
     out.user_properties = [OFFERS_DELAYED]
     return Connack(present, 0, out)
 

@@ -2,10 +2,12 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.identity import UNVERIFIED, quoted
+from gateway.core.base.identity import PASSWORD, UNVERIFIED, quoted
+from gateway.core.base.limits import users_of
+from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.model.broker_state import Core
-from gateway.core.outbound.client_policy import is_internal, set_user
+from gateway.core.outbound.client_policy import is_internal, set_realm, set_user
 from gateway.core.routing.authorize import may_read_dead_letters
 from gateway.core.session.lifecycle import disconnect
 from gateway.core.session.subscribe import withdraw_from
@@ -36,7 +38,8 @@ def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
         return f"the session {client_id} belongs to the gateway itself"
     if s.expiry_s == 0:
         return f"the session of {client_id} ends with its connection: forebay sessions remove frees the client id"
-    proof = core.limits.users.proof_for(user)
+    realm = realm_for(core, user, s.realm)
+    proof = users_of(core.limits, realm).proof_for(user)
     if user and proof == UNVERIFIED:
         return f"no user {quoted(user)}: create it with forebay user add"
     if s.client is not None:
@@ -44,11 +47,21 @@ def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
     session_ended(core, s, now)  # a pending will must not be published with the new owner's rights
     s.will_at = 0
     core.alarms.append(f"the session of {client_id} was reassigned from {owner(s.user)} to {owner(user)}")
+    set_realm(core, s, realm)
     set_user(core, s, user, proof)
     if s.rights is not None:
         withdraw_from(core, s, s.rights, now)
     core.commit.urgent = True
     return ""
+
+
+def realm_for(core: Core, user: str, preferred: int) -> int:
+    """Return a realm in which the user has a password, if possible the preferred one."""
+    first = DEFAULT_REALM if preferred == UNKNOWN_REALM else preferred
+    for realm in [first, DEFAULT_REALM, *core.limits.realms]:
+        if users_of(core.limits, realm).proof_for(user) == PASSWORD:
+            return realm
+    return first
 
 
 def owner(user: str) -> str:

@@ -1,6 +1,6 @@
 """Session state that is stored outside the session's own rows, where older versions ignore it.
 
-The protocol version and the damage mark are counter rows, which are deleted with their session. The packet ids of
+The protocol version, realm and damage mark are counter rows, which are deleted with their session. The packet ids of
 inflight QoS 1 messages are one meta row, written at a clean shutdown.
 """
 
@@ -10,6 +10,7 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.core.base.counters import DAMAGED
+from gateway.core.base.realm import REALM_COUNTER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
 from gateway.core.log.durable_queue import by_sid, end
 from gateway.core.model.broker_state import Core
@@ -54,16 +55,22 @@ def save_inflight(core: Core) -> None:
         core.commit.meta[INFLIGHT_KEY] = f"{crc32(text.encode())} {text}"
 
 
-def restore(core: Core, snapshot: Snapshot, now: i64) -> None:
-    """Load this state; call after the sessions and their cursors, and before the segments."""
+def restore_counters(core: Core, snapshot: Snapshot) -> None:
+    """Load the counter rows; call before the cursors, which apply the ACL."""
     for sid, name, value in snapshot.counters:
         s = core.by_sid.get(sid)
         if s is None:
             continue
         if name == VERSION_COUNTER:
             s.version = value
+        elif name == REALM_COUNTER:
+            s.realm = value
         elif name == DAMAGE_COUNTER:
             s.incomplete = value != 0
+
+
+def restore(core: Core, snapshot: Snapshot, now: i64) -> None:
+    """Load the inflight packet ids; call after the cursors, and before the segments."""
     stored = str(snapshot.meta.get(INFLIGHT_KEY, ""))
     if stored:
         core.commit.meta[INFLIGHT_KEY] = ""

@@ -84,7 +84,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
         return QUOTA_EXCEEDED if version == V5 else 0x80
     if share and f.no_local:
         raise ProtocolError("no local on a shared subscription")  # [MQTT-3.8.3-4]
-    if s.rights is not None and not s.rights.may_subscribe(plain, share != ""):
+    if s.rights is not None and not s.rights.grants(plain, share != ""):
         core.log_lines.append(f"{s.client_id}: may not subscribe to {f.filter}")
         return NOT_AUTHORIZED if version == V5 else 0x80
     by_client = s.client is not None and s.uplink is None  # the others come from the settings
@@ -231,7 +231,7 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
             share, plain = split_share(filter)
         except ValueError:
             continue
-        if rights.may_subscribe(plain, share != ""):
+        if rights.grants(plain, share != ""):
             continue
         g = core.groups.get(filter)
         if g is not None and g.backlog is not None and g.backlog.count:

@@ -22,7 +22,7 @@ def store_will(core: Core, s: Session, w: Will | None) -> None:
     """Store a new connection's will, replacing a pending one [MQTT-3.1.3-9]."""
     s.will = w
     s.will_at = 0
-    core.will_row(s.client_id, pack_will(w, 0, Identity(s.user, s.proof)) if w is not None else None)
+    core.will_row(s.client_id, pack_will(w, 0, Identity(s.user, s.proof, s.realm)) if w is not None else None)
 
 
 def connection_ended(core: Core, s: Session, clean: bool, now: i64) -> None:
@@ -39,7 +39,7 @@ def connection_ended(core: Core, s: Session, clean: bool, now: i64) -> None:
     else:
         s.will_at = now + w.delay * 1000
         core.timer(s.will_at, WILL, s.sid)
-        core.will_row(s.client_id, pack_will(w, s.will_at, Identity(s.user, s.proof)))
+        core.will_row(s.client_id, pack_will(w, s.will_at, Identity(s.user, s.proof, s.realm)))
 
 
 def session_ended(core: Core, s: Session, now: i64) -> None:

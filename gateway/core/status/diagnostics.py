@@ -5,7 +5,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.limits import NEVER
+from gateway.core.base.limits import NEVER, users_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import NAME_CHARS_MAX, ClientHistory
 from gateway.core.model.inflight import STAGED
@@ -37,7 +37,7 @@ def facts(core: Core, now: i64) -> Row:
 def revoked_rows(core: Core) -> Iterator[Row]:
     """Yield the persistent sessions whose user was removed."""
     for s in list(core.sessions.values()):
-        if s.durable and not is_internal(s.client_id) and core.limits.users.is_removed(s.user, s.proof):
+        if s.durable and not is_internal(s.client_id) and users_of(core.limits, s.realm).is_removed(s.user, s.proof):
             yield {"client_id": s.client_id, "user": s.user}
 
 

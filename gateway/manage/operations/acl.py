@@ -5,13 +5,14 @@ from typing import Any, Final, Literal
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN
-from gateway.core.base.acl import READ, ROLES, WRITE, Rights, Rule, filters_of
+from gateway.core.base.acl import READ, ROLES, WRITE, Acl, Rights, Rule, filters_of
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import check_filter, split_share
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.settings.rule_kinds import ACCESS, AclRules
+from gateway.settings.table import Settings
 
 _KIND: Final = AclRules()
 
@@ -21,6 +22,8 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
     """List the rules from the settings file, from this API (numbered) and from roles."""
     own = Access(gateway.settings.access_file).rules
     rows: list[dict[str, Any]] = [{"from": "settings", **_KIND.row(rule)} for rule in gateway.settings.acl]
+    for realm in gateway.settings.realm:
+        rows += [{"from": f"realm {realm.name}", **_KIND.row(rule)} for rule in realm.acl or ()]
     rows += [{"number": number, "from": "acl", **_KIND.row(rule)} for number, rule in enumerate(own, 1)]
     for role, rules in ROLES.items():
         rows += [{"from": "role", **_KIND.row(rule), "role": role} for rule in rules]
@@ -60,7 +63,9 @@ def remove(gateway: Gateway, number: int) -> dict[str, Any]:
 
 
 @operation("GET", "/acl/check", ADMIN)
-def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: str = "") -> dict[str, Any]:
+def check(
+    gateway: Gateway, access: str, topic: str, user: str = "", client_id: str = "", realm: str = ""
+) -> dict[str, Any]:
     """Check whether a client may read a filter or write a topic, and name the deciding rule."""
     settings = gateway.settings
     if access not in ("read", "write"):
@@ -72,7 +77,7 @@ def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: 
     if not check_filter(plain, 0) or (access == "write" and (share or "+" in plain or "#" in plain)):
         raise UsageError(f"{topic}: expected {'a topic' if access == 'write' else 'a topic filter'}")
     file = Access(settings.access_file)
-    acl = file.acl(settings.acl)
+    acl = _acl_of(settings, file, realm)
     rights = None if acl is None else acl.of(user, client_id)
     if user in file.removed and user not in Passwords(settings.passwords).names():
         return {"allowed": False, "why": "the user was removed"}
@@ -82,7 +87,19 @@ def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: 
         return {"allowed": True, "why": "no rule applies to this client"}
     may = rights.may_write(plain) if access == "write" else rights.may_subscribe(plain, share != "")
     why = _why(acl.rules_of(user, client_id), user, client_id, ACCESS[access], plain, share != "", may)
+    if not may and access == "read" and not share and settings.acl_wide_subscriptions:
+        why += "; a subscription is granted, but receives only the allowed topics"
     return {"allowed": may, "why": why}
+
+
+def _acl_of(settings: Settings, file: Access, realm: str) -> Acl | None:
+    if not realm:
+        return file.acl(settings.acl)
+    row = next((row for row in settings.realm if row.name == realm), None)
+    if row is None:
+        raise UsageError(f"{realm}: expected the name of a [[realm]]")
+    rules = settings.acl if row.acl is None else row.acl
+    return file.acl_for_others(rules) if row.has_other_users(settings.passwords) else file.acl(rules)
 
 
 def _decoded_refusal(prefix: str, rights: Rights | None, access: str, topic: str, shared: bool) -> str:

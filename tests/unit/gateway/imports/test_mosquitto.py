@@ -9,6 +9,7 @@ import pytest
 
 from gateway.imports import mosquitto, mosquitto_bridge
 from gateway.imports.table import ImportFileError
+from gateway.settings.realm_kinds import RealmRow
 from gateway.settings.table import Settings, Sources, load
 from tests.mosquitto_files import hashed
 
@@ -63,12 +64,14 @@ CASES = {
         {
             "mqtt_max_inflight": 100, "mqtt_max_packet_size": 4096, "mqtt_session_expiry_interval": 60 * 86400,
             "mqtt_mqueue_store_qos0_persistent": True, "mqtt_upgrade_qos": True, "sys_interval": 0,
+            "mqtt_max_keepalive": 60,
         },
-        ("mqtt.max_mqueue_len differs: applies only to non-persistent sessions", "max_keepalive: no counterpart"),
+        ("mqtt.max_mqueue_len differs: applies only to non-persistent sessions",),
     ),
     "acl": Case(
         "listener 1883 127.0.0.1\nallow_anonymous true\nacl_file acl\n",
-        {"allow_anonymous": "true"},
+        {"allow_anonymous": "true", "acl_wide_subscriptions": True},
+        ("a client can state any user name",),
     ),
     "tls": Case(
         "listener 8883 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ntls_version tlsv1.3\nciphers HIGH\n"
@@ -178,8 +181,6 @@ BRIDGE = "connection x\naddress a\ntopic t out 1\n"
         (f"{TLS}capath certs\nrequire_certificate true", "line 4: capath"),
         (f"{TLS}cafile ca.crt\nprotocol websockets\nrequire_certificate 1", "line 6: require_certificate"),
         (f"{TLS}use_subject_as_username true", "line 4: use_subject_as_username"),
-        ("per_listener_settings true\nlistener 1\nacl_file acl\nlistener 2", "line 3: acl_file"),
-        ("per_listener_settings true\nlistener 1\npassword_file users\nlistener 2", "line 3: password_file"),
         (f"{BRIDGE}bridge_psk 00", "line 4: bridge_psk"),
         (f"{BRIDGE}bridge_require_ocsp true", "line 4: bridge_require_ocsp"),
         (f"{BRIDGE}bridge_certfile server.crt", "line 1: connection"),
@@ -189,6 +190,27 @@ BRIDGE = "connection x\naddress a\ntopic t out 1\n"
 def test_what_cannot_be_kept_stops_the_import(folder: Path, text: str, where: str) -> None:
     with pytest.raises(ImportFileError, match=f"^{where}"):
         mosquitto.convert(text, folder)
+
+
+def test_listeners_with_other_users_or_rules_become_realms(folder: Path) -> None:
+    text = (
+        "per_listener_settings true\nlistener 1 127.0.0.1\nallow_anonymous true\n"
+        "listener 2 127.0.0.1\npassword_file users\nacl_file acl\nlistener 3\npassword_file guests\nacl_file acl\n"
+    )
+    settings, _ = imported(folder, text, guests=f"a:{hashed('z')}\n")
+    assert settings.password_file == folder / "users" and len(settings.acl) == 4
+    assert settings.realm == [
+        RealmRow("port-1-127001", [("127.0.0.1", 1)], check_passwords=False, acl=[]),
+        RealmRow("port-3", [("0.0.0.0", 3), ("::", 3)], folder / "guests"),
+    ]
+
+
+@pytest.mark.parametrize(("more", "denies"), [("", False), ("pattern read +/%u\n", True)])
+def test_a_denying_pattern_restricts_only_other_patterns(folder: Path, more: str, denies: bool) -> None:
+    text = "listener 1\npassword_file users\nacl_file own\n"
+    settings, remarks = imported(folder, text, own=f"user a\ntopic read #\npattern deny secret/#\n{more}")
+    assert any(not rule.allow for rule in settings.acl) == denies
+    assert remarks[-1].startswith("own line 3: pattern: " + ("differs" if denies else "not imported"))
 
 
 def test_values_as_mosquitto_reads_them(folder: Path) -> None:
