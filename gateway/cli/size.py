@@ -100,7 +100,7 @@ def _board(name: str, endurance: str) -> Board:
     if not endurance:
         return board_of(name)
     try:
-        return dataclasses.replace(board_of(name), endurance_bytes=_SIZE.parse(_SIZE.from_text(endurance)))
+        return board_of(name, _SIZE.parse(_SIZE.from_text(endurance)))
     except ValueError:
         raise UsageError(f"--endurance {endurance}: expected {_SIZE.allowed}") from None
 

@@ -369,6 +369,17 @@ class Router:
             dead_letter.publish(self.core, now)
         return take_batch(self.core, now)
 
+    def qos0_overdue(self, now: int) -> bool:
+        """Tell whether delaying the open commit would widen the crash window of QoS 0 messages."""
+        due = self.core.commit.due_at
+        return due != 0 and now >= due
+
+    def awaiting_commit(self) -> set[str]:
+        """Return the client ids of the publishers whose acknowledgements wait for the commit in progress."""
+        committing = self.core.committing
+        sessions = [] if committing is None else [a.client.session for a in committing.acks if not a.done]
+        return {s.client_id for s in sessions if s is not None}
+
     def take_reads(self) -> list[tuple[int, list[int]]]:
         core = self.core
         free = max(0, READS_MAX - (len(core.readings) - len(core.reads)))

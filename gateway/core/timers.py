@@ -41,6 +41,10 @@ def tick(core: Core, now: i64) -> i64:
         due = min(due, core.log.deferred.head().until)
     if core.commit.lazy_at:
         due = min(due, core.commit.lazy_at)
+    if core.commit.due_at and now >= core.commit.due_at:
+        core.commit.urgent = True
+    elif core.commit.due_at:
+        due = min(due, core.commit.due_at)
     committing = core.committing
     if committing is not None and committing.retry_at:
         due = min(due, committing.retry_at)

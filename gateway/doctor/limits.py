@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor import certificates, engines, progress, replays, store
+from gateway.doctor import certificates, engines, pacing, progress, replays, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -39,6 +39,7 @@ _DROP_SETTINGS: Final = {
 
 def check(case: Case) -> Iterator[Finding]:
     yield from store.check(case.snapshot.store)
+    yield from pacing.check(case.snapshot.store)
     yield from certificates.check(case.snapshot.certificates)
     yield from _disk(case)
     yield from _flash(case)
@@ -125,7 +126,7 @@ def _flash(case: Case) -> Iterator[Finding]:
             "flash_wear", WARNING, f"the storage will wear out in {span(years * 365 * 86400)} at this rate",
             f"{_size(gateway.flash_day_bytes)} a day are written to it; bursts and longer commits write less "
             "(docs/how-to/size-storage.md)",
-            "a higher store.commit_interval_ms, or storage with more endurance", GATEWAY, HERE,
+            "a higher store.paced_interval_ms, or storage with more endurance", GATEWAY, HERE,
         )  # fmt: skip
 
 

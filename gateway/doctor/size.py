@@ -83,7 +83,7 @@ class Sized:
 
 
 def size(load: Load, board: Board) -> Sized:
-    together = max(load.burst, load.rate * max(board.commit_ms, board.commit_interval_ms) / 1000, 1.0)
+    together = max(load.burst, load.rate * max(board.commit_ms, board.paced_interval_ms) / 1000, 1.0)
     commits_s = load.rate / together
     leaf, pages = pages_of(row_bytes(load, together))
     used = leaf + pages * PAGE

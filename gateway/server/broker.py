@@ -43,6 +43,7 @@ from gateway.system import process
 from gateway.system.boards import NONE
 from gateway.system.boards import board as board_of
 from gateway.system.clock import ntp_synchronised, read_clocks
+from gateway.system.commit_pacer import Allowance
 from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import Wear
 from gateway.system.sd_daemon import Systemd
@@ -57,7 +58,7 @@ WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so
 NEEDS_RESTART: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
-    *("store_cache_bytes", "realm", "board", "safe_mode_crashes", "safe_mode_within"),
+    *("store_cache_bytes", "store_endurance", "realm", "board", "safe_mode_crashes", "safe_mode_within"),
     *(
         field
         for entry in TABLE.values()
@@ -128,8 +129,8 @@ class Broker:
         self._writable_again = False
         self._access = AccessControl(log)
         self._stopping = asyncio.Event()
-        board = None if settings.on_board == NONE else board_of(settings.on_board)
-        self._wear = Wear(disk_of(settings.data_dir), board)
+        self._board = None if settings.on_board == NONE else board_of(settings.on_board, settings.store_endurance)
+        self._wear = Wear(disk_of(settings.data_dir), self._board)
         self._clock = Clock()
         self.now = self._clock.now
         self._driver = StoreDriver(self.now, log, self._wear.rows)
@@ -235,6 +236,8 @@ class Broker:
         self._clock.offset_ms = self._driver.offset_ms
         now, clocks = self.now(), read_clocks()
         self._wear.restore(snapshot.meta, clocks.boot_id, now)
+        if self._board is not None:
+            self._driver.pacer.allowance = Allowance(self._board, self._wear, snapshot.meta, now)
         self._router = Router(
             self._access.limits(settings),
             snapshot,
@@ -258,7 +261,8 @@ class Broker:
         self._settings = settings
         self._bridge.configure(settings, self.now())
         self._store.set_quota(settings.store_max_bytes)
-        self._driver.interval_ms = settings.store_commit_interval_ms
+        fixed_ms = settings.store_commit_interval_ms if settings.fixed_commit_interval else None
+        self._driver.pacer.configure(fixed_ms, settings.store_paced_interval_ms, settings.store_wear_allowance)
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._uplinks.configure(settings.uplink, self.now())

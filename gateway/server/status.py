@@ -89,6 +89,7 @@ class Reporter:
         store["commit_ms_p50"] = stats.p50_commit_ms
         store["commit_ms_p99"] = stats.p99_commit_ms
         store["commit_ms_max"] = stats.max_commit_ms
+        store["pacing"] = self._pump.pacer.report(now)
         store["error"] = store["error"] or stats.last_error or None
         return {
             **status,

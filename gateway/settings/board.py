@@ -9,6 +9,7 @@ from typing import Any
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
 from gateway.system.boards import AUTO, NONE, board, detect, names
+from gateway.system.commit_pacer import AUTO_ALLOWANCE
 from gateway.system.disk_info import compatible, disk_of
 
 
@@ -27,8 +28,36 @@ class BoardSettings:
         "store.commit_interval_ms",
         Integer(0, 1000),
         0,
-        "Minimum time between group commits, in ms. Higher values reduce flash wear but delay acknowledgements; 0 = "
-        "no minimum.",
+        "Fixed minimum time between group commits, in ms. If set, even to 0, it replaces pacing by the wear allowance.",
+    )
+    store_paced_interval_ms: int = setting(
+        "store.paced_interval_ms",
+        Integer(0, 1000),
+        100,
+        "Longest time between commits while a board's wear allowance is spent, in ms. Higher values reduce flash wear "
+        "but delay acknowledgements; 0 = never pace.",
+    )
+    store_wear_allowance: int = setting(
+        "store.wear_allowance",
+        Size(0, words={"auto": AUTO_ALLOWANCE}),
+        "auto",
+        'Most writes that can be saved up for unpaced commits; "auto" = a twentieth of what the storage endures, '
+        "0 = always pace.",
+    )
+    store_endurance: int = setting(
+        "store.endurance",
+        Size(0, words={"board": 0}),
+        "board",
+        "Rated lifetime writes of the storage, from its data sheet. Used on a board, for the wear allowance and the "
+        "estimate of remaining life.",
+    )
+    store_qos0_delay_ms: int = setting(
+        "store.qos0_delay_ms",
+        Integer(0, 500),
+        70,
+        "How long stored QoS 0 messages, such as Sparkplug data, are batched before their commit, in ms. A crash "
+        "loses those not yet committed or delivered; 0 = commit at once.",
+        "qos0_delay_ms",
     )
     safe_mode_crashes: int = setting(
         "safe_mode.crashes",

@@ -1,12 +1,28 @@
 """The settings of the Sparkplug bridge (docs/reference/sparkplug.md)."""
 
 import dataclasses
-from typing import final
+from typing import Final, final
 
 from gateway.settings.entry import setting
 from gateway.settings.kinds import Boolean, Duration, Integer, quoted
 from gateway.settings.outbound import OutboundSettings
 from sparkplug.topic import TopicError, build_state, check_id
+
+AUTO: Final = "auto"
+
+
+@final
+class AutoBoolean:
+    allowed = f'true, false or "{AUTO}"'
+
+    def parse(self, value: object) -> bool | str:
+        return AUTO if isinstance(value, str) and value.lower() == AUTO else Boolean().parse(value)
+
+    def from_text(self, text: str) -> object:
+        return Boolean().from_text(text)
+
+    def show(self, value: object) -> str:
+        return quoted(AUTO) if value == AUTO else Boolean().show(value)
 
 
 @final
@@ -45,12 +61,13 @@ class BridgeSettings(OutboundSettings):
         "QoS.",
         "bridge",
     )
-    bridge_elide: bool = setting(
+    bridge_elide: bool | str = setting(
         "bridge.elide",
-        Boolean(),
-        False,
-        "Allow messages upgraded from QoS 0 to be acknowledged before they are on disk. A crash loses those in flight.",
-        "bridge_elide",
+        AutoBoolean(),
+        AUTO,
+        "Send Sparkplug messages of QoS 0 to collectors before they are on disk, and skip the write if they are "
+        'acknowledged in time. "auto" = only messages for a single collector; with true, a crash can leave one '
+        "collector without a message that another has received.",
     )
     bridge_death_timestamp: bool = setting(
         "bridge.death_timestamp",

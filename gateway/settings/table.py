@@ -316,6 +316,7 @@ class Settings(CollectorSettings):
 
     sources: Sources = dataclasses.field(default_factory=Sources)
     on_board: str = NONE  # the board whose defaults count
+    fixed_commit_interval: bool = False  # the owner has set it, which replaces pacing by wear
     notes: list[str] = dataclasses.field(default_factory=list)  # one line each: what looks wrong but stops nothing
 
     @property
@@ -339,6 +340,8 @@ class Settings(CollectorSettings):
                 codes = _CODES.get(entry.limit)
                 setattr(limits, entry.limit, value if codes is None else codes[value])
         limits.acl = Acl(self.acl, [], {}) if self.acl else None
+        limits.bridge_elide = self.bridge_elide is True
+        limits.bridge_elide_single = self.bridge_elide is not False
         limits.own_topics = state_topics(self.bridge_host_id)
         limits.host_topics = state_topics(self.primary_host_id)
         limits.decoded_prefix = self.decoded_prefix if self.decoded_enabled else ""
@@ -383,6 +386,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
         except ValueError:
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
     settings.on_board = board
+    settings.fixed_commit_interval = any(name == "store.commit_interval_ms" for _, name, _ in given)
     _check_together(settings)
     _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)

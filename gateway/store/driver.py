@@ -10,6 +10,7 @@ from gateway.store.db.connection import DAMAGED, LOST
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.system.clock import offset_at_start, read_clocks, stamp
+from gateway.system.commit_pacer import CommitPacer
 from gateway.util.log import Log
 
 STAMP_MS: Final = 60_000  # the most expiry time that a power cut can lose
@@ -36,7 +37,7 @@ class StoreDriver:
     def __init__(self, now: Callable[[], int], log: Log, rows: Callable[[int], dict[str, int | str]] = _none) -> None:
         self.offset_ms = 0  # gateway time = CLOCK_BOOTTIME + offset_ms
         self.exact = True  # the counters miss nothing
-        self.interval_ms = 0  # from the start of a commit to that of the next
+        self.pacer = CommitPacer()
         self.fatal = ""  # the database is damaged or gone: no commit will work before the next start
         self._now = now
         self._rows = rows
@@ -72,24 +73,28 @@ class StoreDriver:
             self._store.read(token, ids)
         if self._flying is not None:
             return
-        if now < self._next_at:
+        if now < self._next_at and (self.pacer.fixed or not self._router.qos0_overdue(now)):
             if self._waits is None:
                 assert self._loop is not None
                 self._waits = self._loop.call_later((self._next_at - now) / 1000, self._waited)
             return
         batch = self._router.take_batch(now)
-        if now >= self._stamp_at:
+        if now >= self._stamp_at or (batch is not None and self.pacer.must_save()):
             self._stamp_at = now + STAMP_MS
             if batch is None:
                 batch = Batch(STAMP_ALONE)
             batch.meta.update(stamp(read_clocks(), self.offset_ms))
             batch.meta.update(self._rows(now))
+            batch.meta.update(self.pacer.rows(now))
             batch.meta[KEY_RUNNING] = self._running
             batch.meta[KEY_EXACT] = int(self.exact)
         if batch is None:
             return
         self._flying = batch
-        self._next_at = now + self.interval_ms
+        if self.pacer.interval_ms:
+            waited = now < self._next_at + self.pacer.interval_ms // 2
+            self.pacer.delayed(self._router.awaiting_commit() if waited else (), now)
+        self._next_at = self.pacer.started(now)
         self._store.submit(batch)
 
     def finish(self) -> None:

@@ -6,7 +6,7 @@ The tests validate the TOML files against ``firmware_profiles/boards/schema.json
 import functools
 import tomllib
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -58,11 +58,16 @@ class Board:
     notes: str = ""
 
     @property
-    def commit_interval_ms(self) -> int:
-        """The default minimum time between commits."""
-        interval = self.settings.get("store", {}).get("commit_interval_ms", 0)
+    def paced_interval_ms(self) -> int:
+        """The default for the longest time between commits while the wear allowance is spent."""
+        interval = self.settings["store"]["paced_interval_ms"]
         assert isinstance(interval, int)
         return interval
+
+    @property
+    def lifetime_bytes(self) -> float:
+        """What can be written to the storage before it wears out."""
+        return self.endurance_bytes / self.amplification
 
 
 def names() -> list[str]:
@@ -70,8 +75,10 @@ def names() -> list[str]:
 
 
 @functools.cache
-def board(name: str) -> Board:
-    return parse(tomllib.loads((BOARDS / f"{name}.toml").read_text(encoding="utf-8")))
+def board(name: str, endurance_bytes: int = 0) -> Board:
+    """Load a profile, optionally with the endurance of the storage in use."""
+    found = parse(tomllib.loads((BOARDS / f"{name}.toml").read_text(encoding="utf-8")))
+    return replace(found, endurance_bytes=endurance_bytes) if endurance_bytes else found
 
 
 def parse(values: dict[str, Any]) -> Board:

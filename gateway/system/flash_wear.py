@@ -63,6 +63,14 @@ class Wear:
             self._raw = raw  # include writes made while the gateway was stopped
         self._count(now)
 
+    def is_same_disk(self, meta: Meta) -> bool:
+        return meta.get(KEY_DISK) == self._name
+
+    def total(self, now: int) -> int:
+        """Return the bytes written since Forebay first used this disk."""
+        self._count(now)
+        return self._total
+
     def rows(self, now: int) -> dict[str, int | str]:
         """Return the rows to store at least once a minute."""
         self._count(now)

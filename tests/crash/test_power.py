@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import spb_bytes
 from tests import wire_format as mqtt
 from tests.crash.powercut import MODES, rebuild
 from tests.crash.shimlog import Record, build_shim, early_acknowledgements, read_log, shim_env
@@ -59,6 +60,29 @@ def test_power_cuts(shim: Path, tmp_path: Path) -> None:
             verify(traffic, records[:upto], tmp_path / f"cut{turn}")
         except (AssertionError, RuntimeError) as error:
             pytest.fail(f"seed {SEED}, cut {turn} ({mode}) behind record {upto} of {len(records)}: {error}")
+
+
+def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim: Path, tmp_path: Path) -> None:
+    """The collector is connected, so the writes are deferred; it acknowledges nothing."""
+    log = tmp_path / "shim.log"
+    env = shim_env(tmp_path / "data", log=log, sync_delay_ms=3)
+    bodies = [spb_bytes.data(number) for number in range(1, 13)]
+    with (
+        Broker(tmp_path / "data", {"store.qos0_delay_ms": 500}, env=env, preload=[shim]) as broker,
+        join(broker.port, "collector") as collector,
+        Wire.connect(broker.port, "node") as node,
+    ):
+        collector.subscribe("spBv1.0/g/NDATA/e", qos=1)
+        for count, body in enumerate(bodies, 1):
+            node.publish("spBv1.0/g/NDATA/e", body)
+            if count % 4 == 0:
+                node.send(mqtt.frame(mqtt.PINGREQ << 4, b""))
+                node.expect(mqtt.PINGRESP)
+        broker.kill9()
+    records = read_log(log)
+    rebuild(records, len(records), tmp_path / "cut", "drop", random.Random(SEED))
+    with Broker(tmp_path / "cut") as broker:
+        assert deliveries(broker, "collector") == bodies
 
 
 @pytest.mark.parametrize("mutant", ["mutant_no_sync.py", "mutant_early_ack.py"])

@@ -31,6 +31,10 @@ class Fifo(Generic[T]):
         """Peek at the first item. Raises IndexError when empty."""
         return self._items[self._front]
 
+    def from_end(self, n: i64) -> T:
+        """Peek at the item that has ``n`` items behind it."""
+        return self._items[len(self._items) - 1 - n]
+
     def append(self, item: T) -> None:
         self._items.append(item)
 

@@ -100,7 +100,8 @@ class Limits:
         self.stands_in: bool = False  # only that host receives what it publishes on them
         self.repeat_births: bool = True
         self.decoded_prefix: str = ""  # of the decoded topics; "" = none
-        self.bridge_elide: bool = False
+        self.bridge_elide: bool = False  # QoS 0 may reach persistent sessions before the disk
+        self.bridge_elide_single: bool = True  # likewise, if it is for one session only
         self.bridge_death_time: bool = False
         self.command_expiry_ms: int = 30_000  # of NCMD and DCMD that wait for their node; 0 = none
         self.store_bytes_max: int = 1_073_741_824
@@ -111,6 +112,7 @@ class Limits:
         self.push_back_ms: int = 30_000
         self.error_hold_ms: int = 30_000
         self.commit_window_ms: int = 20  # how long a write is deferred for acknowledgements; 0 = never
+        self.qos0_delay_ms: int = 70  # how long the commit of a QoS 0 message may wait; 0 = not at all
         self.hold_bytes_max: int = 8_388_608  # of deferred writes
         self.lazy_commit_ms: int = 1000  # longest delay of a commit that no acknowledgement depends on
         self.counter_commit_ms: int = 10_000

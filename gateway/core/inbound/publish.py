@@ -203,6 +203,8 @@ def ingest(
         _route_acknowledged(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
     else:
         _log_upgraded(core, s, route, m, late, now)
+        if core.log.next_seq > offset:
+            c.qos0_offset = offset
         if _forwards_frame(core, route, p):
             forward_qos0(core, c, s, route, p, True, now)
         elif route.targets or route.groups:
@@ -222,8 +224,24 @@ def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late:
         return
     upgraded = for_collectors(core, m, late, now)
     upgraded.promised = m.promised
-    defer = not m.promised and core.limits.bridge_elide and may_defer(core, route.durable)
+    defer = False
+    if not m.promised:
+        upgraded.due = core.qos0_due(now)
+        if _may_precede_commit(core, route):
+            # Also when the write is not deferred: a message that waits keeps all later ones from being deferred.
+            upgraded.waits = core.log.next_seq >= core.nodes.ids_end
+            defer = may_defer(core, route.durable)
     deliver_durable(core, route, upgraded, s, defer, now)
+
+
+def _may_precede_commit(core: Core, route: Route) -> bool:
+    """Tell whether collectors may get a QoS 0 message that a crash could keep from the disk, and so from others."""
+    limits = core.limits
+    if limits.commit_window_ms == 0 or limits.log_keep_bytes:
+        return False
+    if limits.bridge_elide:
+        return True
+    return limits.bridge_elide_single and len(route.durable) == 1 and route.durable[0].owner is not None
 
 
 def _forwards_frame(core: Core, route: Route, p: Publish) -> bool:

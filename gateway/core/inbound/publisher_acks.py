@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.core.log.deferred_write import commit_all, is_uncommitted
 from gateway.core.model.broker_state import Core, Waiter
 from gateway.core.model.message import PendingAck
 from gateway.core.model.session import Client, Session
@@ -15,6 +16,11 @@ def pong(core: Core, c: Client) -> None:
     """Send PINGRESP once earlier QoS 0 messages are durable, as their only acknowledgement, unless the disk fails."""
     number = c.qos0_commit
     committing = core.committing
+    if is_uncommitted(core, c.qos0_offset):
+        commit_all(core)
+        number = core.commit.number
+    elif committing is not None and committing.messages and committing.messages[0].seq <= c.qos0_offset:
+        number = max(number, committing.number)  # a deferred write lands in a later commit
     if (
         number > core.log.durable_commit
         and not core.health.error_since
@@ -23,7 +29,7 @@ def pong(core: Core, c: Client) -> None:
         if committing is not None and committing.number == number:
             core.send_after(committing, c, PONG)
             return
-        if core.commit.urgent or core.commit.lazy_at:
+        if core.commit.urgent or core.commit.due_at or core.commit.lazy_at:
             core.send_after_commit(c, PONG)
             return
     core.send(c, PONG)

@@ -1,7 +1,7 @@
 """Deferred writes: deliver a message first, and skip its write if all subscribers acknowledge it in time.
 
-The publisher is acknowledged after the last subscriber or after the commit. This applies only to non-retained QoS 1
-messages, which the publisher retransmits until then.
+The publisher is acknowledged after the last subscriber or after the commit. This applies to non-retained QoS 1
+messages, which the publisher retransmits until then, and to Sparkplug messages of QoS 0, which a crash may lose.
 """
 
 from typing import Final
@@ -52,9 +52,8 @@ def may_defer(core: Core, targets: list[Target]) -> bool:
 
 
 def defer_write(core: Core, m: Message, now: i64) -> None:
-    m.until = now + core.limits.commit_window_ms
-    if not core.log.deferred:
-        core.wake(m.until)
+    m.until = m.due if m.due else now + core.limits.commit_window_ms
+    core.wake(m.until)
     core.log.defer(m)
 
 
@@ -65,7 +64,7 @@ def expire(core: Core, now: i64) -> None:
     longer: list[Message] = []
     while deferred and (deferred.head().missing == 0 or deferred.head().until <= now):
         m = core.log.pop_deferred()
-        if m.missing and only_engine(core, m):
+        if m.missing and not m.due and only_engine(core, m):
             longer.append(m)
             continue
         if m.missing == 0:
@@ -96,6 +95,15 @@ def commit_all(core: Core) -> None:
         if m.missing:
             commit(core, m)
     sort_by_offset(core)
+
+
+def is_uncommitted(core: Core, offset: i64) -> bool:
+    """Tell whether a write up to this offset is deferred or in the open commit."""
+    deferred = core.log.deferred
+    if deferred and deferred.head().seq <= offset:
+        return True
+    messages = core.commit.messages
+    return len(messages) > 0 and messages[0].seq <= offset
 
 
 def commit_for_session(core: Core, sid: int) -> None:
@@ -132,12 +140,16 @@ def record_ack(core: Core, s: Session, d: Delivery, now: i64) -> None:
         s.rate_at = now
 
 
-def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0) -> Message:
-    """Append a copy to the log for this target alone. With a time in ``defer_from`` its write is deferred."""
+def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0, due: i64 = 0) -> Message:
+    """Append a copy to the log for this target alone.
+
+    With a time in ``defer_from`` its write is deferred. With one in ``due`` its commit may wait until then.
+    """
     copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
     copy.single = True
     copy.received = m.received
     copy.tail = m.tail
+    copy.due = due
     targets = [t]
     assign_offset(core, copy, targets, pack_targets(targets))
     b = t.backlog

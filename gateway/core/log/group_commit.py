@@ -1,5 +1,7 @@
 """Group commit: collect messages and session state in the open commit, and turn it into a batch for the store."""
 
+from typing import Final
+
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
@@ -19,6 +21,8 @@ from gateway.core.model.record_format import (
 from gateway.core.model.replay_filter import History
 from gateway.core.model.session import LANE, Backlog, Session, Target
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
+
+BATCH_BYTES: Final = 262_144  # of QoS 0 messages; waiting for more would save no writes
 
 
 def sid_of(t: Target) -> int:
@@ -77,7 +81,11 @@ def commit(core: Core, m: Message) -> None:
         open.bytes += m.size + 32
     if m.answers:
         open.acks.append(m)
-    open.urgent = True
+    if m.due == 0 or open.bytes > min(BATCH_BYTES, core.limits.pending_bytes_max // 2):
+        open.urgent = True
+    if m.due and (open.due_at == 0 or m.due < open.due_at):
+        open.due_at = m.due
+        core.wake(m.due)
 
 
 def skip_write(core: Core, m: Message, sid: int) -> None:
@@ -214,7 +222,8 @@ def close(core: Core, open: Commit, now: i64) -> None:
     """Build the commit's segment from the messages that a queue still needs."""
     if core.log.deferred and open.messages:
         include_deferred(core, open)
-    if open.staged:
+    if open.staged or core.nodes.ingested:
+        core.nodes.ingested = False
         came: int = now + core.nodes.utc_offset_ms
         open.meta[ALIVE_KEY] = came
     messages: list[Message] = []
@@ -335,9 +344,7 @@ def checkpoint_cursors(core: Core, open: Commit, now: i64) -> None:
     """
     due = core.moved_at + core.limits.lazy_commit_ms
     if now < due and not core.stopping and not core.ledger.has_drops():
-        if not core.commit.lazy_at or core.commit.lazy_at > due:
-            core.commit.lazy_at = due
-            core.wake(due)
+        core.commit_by(due)
         return
     for s in core.moved:
         if not s.dirty:

@@ -70,6 +70,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
         close(core, open, now)
         if open.idle() and not lazy and not open.counts_drops:
             open.urgent = False  # all of its messages were acknowledged meanwhile
+            open.due_at = 0
             open.acks.clear()
             return None
         fresh = Commit(open.number + 1)

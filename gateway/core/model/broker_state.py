@@ -102,13 +102,14 @@ class Commit:
         self.whole: bool = True  # False if its messages were postponed
         self.urgent: bool = False
         self.drained: i64 = 0  # the ``EngineState.drained`` that it checkpoints, 0 = none
+        self.due_at: i64 = 0  # when its QoS 0 messages make it urgent, 0 = it has none
         self.lazy_at: i64 = 0  # its deadline when it is not urgent, 0 = none
 
     def idle(self) -> bool:
         """Tell whether no message or pending response depends on this commit."""
         if self.segment is not None or self.waiters or self.wills or self.delayed or self.sessions or self.gone:
             return False
-        return all(a.done for a in self.acks)
+        return not self.ids_end and all(a.done for a in self.acks)
 
 
 @final
@@ -391,6 +392,17 @@ class Core:
             self.commit.lazy_at = now + self.limits.lazy_commit_ms
             self.wake(self.commit.lazy_at)
 
+    def commit_by(self, due: i64) -> None:
+        """Schedule a commit that no acknowledgement depends on, for this time at the latest."""
+        if not self.commit.lazy_at or self.commit.lazy_at > due:
+            self.commit.lazy_at = due
+            self.wake(due)
+
+    def qos0_due(self, now: i64) -> i64:
+        """Return when a QoS 0 message that arrives now must be committed; 0 = at once."""
+        delay_ms: i64 = self.limits.qos0_delay_ms
+        return now + delay_ms if delay_ms else 0
+
     def dirty_session(self, s: Session) -> None:
         if not s.dirty:
             s.dirty = True
@@ -430,9 +442,7 @@ class Core:
         s.acks_since_checkpoint = 0
         s.checkpoint_at = due
         self.dirty_session(s)
-        if not self.commit.lazy_at or self.commit.lazy_at > due:
-            self.commit.lazy_at = due
-            self.wake(due)
+        self.commit_by(due)
 
     def alarm_once(self, subject: str, line: str) -> None:
         """Raise an alarm, at most once a minute for each subject."""

@@ -91,6 +91,7 @@ class Message(PendingAck):
         self.dropped: bool = False  # by a queue, so its PUBACK waits until that count is on disk
         self.abandoned: bool = False  # its publisher was refused after write errors: it never enters the log
         self.until: i64 = 0  # deadline of its deferred write
+        self.due: i64 = 0  # published at QoS 0: its commit may wait until then; 0 = it is urgent
         self.waits: bool = False  # must not be sent before its commit
         self.promised: bool = False  # has no publisher that could be refused (will, delayed message)
         # of an ingested Sparkplug message

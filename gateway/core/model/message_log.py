@@ -75,7 +75,13 @@ class MessageLog:
         return True
 
     def defer(self, m: Message) -> None:
-        self.deferred.append(m)
+        """Defer a write. Earlier ones with a later deadline take on its deadline, which keeps the order."""
+        deferred = self.deferred
+        n: i64 = 0
+        while n < len(deferred) and deferred.from_end(n).until > m.until:
+            deferred.from_end(n).until = m.until
+            n += 1
+        deferred.append(m)
         self.deferred_bytes += m.size
 
     def pop_deferred(self) -> Message:

@@ -421,6 +421,7 @@ class Client:
         self.recs: Fifo[PendingAck] = Fifo()  # PUBREC
         self.routed: i64 = 0  # deliveries of its PUBLISHes since it was last paused
         self.unacked: i64 = 0  # inbound QoS 1 without a PUBACK yet
+        self.qos0_offset: i64 = 0  # of its last Sparkplug message of QoS 0, whose write may be deferred
         self.qos0_commit: i64 = 0  # number of the commit with its last persisted QoS 0 message
         self.answering: bool = False  # is in ``Core.answering``
         self.keep_alive_ms: i64 = 0

@@ -52,6 +52,8 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
         assign_offset(core, m, own, pack_targets(own))
     else:
         assign_offset(core, m, route.durable, route.key)
+    if m.qos == 0 and not m.promised:
+        m.due = core.qos0_due(now)
     if defer and (not m.waits or m.seq < core.nodes.ids_end):
         m.waits = False
         defer_write(core, m, now)
@@ -136,7 +138,7 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
                 return
             zero = Target(o, None, t.qos, False, t.retain_as_published, t.identifiers)
             zero.backlog = backlog_for(core, o, m.topic, True)
-            append_copy(core, zero, m)
+            append_copy(core, zero, m, 0, 0 if m.promised else core.qos0_due(now))
             keep_qos0_order(o)
         else:
             deliver0(core, o, d, now)

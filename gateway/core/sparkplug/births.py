@@ -55,7 +55,7 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
     if not disk_behind(core):
         core.commit.bridge[row_key(source, birth)] = u64(birth.received) + payload
         core.commit.bytes += len(payload)
-        core.commit_lazily(now)
+        core.commit_by(now + core.limits.qos0_delay_ms)
     m = certify(core, source, payload)
     if m is not None:
         deliver_own(core, route_of(core, m.topic.decode()), m, None, now)

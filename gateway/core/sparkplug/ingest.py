@@ -57,6 +57,7 @@ def reserve(core: Core) -> None:
 def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
     """Copy a message for collectors: at least QoS 1, sent only after its commit, with its log offset as ingest id."""
     reserve(core)
+    core.nodes.ingested = True
     qos: int = m.qos
     made = Message(m.topic, m.payload, qos if qos else 1, m.retain, without_prefix(m.props, PREFIX), m.deadline)
     made.received = now + core.nodes.utc_offset_ms

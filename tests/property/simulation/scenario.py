@@ -89,6 +89,8 @@ class Scenario:
             "mqueue_store_qos0_persistent": self.rng.random() < 0.15,
             "client_types": choice([[], [ClientRule("collector", "", True, drain_rate=choice([0, 0, 50]))]]),
         }
+        if self.has("sparkplug"):
+            settings["bridge_elide"] = settings["error_hold_ms"] == 2000 and self.when_full == "block"
         if self.has("retention"):
             settings["client_types"] = [ClientRule("collector", "", True, max_bytes=3 * self.sizes[-1])]
         if self.has("replay"):

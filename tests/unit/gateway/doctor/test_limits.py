@@ -57,7 +57,7 @@ def test_nothing_is_said_of_sizes_without_a_rate() -> None:
         ({"flash_left": 0.9, "flash_spares_low": True}, "flash_failing", "error",
          "run forebay backup, then replace the storage"),
         ({"flash_left": 0.9, "flash_years": 0.5, "flash_day_bytes": 1 << 34}, "flash_wear", "warning",
-         "a higher store.commit_interval_ms, or storage with more endurance"),
+         "a higher store.paced_interval_ms, or storage with more endurance"),
         ({"synchronised": False}, "clock_unsynchronised", "note", "an NTP server (systemd-timesyncd or chrony)"),
     ],
 )  # fmt: skip

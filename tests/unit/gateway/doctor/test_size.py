@@ -78,7 +78,7 @@ def test_what_comes_within_the_commit_interval_is_together() -> None:
     pi = size(load, board("pi-4"))
     assert pi.per_commit == 100
     assert pi.written_per_message < 4 * 200
-    assert size(load, board("x86")).per_commit == 2
+    assert size(load, board("x86")).per_commit == 10
 
 
 def test_the_budget_holds_the_outage_and_grows_with_it() -> None:

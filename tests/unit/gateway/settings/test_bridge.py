@@ -12,3 +12,10 @@ def test_each_setting_is_a_limit_of_the_core() -> None:
     sets = ("bridge.elide=true", "bridge.death_timestamp=true", "bridge.command_expiry=5s")
     limits = load(Sources(sets=sets), {}).limits()
     assert (limits.bridge_elide, limits.bridge_death_time, limits.command_expiry_ms) == (True, True, 5000)
+
+
+def test_writes_are_deferred_for_a_single_collector_unless_the_owner_decides() -> None:
+    for text, expected in (("auto", (False, True)), ("true", (True, True)), ("false", (False, False))):
+        limits = load(Sources(sets=(f"bridge.elide={text}",)), {}).limits()
+        assert (limits.bridge_elide, limits.bridge_elide_single) == expected
+    assert load(Sources(), {}).bridge_elide == "auto"

@@ -78,7 +78,7 @@ def persistent_client(rig: Rig, client_id: str) -> Client:
 
 async def test_commits_keep_their_distance_and_nothing_is_forgotten(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
-    rig.pump.interval_ms = 600_000
+    rig.pump.pacer.configure(600_000, 0, 0)
     client = persistent_client(rig, "one")
     await rig.until(lambda: client.connected)
     other = persistent_client(rig, "two")
@@ -99,7 +99,7 @@ async def test_commits_keep_their_distance_and_nothing_is_forgotten(tmp_path: Pa
 
 async def test_a_commit_that_is_due_comes_by_itself(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
-    rig.pump.interval_ms = 50
+    rig.pump.pacer.configure(50, 0, 0)
     first = persistent_client(rig, "one")
     await rig.until(lambda: first.connected)
     second = persistent_client(rig, "two")
@@ -168,4 +168,16 @@ async def test_a_damaged_database_is_the_end_of_this_run(tmp_path: Path) -> None
     assert rig.pump.fatal == ""
     rig.pump._done(STAMP_ALONE, "database damaged: database disk image is malformed")
     assert rig.pump.fatal.startswith("database damaged")
+    await rig.close()
+
+
+async def test_pacing_by_wear_does_not_widen_the_crash_window_of_qos_0(tmp_path: Path) -> None:
+    rig = Rig(tmp_path)
+    client = persistent_client(rig, "kept")
+    await rig.until(lambda: client.connected)
+    rig.router.on_packet(client, packets.Subscribe(1, [packets.Filter("spBv1.0/#", 1)]), rig.now())
+    rig.pump.pacer.interval_ms = 600_000
+    await rig.until(lambda: rig.pump.idle and not rig.router.core.commit.urgent)
+    rig.router.on_packet(client, decoded(mqtt.publish("spBv1.0/g/NDATA/e", b"")), rig.now())
+    await rig.until(lambda: rig.router.core.log.segments != {} and rig.pump.idle)
     await rig.close()

@@ -36,7 +36,7 @@ def test_figures_make_sense(name: str) -> None:
     assert one.storage in CLASSES
     assert one.arch in ARCHITECTURES.values()
     assert one.source
-    assert one.commit_interval_ms <= 250, "publishers wait for it"
+    assert 0 < one.paced_interval_ms <= 100, "publishers wait for it"
 
 
 @pytest.mark.parametrize("name", sorted(OURS))

@@ -324,7 +324,7 @@ def test_a_shared_group_is_not_held_for(broker: MemoryBroker) -> None:
     assert straight_to_the_commit(broker, publisher(broker))
 
 
-@pytest.mark.parametrize("broker", [{"mqtt.upgrade_qos": True}], indirect=True)
+@pytest.mark.parametrize("broker", [{"mqtt.upgrade_qos": True, "store.qos0_delay_ms": 0}], indirect=True)
 def test_qos_that_is_raised_is_not_held(broker: MemoryBroker) -> None:
     """QoS 0 raised to 1 has a publisher that cannot send again; QoS 1 raised to 2 needs its id on disk."""
     receiver(broker)

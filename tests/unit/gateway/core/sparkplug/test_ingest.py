@@ -61,7 +61,7 @@ def test_a_message_leaves_when_it_is_on_disk_and_not_before() -> None:
 
 
 def test_what_waits_for_its_commit_holds_nothing_else_up_and_keeps_its_place() -> None:
-    plant = Plant(commit_window_ms=20)
+    plant = Plant(commit_window_ms=20, bridge_elide_single=False)
     plant.collector.subscribe("plain", qos=1)
     plant.born()
     other = connect(plant.broker, "other", clean=True)
@@ -88,7 +88,7 @@ def test_a_crash_before_the_commit_shows_nobody_an_id() -> None:
     assert fresh >= plant.broker.store.meta[IDS_KEY] - ID_BLOCK  # type: ignore[operator]
 
 
-def test_elided_only_on_request_and_only_with_ids_that_are_safe() -> None:
+def test_elided_only_with_ids_that_are_safe() -> None:
     """Delivered before it is on disk: then a crash must not give its id to another message."""
     plant = Plant(commit_window_ms=20, bridge_elide=True)
     plant.born()
@@ -418,6 +418,7 @@ def test_a_disk_that_is_behind_holds_the_node_back() -> None:
     plant.born()
     plant.broker.hold()
     plant.edge.publish(TOPIC.format("NDATA"), data(1))
+    plant.broker.advance(plant.broker.limits.qos0_delay_ms)
     plant.broker.fail()
     plant.edge.publish(TOPIC.format("NDATA"), data(2))
     assert plant.broker.router.status(plant.broker.now)["parked"] == 1

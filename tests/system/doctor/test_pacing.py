@@ -1,0 +1,46 @@
+"""Commit pacing on a running broker: who is slowed down, and what doctor says."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.doctor import pacing
+from gateway.manage.control import ask
+from tests import wire_format as mqtt
+from tests.harness import Broker
+from tests.wire import Wire
+
+
+def store_of(broker: Broker) -> dict[str, Any]:
+    return ask(broker.data_dir / "control.sock", {"cmd": "status"})["store"]
+
+
+def publish(plc: Wire, count: int) -> None:
+    for _ in range(count):
+        plc.expect(mqtt.PUBACK, pid=plc.publish("t", b"x", 1, retain=True))
+
+
+def test_a_new_store_is_not_paced_and_a_restart_keeps_its_allowance(tmp_path: Path) -> None:
+    with Broker(tmp_path / "data", {"board": "pi-4"}) as broker:
+        with Wire.connect(broker.port, "plc") as plc:
+            publish(plc, 20)
+        before = store_of(broker)["pacing"]
+        assert (before["interval_ms"], before["limited"]) == (0, [])
+        broker.restart()
+        assert 0 < store_of(broker)["pacing"]["allowance_bytes"] < before["allowance_bytes"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "why"),
+    [({"store.wear_allowance": 0}, "allowance is spent"), ({"store.commit_interval_ms": 100}, "interval_ms is set")],
+)
+def test_doctor_names_the_publisher_that_pacing_limits(tmp_path: Path, settings: dict[str, int], why: str) -> None:
+    with Broker(tmp_path / "data", {"board": "pi-4", **settings}) as broker, Wire.connect(broker.port, "plc") as plc:
+        for _ in range(100):
+            publish(plc, 7)
+            if findings := list(pacing.check(store_of(broker))):
+                break
+        [finding] = findings
+        assert finding.what == "commit pacing limits plc to one inflight window per 100 ms"
+        assert why in finding.why

@@ -1,0 +1,109 @@
+"""The wear allowance, and the interval between commits that follows from it."""
+
+from pathlib import Path
+
+import pytest
+
+from gateway.system.boards import board
+from gateway.system.commit_pacer import AUTO_ALLOWANCE, LIFE_MS, LIMITED_MS, STREAK, Allowance, CommitPacer
+from gateway.system.flash_wear import DAY_MS
+from tests.unit.gateway.system.test_flash_wear import GB, Card
+
+PI = board("pi-4")
+
+
+class Gateway:
+    """One run of a broker on a card; ``meta`` is what the store has."""
+
+    def __init__(self, card: Card, meta: dict[str, int | str], boot: str = "boot", now: int = 1000) -> None:
+        self.card, self.meta, self.now = card, meta, now
+        self.wear = card.wear()
+        self.wear.restore(meta, boot, now)
+        self.pacer = CommitPacer()
+        self.allowance = self.pacer.allowance = Allowance(PI, self.wear, meta, now)
+        self.pacer.configure(None, 100, AUTO_ALLOWANCE)
+        self.save()
+
+    def save(self) -> None:
+        self.meta.update({**self.wear.rows(self.now), **self.pacer.rows(self.now)})
+
+    def commit(self, size: int, after_ms: int = 1000) -> int:
+        """Return the time until the next commit may start."""
+        self.card.write(size)
+        self.now += after_ms
+        wait_ms = self.pacer.started(self.now) - self.now
+        if self.pacer.must_save():
+            self.save()
+        return wait_ms
+
+
+@pytest.fixture
+def card(tmp_path: Path) -> Card:
+    return Card(tmp_path)
+
+
+def test_a_new_card_has_allowance_and_earns_it_back(card: Card) -> None:
+    gateway = Gateway(card, {})
+    assert gateway.commit(37 * GB) == 0
+    assert gateway.commit(GB) == 100
+    assert gateway.commit(8192, DAY_MS // 4) == 100
+    assert gateway.commit(8192, DAY_MS // 2) == 0
+
+
+def test_the_interval_is_the_time_that_earns_a_commit(card: Card) -> None:
+    gateway = Gateway(card, {})
+    gateway.pacer.configure(None, 1000, 0)
+    assert gateway.commit(8192) == pytest.approx(8192 / gateway.allowance.per_s * 1000, abs=1)
+
+
+def test_bursts_whenever_they_are_allowed_leave_the_card_ten_years(card: Card) -> None:
+    gateway = Gateway(card, {})
+    wait_ms = 0
+    for _ in range(1000):
+        wait_ms = gateway.commit(4096 if wait_ms else 20 * GB, LIFE_MS // 1000)
+    assert card.written == pytest.approx(PI.lifetime_bytes, abs=25 * GB)
+
+
+def test_idle_years_save_only_so_much(card: Card) -> None:
+    gateway = Gateway(card, {})
+    gateway.commit(0, LIFE_MS // 2)
+    assert gateway.allowance.balance == PI.lifetime_bytes / 20
+
+
+@pytest.mark.parametrize("reboot", [False, True])
+def test_crashes_and_clock_jumps_do_not_refill_it(card: Card, reboot: bool) -> None:
+    meta: dict[str, int | str] = {}
+    gateway = Gateway(card, meta)
+    start = gateway.allowance.balance
+    for run in range(1, 20):
+        for _ in range(run):
+            gateway.commit(5_120_000)
+        left = gateway.allowance.balance
+        if reboot:
+            card.reboot()
+        gateway = Gateway(card, meta, f"boot {run}" if reboot else "boot", gateway.now + 30 * DAY_MS)
+        gateway.save()
+        assert left - 40e6 < gateway.allowance.balance <= left
+    assert gateway.allowance.balance < start - 190 * 5_000_000
+
+
+def test_a_spent_allowance_stays_spent_but_another_card_has_its_own(card: Card, tmp_path: Path) -> None:
+    meta: dict[str, int | str] = {}
+    Gateway(card, meta).commit(50 * GB)
+    assert Gateway(card, meta).pacer.interval_ms == 100
+    assert Gateway(Card(tmp_path, "mmcblk1"), meta).pacer.interval_ms == 0
+
+
+@pytest.mark.parametrize("fixed_ms", [0, 30])
+def test_a_fixed_interval_holds_whatever_the_allowance(card: Card, fixed_ms: int) -> None:
+    gateway = Gateway(card, {})
+    gateway.pacer.configure(fixed_ms, 100, AUTO_ALLOWANCE)
+    assert [gateway.commit(GB), gateway.commit(50 * GB)] == [fixed_ms, fixed_ms]
+
+
+def test_only_a_publisher_that_keeps_waiting_is_limited() -> None:
+    pacer = CommitPacer()
+    for number in range(2 * STREAK):
+        pacer.delayed(["plc", "sensor"] if number % 2 else ["plc"], 0)
+    assert pacer.report(0)["limited"] == ["plc"]
+    assert pacer.report(LIMITED_MS)["limited"] == []
