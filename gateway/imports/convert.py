@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import final
 
 from gateway.imports.table import Given, ImportFileError, Mapped, Origin, Text, Unmapped, plain
+from gateway.imports.unsafe_keys import restrictions
 from gateway.settings.kinds import EntryError, quoted
 from gateway.settings.table import TABLE
 
@@ -48,7 +49,7 @@ def shown(text: Text) -> str:
 def convert(origin: Origin, given: Sequence[Given]) -> Imported:
     """Carry the settings over; of a key given twice the last one counts.
 
-    Raises ImportFileError for a value that the other broker would not take either.
+    Raises ImportFileError for a value that the other broker would not take either, and for a bridge.
     """
     result = Imported()
     last: Mapping[str, Given] = {item.name: item for item in given}
@@ -66,6 +67,9 @@ def convert(origin: Origin, given: Sequence[Given]) -> Imported:
                 result.remarks.append(f"{where}: not imported: its value is not in this file")
             else:
                 _take(result, row, item.text, where)
+    for item, target, value, effect in restrictions(last):
+        result.taken[target] = Taken(TABLE[target].kind.parse(value), f"{plain(item.name)} (line {item.line})")
+        result.remarks.append(f"line {item.line}: {plain(item.name)}: {effect}")
     return result
 
 

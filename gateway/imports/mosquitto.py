@@ -1,6 +1,7 @@
 """mosquitto.conf: convert it to settings, and refuse what would grant access, drop encryption or lose a bridge."""
 
 import dataclasses
+import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Final, final
 
 import tomlkit
 
+from gateway.imports import mosquitto_db
 from gateway.imports.convert import Imported, Taken
 from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
 from gateway.imports.mosquitto_bridge import Bridge
@@ -56,9 +58,6 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
 }  # fmt: skip
 _NOTHING: Final = "not configurable"
 _WHY: Final = {
-    "persistence": "acknowledged messages are always persisted; see durability",
-    "persistence_location": "the database is in data_dir; mosquitto's database is not imported",
-    "persistence_file": "the database has a fixed name in data_dir",
     "autosave_interval": "every commit is saved before it is acknowledged",
     "autosave_on_changes": "every commit is saved before it is acknowledged",
     "memory_limit": "queues have their own limits: see mqtt.max_waiting_bytes",
@@ -96,9 +95,10 @@ _UNSAFE: Final = {  # without a counterpart, the gateway would allow more or enc
     "bind_interface": "give the listener an address of that interface instead",
     "clientid_prefixes": "use ACL rules that match client ids instead",
 }  # fmt: skip
+_PERSISTENCE: Final = ("persistence", "persistence_location", "persistence_file")
 _OWN: Final = frozenset({
     "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type", "use_subject_as_username",
-    "auth_plugin_deny_special_chars",
+    "auth_plugin_deny_special_chars", *_PERSISTENCE,
 })  # fmt: skip
 
 
@@ -113,6 +113,7 @@ class Conversion:
         self._bridges: list[Bridge] = []
         self._per_listener = False
         self._security: dict[str, Line] = {}  # of all listeners
+        self._persistence: dict[str, Line] = {}
 
     def take(self, line: Line) -> None:
         key = line.key
@@ -130,6 +131,8 @@ class Conversion:
             self._per_listener = flag(line)
             if self._security or any(SECURITY & one.given.keys() for one in self._listeners):
                 raise ImportFileError(f"{line.where}: {key}: expected it before any other security setting")
+        elif key in _PERSISTENCE:
+            self._persistence[key] = line
         elif key in _UNSAFE:
             refuse(line, _UNSAFE[key])
         elif key == "use_subject_as_username" and flag(line):
@@ -160,6 +163,8 @@ class Conversion:
         UserConversion(self._folder, listeners, self.require, self.result.remarks).convert()
         if self._bridges:
             self._uplinks()
+        if "persistence" in self._persistence:
+            self._database(self._persistence["persistence"])
         return self.result
 
     def require(self, target: str, value: object, line: Line) -> None:
@@ -216,6 +221,28 @@ class Conversion:
             default.line, default.port = line, port
         else:
             self._listeners.append(Listener(line, host, str(int(port))))
+
+    def _database(self, line: Line) -> None:
+        """Validate mosquitto.db. The gateway reads it again when it starts, so mosquitto may still be running."""
+        if not flag(line):
+            self.remark(line, "no counterpart: acknowledged messages are always persisted; see durability")
+            return
+        given = {key: one.value for key, one in self._persistence.items()}
+        name = os.path.join(given.get("persistence_location", ""), given.get("persistence_file", "mosquitto.db"))
+        path = located(self._folder, name)
+        if not os.path.exists(path) and os.path.exists(beside := located(self._folder.absolute().parent, name)):
+            path = beside  # a container's config and data folders
+        try:
+            content = mosquitto_db.parse(path.read_bytes()).summary()
+        except (FileNotFoundError, NotADirectoryError, ValueError):
+            self.remark(line, f"there is no {path}: if mosquitto is running, stop it and import again")
+            return
+        except OSError as error:
+            content = f"which cannot be read now: {error.strerror}"
+        except ImportFileError as error:
+            raise ImportFileError(f"{line.where}: {line.key}: {path}: {error}") from None
+        self.require("import.mosquitto_db", str(path), line)
+        self.remark(line, f"stop mosquitto before the gateway's first start, which imports {path} ({content})")
 
     def _uplinks(self) -> None:
         rows = [bridge.row() for bridge in self._bridges]

@@ -29,7 +29,7 @@ _WHY: Final = {
     "bridge_tls_version": "TLS 1.2 and newer are supported",
     "bridge_max_packet_size": "the remote broker announces this in its CONNACK",
     "bridge_bind_address": "the operating system chooses",
-    "local_clientid": "an uplink does not log in to the local broker",
+    "local_clientid": "an uplink has a fixed session; messages queued in mosquitto.db under this id do not reach it",
     "local_username": "an uplink does not log in to the local broker: only its topic rules limit it",
     "local_password": "an uplink does not log in to the local broker",
 }

@@ -17,7 +17,7 @@ from gateway.util.text import TextError, decode
 
 FOLDER: Final = "certs"  # in the data folder
 _MOUNTS: Final = ("/settings/", "/boot/")
-_NOT_INPUTS: Final = ("data_dir", "listeners.unix")
+_NOT_INPUTS: Final = ("data_dir", "listeners.unix", "import.mosquitto_db")
 _FILE_KEYS: Final = {
     *(name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath) and name not in _NOT_INPUTS),
     *(name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)),

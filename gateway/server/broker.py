@@ -21,6 +21,7 @@ from gateway.auth.policy import AccessError
 from gateway.bridge.bridge import Bridge
 from gateway.bridge.decoded.late import LazyDecoding, decoded_rows
 from gateway.bridge.replay.late import LazyReplays, stored_rows
+from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
 from gateway.engine.late import LazyEngine
@@ -59,6 +60,7 @@ NEEDS_RESTART: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
     *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
     *("store_cache_bytes", "store_endurance", "realm", "board", "safe_mode_crashes", "safe_mode_within"),
+    "import_mosquitto_db",
     *(
         field
         for entry in TABLE.values()
@@ -219,8 +221,7 @@ class Broker:
         self._tick()
         return control
 
-    def _load(self) -> None:
-        """Open the store and build the router from its snapshot."""
+    def _open_store(self) -> Snapshot:
         settings = self._settings
         path, on_done, on_read = settings.data_dir / DATABASE, self._driver.on_done, self._driver.on_read
         self._store: Store | ReadOnlyStore
@@ -231,7 +232,28 @@ class Broker:
                 path, durability=settings.durability, cache_bytes=settings.store_cache_bytes,
                 min_free_bytes=settings.store_min_free_bytes, on_done=on_done, on_read=on_read,
             )  # fmt: skip
-        snapshot = self._store.open()
+        return self._store.open()
+
+    def _with_import(self, snapshot: Snapshot, path: Path) -> Snapshot:
+        """Import mosquitto's database if that is still due, and return the store's new content."""
+        from gateway.server import state_import  # few gateways need it
+
+        if not state_import.is_due(path, snapshot.meta, self._log):
+            return snapshot
+        if self._read_only:
+            raise StoreError(f"{path} cannot be imported: {self._read_only}")
+        for line in snapshot.damage:
+            self._log.warning(line)
+        self._store.close()
+        state_import.run(path, self._settings, self._access.limits(self._settings), self._log)
+        return self._open_store()
+
+    def _load(self) -> None:
+        """Open the store and build the router from its snapshot."""
+        settings, snapshot = self._settings, self._open_store()
+        path = settings.data_dir / DATABASE
+        if settings.import_mosquitto_db is not None:
+            snapshot = self._with_import(snapshot, settings.import_mosquitto_db)
         self._driver.restore(snapshot.meta)
         self._clock.offset_ms = self._driver.offset_ms
         now, clocks = self.now(), read_clocks()

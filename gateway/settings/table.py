@@ -103,6 +103,13 @@ class Settings(CollectorSettings):
         "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir."
     )
 
+    import_mosquitto_db: Path | None = setting(
+        "import.mosquitto_db",
+        FilePath(),
+        "",
+        "A mosquitto.db whose sessions, queues and retained messages the next start imports, once per data_dir.",
+    )
+
     mqtt_max_inflight: int = setting(
         "mqtt.max_inflight",
         Integer(1, 65535),

@@ -302,9 +302,9 @@ def the_old_way(site: Site) -> None:
 
 CASES: Final = {
     "as shipped": Case(
-        "pid_file /run/mosquitto/mosquitto.pid\n\npersistence true\npersistence_location /var/lib/mosquitto/\n\n"
+        "pid_file /run/mosquitto/mosquitto.pid\n\npersistence true\npersistence_location FOLDER/\n\n"
         "log_dest file /var/log/mosquitto/mosquitto.log\n\ninclude_dir conf.d\n",
-        ("pid_file", "persistence", "persistence_location", "log_dest", "autosave_interval"),
+        ("pid_file", "log_dest", "autosave_interval", "persistence"),
         as_shipped, listens=False,
     ),
     "in the open": Case(

@@ -44,10 +44,10 @@ pattern readwrite devices/%u/#
 CASES = {
     "nothing": Case("", {"allow_anonymous": "auto", "listen": [("127.0.0.1", 1883)]}),
     "the one of Debian": Case(
-        "pid_file /run/mosquitto/mosquitto.pid\n\npersistence true\npersistence_location /var/lib/mosquitto/\n"
+        "pid_file /run/mosquitto/mosquitto.pid\n\npersistence true\npersistence_location data/\n"
         "log_dest file /var/log/mosquitto/mosquitto.log\n",
         {},
-        ("line 1: pid_file: no counterpart", "persistence: no counterpart", "the database is in data_dir", "log_dest"),
+        ("line 1: pid_file: no counterpart", "line 3: persistence: there is no", "log_dest"),
     ),
     "open in the plant": Case(
         "listener 1883\nallow_anonymous true\n",

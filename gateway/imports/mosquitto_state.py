@@ -1,0 +1,171 @@
+"""Copy the sessions, queues and retained messages of a parsed mosquitto.db into the core."""
+
+import heapq
+from collections import Counter, deque
+from collections.abc import Callable
+from typing import Final, final
+
+from gateway.core.base.commands import is_command
+from gateway.core.base.counters import EXPIRED
+from gateway.core.base.identity import UNVERIFIED
+from gateway.core.base.limits import NEVER, Limits, users_of
+from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.import_port import ImportPort, Recipient
+from gateway.core.model.message import Message
+from gateway.core.model.session import Session
+from gateway.core.outbound.client_policy import is_internal
+from gateway.imports import mosquitto_db
+from gateway.imports.table import ImportFileError
+from gateway.settings.table import Settings
+
+COMMIT_BYTES: Final = 1 << 20
+_LOCAL: Final = "local."  # precedes a bridge's remote client id in the id of its own session
+
+
+@final
+class StateCopy:
+    """``now`` is the gateway time in ms, ``utc_s`` the same moment. ``commit`` writes the core's changes."""
+
+    def __init__(
+        self, database: mosquitto_db.Database, port: ImportPort, settings: Settings, limits: Limits,
+        now: int, utc_s: int, commit: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self.skipped: Counter[str] = Counter()  # by description
+        self.warnings: list[str] = []
+        self._database = database
+        self._port = port
+        self._settings = settings
+        self._limits = limits
+        self._now, self._utc_s = now, utc_s
+        self._commit = commit
+        bridges = {_LOCAL + row.client_id: SESSION_PREFIX + row.name for row in settings.uplink if row.client_id}
+        self._sources = {bridges.get(name, name): given for name, given in database.sessions.items()}
+        for name in database.sessions:
+            if is_internal(name) or name.startswith(DEAD_PREFIX):
+                raise ImportFileError(f"the client id {name!r} is reserved for the gateway")
+        self._created: list[tuple[Session, mosquitto_db.Session]] = []
+
+    def check(self, first_sid: int) -> None:
+        """Raise ImportFileError if the import would replace a queue that is older than the session ``first_sid``."""
+        for name in self._sources:
+            if count := self._port.queued_before(name, first_sid):
+                raise ImportFileError(
+                    f"the session {name!r} already exists here, with {count} queued messages; collect them first, "
+                    "or use an empty data_dir"
+                )
+
+    def run(self) -> None:
+        """Copy everything. The last changes, which cannot be repeated safely, are left uncommitted."""
+        for name in self._sources:
+            self._port.remove(name)
+        self._commit()
+        for name, given in self._sources.items():
+            self._session(name, given)
+        self._commit()
+        self._queues()
+        for number in self._database.retained:
+            m = self._message(number, "retained messages")
+            if m is not None and m.payload and not self._port.retain(m):
+                self.skipped["retained messages that are reserved or over a limit"] += 1
+            self._commit_if_large()
+        self._commit()
+        for s, given in self._created:
+            self._unreleased(s, given)
+
+    def _session(self, name: str, given: mosquitto_db.Session) -> None:
+        is_uplink = name.startswith(SESSION_PREFIX)
+        expiry_s = left_s = NEVER if is_uplink else given.expiry_s
+        if not is_uplink and given.expiry_s in (0, NEVER):
+            expiry_s = left_s = self._limits.session_expiry_s
+        elif not is_uplink and given.expires:
+            left_s = given.expires - self._utc_s
+        if left_s <= 0:
+            self.skipped["expired sessions"] += 1
+            self.skipped["queued messages of expired sessions"] += len(given.queue)
+            return
+        s = self._port.create(name, expiry_s, left_s, given.last_packet_id)
+        self._created.append((s, given))
+        for packet_id in given.released:
+            self._port.release(s, packet_id)
+        if is_uplink:
+            return  # its rules are its subscriptions
+        self._port.set_owner(s, given.user or "", *self._login(given))
+        for wanted, identifier in given.subscriptions:
+            if not self._port.subscribe(s, wanted, identifier):
+                self.warnings.append(f"{name}: the ACL or a limit refuses its subscription to {wanted.filter}")
+        if given.user is None and self._limits.acl is not None:
+            self.warnings.append(f"{name}: its user is not recorded; set it with forebay sessions reassign")
+        if name.startswith(_LOCAL) and given.queue:
+            self.warnings.append(f"{name}: looks like the session of a bridge, but no uplink has its client id")
+
+    def _login(self, given: mosquitto_db.Session) -> tuple[int, int]:
+        """Return how the session's user is verified, and its realm. mosquitto often does not record the port."""
+        if given.user is None:
+            return UNVERIFIED, UNKNOWN_REALM
+        rows = self._settings.realm
+        realms = [DEFAULT_REALM, *(row.id for row in rows)]
+        if given.port:
+            realms = [row.id for row in rows if given.port in (port for _, port in row.listeners)] or [DEFAULT_REALM]
+        if not given.user:
+            return UNVERIFIED, realms[0] if len(realms) == 1 else UNKNOWN_REALM
+        trusting = [row.id for row in rows if row.check_passwords is False and row.id in realms]
+        proofs = [(users_of(self._limits, realm).proof_for(given.user), realm) for realm in realms]
+        verified = [(proof, realm) for proof, realm in proofs if proof != UNVERIFIED and realm not in trusting]
+        return min(verified, key=lambda pair: pair[0]) if verified else (UNVERIFIED, (trusting or realms)[0])
+
+    def _queues(self) -> None:
+        """Merge the queues by message id. Each keeps its order, and those that share a message store it once."""
+        queues = [deque(given.queue) for _, given in self._created]
+        heads = [(queue[0].message, index) for index, queue in enumerate(queues) if queue]
+        heapq.heapify(heads)
+        while heads:
+            number, indexes = heads[0][0], []
+            while heads and heads[0][0] == number:
+                indexes.append(heapq.heappop(heads)[1])
+            recipients = []
+            for index in indexes:
+                one = queues[index].popleft()
+                recipients.append(
+                    Recipient(self._created[index][0], one.qos, one.retain, one.identifiers, one.packet_id)
+                )
+                if queues[index]:
+                    heapq.heappush(heads, (queues[index][0].message, index))
+            self._enqueue(number, recipients)
+            self._commit_if_large()
+
+    def _enqueue(self, number: int, recipients: list[Recipient]) -> None:
+        qos, retain = max(one.qos for one in recipients), any(one.retain for one in recipients)
+        if (m := self._message(number, "queued messages", qos, retain, len(recipients))) is not None:
+            self._port.enqueue(m, recipients)
+            return
+        for one in recipients:
+            self._port.drop(one.session, EXPIRED)
+            if one.packet_id:
+                self._port.release(one.session, one.packet_id)
+
+    def _unreleased(self, s: Session, given: mosquitto_db.Session) -> None:
+        """mosquitto forwards an incoming QoS 2 message at its PUBREL, but Forebay has forwarded it by then."""
+        for packet_id, number in given.received.items():
+            self._port.await_release(s, packet_id)
+            m = self._message(number, "incoming messages", 2, self._database.messages[number].retain)
+            if m is not None and not self._port.publish(m, s):
+                self.skipped["incoming messages with a reserved topic"] += 1
+
+    def _message(self, number: int, kind: str, qos: int = -1, retain: bool = True, copies: int = 1) -> Message | None:
+        """Return None for a message that must not be delivered any more, and count it."""
+        stored = self._database.messages[number]
+        if is_command(stored.topic):
+            self.skipped[f"{kind} with Sparkplug commands of unknown age"] += copies
+            return None
+        if 0 < stored.expires <= self._utc_s:
+            self.skipped[f"expired {kind}"] += copies
+            return None
+        deadline = self._now + 1000 * min(stored.expires - self._utc_s, NEVER) if stored.expires else 0
+        return Message(
+            stored.topic, bytes(stored.payload), stored.qos if qos < 0 else qos, retain, stored.props, deadline
+        )
+
+    def _commit_if_large(self) -> None:
+        if self._port.pending_bytes() >= COMMIT_BYTES:
+            self._commit()
