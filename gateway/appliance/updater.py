@@ -12,7 +12,7 @@ from gateway.appliance.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.health import wait_for_health
 from gateway.appliance.journal import Version, plain
 from gateway.appliance.loader import LoaderError
-from gateway.appliance.slots import TRIAL, NoApplianceError, appliance
+from gateway.appliance.slots import SWITCHING, TRIAL, NoApplianceError, appliance
 from gateway.appliance.sources import SourceError
 from gateway.appliance.updating import LEAVE, Updates, Verdict, download_path, forget_download
 from gateway.settings.table import Settings, Sources, load
@@ -75,7 +75,7 @@ class Updater:
         """Verify a bundle and write it to the inactive slot, which is tried at the next boot."""
         with self._exclusive() as updates:
             updates.require_ready()
-            with _verified(updates, source, progress) as bundle:
+            with _verified(updates, source, progress) as bundle, self._switching():
                 updates.require_fit(bundle, self._data_min_reader(), no_rollback)
                 updates.install(bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
@@ -86,7 +86,7 @@ class Updater:
             return {**updates.status(), **plain(updates.journal)}
 
     def rollback(self) -> dict[str, Any]:
-        with self._exclusive() as updates:
+        with self._exclusive() as updates, self._switching():
             return {"boots_next": updates.roll_back(self._data_min_reader())}
 
     def confirm(self, wait_s: float, failed: str = "") -> Verdict:
@@ -136,6 +136,19 @@ class Updater:
                 except BlockingIOError:
                     raise UpdateError("another update operation is running: try again when it has finished") from None
                 yield self._updates()
+
+    @contextmanager
+    def _switching(self) -> Iterator[None]:
+        """Keep the broker from changing the store's format between a check of it and the reboot."""
+        marker = self._root / SWITCHING
+        existed = marker.exists()
+        marker.touch()
+        try:
+            yield
+        except BaseException:
+            if not existed:
+                marker.unlink()
+            raise
 
     @contextmanager
     def _gateway(self) -> Iterator[Settings]:

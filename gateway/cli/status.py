@@ -12,6 +12,7 @@ from gateway.cli.common.terminal import shown
 from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
+from gateway.util.units import hours
 from gateway.util.units import size as size
 from gateway.util.units import span as span
 
@@ -57,6 +58,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
             "store",
             f"{size(store['used_bytes'])} of {size(store['max_bytes'])}{fill}, {size(store['free_bytes'])} left",
         ),
+        *_buffer(store.get("lasts_s")),
         (
             "commits",
             f"{store['commits']}, p50 {store['commit_ms_p50']:.1f} ms, p99 {store['commit_ms_p99']:.1f} ms",
@@ -140,6 +142,10 @@ def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:
         if one["reads"]
     ]
     return [(f"engine {row['name']}", f"{row['state']}, {waits}{holds}{error}"), *readers]
+
+
+def _buffer(lasts_s: int | None) -> list[tuple[str, str]]:
+    return [] if lasts_s is None else [("buffer", f"lasts {hours(lasts_s)} at the current rate")]
 
 
 def _drain(drain: dict[str, Any]) -> str:

@@ -268,8 +268,9 @@ class Router:
 
     # in: the store
 
-    def on_committed(self, number: int, now: int) -> None:
-        store_events.committed(self.core, number, now)
+    def on_committed(self, number: int, now: int, stored: int = 0) -> None:
+        """``stored``: as in the batch."""
+        store_events.committed(self.core, number, stored, now)
         if self.core.uplinks.copying:
             dead_letter.settle_copied(self.core, now)
         if self.queue_editor.running():
@@ -367,7 +368,10 @@ class Router:
     def take_batch(self, now: int) -> Batch | None:
         if self.core.uplinks.dead:
             dead_letter.publish(self.core, now)
-        return take_batch(self.core, now)
+        batch = take_batch(self.core, now)
+        if batch is not None and self.core.log.spans:
+            batch.spans = self.core.log.take_spans()
+        return batch
 
     def qos0_overdue(self, now: int) -> bool:
         """Tell whether delaying the open commit would widen the crash window of QoS 0 messages."""

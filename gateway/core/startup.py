@@ -161,11 +161,16 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
 def load_segments(core: Core, snapshot: Snapshot) -> None:
     sent = sorted([seq for _, _, _, seq in core.sent_loads])
     stored_gaps = gaps.stored(core, snapshot.meta)
+    sizes = iter(snapshot.stored)
+    merged: dict[int, Segment] = {}
     for id, last, data in snapshot.segments:
+        size = next(sizes, 0)
+        span = snapshot.spans.get(id)
         part = Segment(id)
+        part.upto = id if span is None else span[0]
         part.last = last
         part.committed = True
-        core.log.skip_segment(id)
+        core.log.skip_segment(part.upto)
         core.log.skip_to(last + 1)
         try:
             part.first, part.time, part.expires, sets = unpack_segment_targets(data)
@@ -176,11 +181,15 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
             load_gaps(core, stored_gaps, id, part, 0)
             core.partial_rows.update({(b, id): 0 for b in all_backlogs(core) if b.cursor < last and id not in b.gaps})
             continue
-        part.since = part.time
+        part.since = part.time if span is None else span[1]
         part.messages = sum([stored.messages for stored in sets])
         part.bytes = len(data) + sum([stored.bytes for stored in sets]) + part.messages * RECORD_BYTES
-        core.quota.log_bytes += part.bytes
+        part.stored = size or part.bytes
+        core.quota.log_bytes += part.stored
+        rows = range(id, part.upto + 1)
         segment = add_segment(core, part)
+        if segment is not part:
+            merged[segment.id] = segment
         core.quota.sparse[segment.id] = segment
         if stored_gaps:
             load_gaps(core, stored_gaps, id, segment, last)
@@ -193,11 +202,13 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
                 first = part.first
                 if owed.cursor < first and not [a for a in owed.ahead if first <= a <= last]:
                     add_pending(owed, segment, stored.messages, stored.bytes)
-                else:
+                else:  # never a span
                     core.partial_rows[owed, id] = core.partial_rows.get((owed, id), 0) + stored.messages
                     core.needed[id] = segment
         if sent and bisect_left(sent, part.first) < bisect_right(sent, last):
-            core.needed[id] = segment
+            core.needed.update(dict.fromkeys(rows, segment))
+    for segment in merged.values():
+        core.log.summarize(segment)
     count_lost_gaps(core, stored_gaps)
     for segment in core.log.segments.values():
         if segment.expires:

@@ -29,14 +29,14 @@ from gateway.core.pressure import memory_limit, read_errors, reclaim
 from gateway.core.session import lifecycle, subscribe
 
 
-def committed(core: Core, number: int, now: i64) -> None:
+def committed(core: Core, number: int, stored: int, now: i64) -> None:
     commit = core.committing
     assert commit is not None and commit.number == number
     core.committing = None
     if commit.hangs:
         core.alarms.append("the disk is responding again")
     clear_error(core, commit.whole)
-    written(core, commit, now)
+    written(core, commit, stored, now)
     if core.read_errors.closing:
         read_errors.close_recovered(core, now)
     if commit.drained:

@@ -32,6 +32,7 @@ from gateway.net.tls import TlsError
 from gateway.server.access_control import AccessControl
 from gateway.server.certificate_watch import CertificateWatch
 from gateway.server.control_api import Commands
+from gateway.server.format_gate import FormatGate
 from gateway.server.safe_mode import SafeMode
 from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
@@ -135,7 +136,7 @@ class Broker:
         self._wear = Wear(disk_of(settings.data_dir), self._board)
         self._clock = Clock()
         self.now = self._clock.now
-        self._driver = StoreDriver(self.now, log, self._wear.rows)
+        self._driver = StoreDriver(self.now, log, self._stamp_rows)
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0  # gateway ms of the next tick
         self._clock_at = 0  # gateway ms of the next wall clock reading
@@ -269,6 +270,7 @@ class Broker:
             clocks.wall_ms,
             clocks.synced,
         )
+        self._format_gate = FormatGate(snapshot.meta, now)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         self._router.bridge.begin_era(snapshot.meta, _era(clocks.boot_id, path), now)
         alive = snapshot.meta.get(ALIVE_KEY)
@@ -277,6 +279,12 @@ class Broker:
         self._replay_rows = stored_rows(snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
+
+    def _stamp_rows(self, now: int) -> dict[str, int | str]:
+        rows = self._wear.rows(now)
+        if not self._store.compresses() and not self._read_only:
+            rows |= self._format_gate.rows(self._settings.store_format, now)
+        return rows
 
     def _apply(self, settings: Settings) -> None:
         """Apply the reloadable settings, other than the router's limits."""

@@ -53,6 +53,7 @@ from gateway.settings.sources import Sources as Sources
 from gateway.settings.sources import read
 from gateway.settings.uplink import inbound_only
 from gateway.system.boards import NONE
+from gateway.system.partition_quota import appliance_quota
 
 POLICIES = {"drop_oldest": DROP_OLDEST, "drop_newest": DROP_NEWEST, "push_back": PUSH_BACK}
 STRATEGIES = {
@@ -272,7 +273,20 @@ class Settings(CollectorSettings):
         "client_types",
     )
     store_max_bytes: int = setting(
-        "store.max_bytes", Size(1_048_576), "1GiB", "Disk quota of the message store.", "store_bytes_max"
+        "store.max_bytes",
+        Size(1_048_576),
+        "1GiB",
+        "Disk quota of the message store, in compressed bytes. On an appliance the default is sized from the data "
+        "partition.",
+        "store_bytes_max",
+    )
+    store_format: str = setting(
+        "store.format",
+        Choice("auto", "compatible", "compressed"),
+        "auto",
+        'When a store switches to the compressed format, which 0.1.0 cannot open. "auto": a new store at once, an '
+        'existing one when the update is confirmed or, without an appliance, after 10 minutes; "compressed" does not '
+        'wait those minutes; "compatible": never. A store never switches back.',
     )
     store_when_full: str = setting(
         "store.when_full",
@@ -394,6 +408,8 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
     settings.on_board = board
     settings.fixed_commit_interval = any(name == "store.commit_interval_ms" for _, name, _ in given)
+    if all(name != "store.max_bytes" for _, name, _ in given):
+        settings.store_max_bytes = max(settings.store_max_bytes, appliance_quota(settings.data_dir))
     _check_together(settings)
     _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)

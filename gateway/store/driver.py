@@ -125,6 +125,7 @@ class StoreDriver:
 
     def _done(self, number: int, error: str | None) -> None:
         now = self._now()
+        stored = 0 if self._flying is None else self._flying.stored
         self._flying = None
         if error is not None and error.startswith((DAMAGED, LOST)):
             self.fatal = error
@@ -132,7 +133,7 @@ class StoreDriver:
             if error is not None:
                 self._log.noise("clock", f"the clock checkpoint could not be stored: {error}", "warning")
         elif error is None:
-            self._router.on_committed(number, now)
+            self._router.on_committed(number, now, stored)
         else:
             self._router.on_commit_failed(number, error, now)
         if error is None:

@@ -23,6 +23,7 @@ from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
 
 UNREADABLE: Final = "$unreadable"  # the placeholder session
+_SCHEMA_MIN: Final = 3  # loads without a migration
 _QOS2: Final = 2  # as options of a subscription
 _DISK: Final = (errno.EROFS, errno.EIO, errno.EUCLEAN, errno.ENODEV, errno.ENXIO)
 
@@ -59,7 +60,7 @@ class ReadOnlyStore:
             connection = retrying(self._connect)
             try:
                 schema, oldest = retrying(lambda: versions(connection))
-                if schema < SCHEMA or oldest > SCHEMA:
+                if schema < _SCHEMA_MIN or oldest > SCHEMA:
                     raise sqlite3.DatabaseError(f"written by another version (schema {schema})")
                 try:
                     snapshot = retrying(lambda: load(connection, Repairs()))
@@ -103,6 +104,12 @@ class ReadOnlyStore:
             self._reader.submit(token, ids)
         else:
             self._on_read(token, [(id, None) for id in ids])
+
+    def compresses(self) -> bool:
+        return False
+
+    def written_bytes(self) -> int:
+        return 0
 
     def used_bytes(self) -> int:
         return 0

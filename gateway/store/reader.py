@@ -12,6 +12,7 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import PARTIAL, ReadRow
 from gateway.store.db.connection import Connect, one_line
+from gateway.store.db.dictionaries import DictionaryReader
 from gateway.store.db.quarantine import quarantine
 from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
@@ -67,11 +68,13 @@ class SegmentReader:
 
     def fetch(self, ids: list[int]) -> list[ReadRow]:
         """Read the segments on the calling thread."""
+        dictionaries = DictionaryReader(self._connection)
         try:
             rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
+            good = {id: dictionaries.decompress(id, data) if intact(crc, data) else None for id, crc, data in rows}
         except sqlite3.Error:  # one bad page must not cost its neighbours
             return [(id, self._fetch_one(id)) for id in ids]
-        found = {id: records if intact(crc, records) else self._fetch_one(id) for id, crc, records in rows}
+        found = {id: self._fetch_one(id) if records is None else records for id, records in good.items()}
         return [(id, found.get(id, b"")) for id in ids]
 
     def fetch_retrying(self, ids: list[int]) -> list[ReadRow]:

@@ -16,7 +16,7 @@ from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.salvage import rebuild
 from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
-from gateway.store.writer import WAL_BYTES_LEAST, OnDone, Writer
+from gateway.store.writer import OnDone, Writer
 
 _READER_CACHE_BYTES: Final = 256 * 1024  # small, because each segment is read once
 
@@ -111,7 +111,15 @@ class Store:
     def set_quota(self, quota_bytes: int) -> None:
         """Refuse messages while another program's read transaction holds more write-ahead log than this."""
         assert self._writer is not None
-        self._writer.wal_bytes_max = max(quota_bytes, WAL_BYTES_LEAST)
+        self._writer.set_quota(quota_bytes)
+
+    def compresses(self) -> bool:
+        """Return whether the database has the compressed format. A batch that raises ``min_reader`` starts it."""
+        return self._writer is not None and self._writer.compresses
+
+    def written_bytes(self) -> int:
+        """Return the bytes written since the start, in whole pages and with checkpoints. It may lag by 10 ms."""
+        return 0 if self._writer is None else self._writer.written_bytes()
 
     def call(self, answer: Callable[[], None]) -> None:
         """Queue a callback on the writer thread."""

@@ -12,6 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
+from gateway.store.committer import RETAINED_LOG_BYTES, Committer
 from gateway.store.db import write_batch
 from gateway.store.db.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
 from gateway.store.db.read_errors import ReadError, reading, retrying
@@ -36,7 +37,11 @@ _SHRINK_PAUSE_S: Final = 0.1
 _SHRINK_RETRY_S: Final = 60.0
 _BLOCKED_S: Final = 60.0  # commits fail on a bad sector for this long before the database is rebuilt
 _BLOCKED_GAP_S: Final = 20.0  # failures further apart are unrelated
-WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
+_WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
+_MAINTAIN_RETRY_S: Final = 10.0
+_CHECKED_S: Final = 0.01  # the checks after a commit also serve the next one, if it starts this soon
+_METER_S: Final = 0.01  # between readings of the write meter, while commits are small
+_SMALL_BYTES: Final = 64 * 1024
 
 OnDone = Callable[[int, str | None], None]
 
@@ -82,11 +87,26 @@ class Writer:
         self._deferred = DeferredDeletes()
         self._blocked: dict[bool, tuple[float, float]] = {}  # batch has messages -> first and last read error in a row
         self._wal_held = 0  # bytes of the write-ahead log, if a reader kept the last checkpoint from finishing
-        self.wal_bytes_max = WAL_BYTES_LEAST
+        self._wal_bytes_max = _WAL_BYTES_LEAST
+        self._checked: tuple[float, os.statvfs_result] | None = None  # when the file was last found in place
+        self._metered_at = 0.0
+        self._maintain_at = 0.0
+        self._committer = retrying(lambda: Committer(connection))
         retrying(lambda: write_batch.prepare(connection))
         self._path = path
         self._file = _identity(path)
         self._gauge()
+
+    @property
+    def compresses(self) -> bool:
+        return self._committer.compresses
+
+    def set_quota(self, quota_bytes: int) -> None:
+        self._wal_bytes_max = max(quota_bytes, _WAL_BYTES_LEAST)
+        self._committer.retained_log_bytes_max = min(quota_bytes // 32, RETAINED_LOG_BYTES) or RETAINED_LOG_BYTES
+
+    def written_bytes(self) -> int:
+        return self._meter.last + self._commits * PAGE_BYTES  # each commit starts within a page of the file system
 
     def start(self) -> None:
         self._thread = threading.Thread(target=self._run, name="store-writer", daemon=True)
@@ -143,6 +163,7 @@ class Writer:
                 wait = self._vacuum_when_idle()
                 continue
             if job is None:
+                self._finish()
                 break
             if not isinstance(job, Batch):
                 job()
@@ -152,9 +173,14 @@ class Writer:
             if job.measure:
                 self._gauge()
             self._on_done(job.number, reason)
-            self._after_commit()
+            self._after_commit(job)
             wait = _IDLE_S
         self._meter.detach()
+
+    def _finish(self) -> None:
+        if self._connection is not None and not self._last_error:
+            with contextlib.suppress(sqlite3.Error), reading():  # the next start reads the retained log instead
+                self._committer.checkpoint_retained(self._connection)
 
     def _commit(self, batch: Batch) -> str | None:
         started = time.perf_counter()
@@ -202,7 +228,7 @@ class Writer:
             self._reopen()
         assert self._connection is not None
         with reading():
-            write_batch.commit(self._connection, batch, deletes)
+            self._committer.commit(self._connection, batch, deletes)
 
     def _delete_deferred(self) -> None:
         if self._connection is not None:
@@ -237,23 +263,28 @@ class Writer:
 
     def _unsynced(self) -> str | None:
         """Detect a file system that turned read-only during the commit: fsync may have falsely succeeded."""
-        if not is_read_only(os.statvfs(self._directory)):
+        figures = os.statvfs(self._directory)
+        if not is_read_only(figures):
+            self._checked = time.monotonic(), figures
             return None
         return f"{LOST}: {self._directory} became read-only in the middle of a commit"
 
     def _refusal(self, batch: Batch) -> str | None:
         """Return why the batch must wait: the file is gone or read-only, or it would use reserved space."""
-        lost = self._lost()
-        if lost is not None:
+        checked, self._checked = self._checked, None
+        if checked is not None and time.monotonic() - checked[0] < _CHECKED_S:
+            figures = checked[1]
+        elif (lost := self._lost()) is not None:
             return lost
-        figures = os.statvfs(self._directory)
+        else:
+            figures = os.statvfs(self._directory)
         if is_read_only(figures):
             return f"{self._directory}: read-only file system"
         if not batch.segment_id:
             return None
-        if self._wal_held > self.wal_bytes_max:
+        if self._wal_held > self._wal_bytes_max:
             self._checkpoint()
-            if self._wal_held > self.wal_bytes_max:
+            if self._wal_held > self._wal_bytes_max:
                 return f"write-ahead log full: another program keeps a read transaction open on {self._path}"
         size = len(batch.records) + len(batch.targets)
         least = max(self._min_free_bytes, _ROOM_BYTES)
@@ -293,7 +324,13 @@ class Writer:
             raise
         self._connection = connection
 
-    def _after_commit(self) -> None:
+    def _after_commit(self, batch: Batch) -> None:
+        now = time.monotonic()
+        if self._committer.due(idle=False):
+            self._maintain(idle=False)
+        elif now - self._metered_at < _METER_S and len(batch.records) < _SMALL_BYTES and not self._last_error:
+            return
+        self._metered_at = now
         self._meter.read()
         if self._last_error or self._upkeep_error or self._wal_bytes() >= _CHECKPOINT_BYTES:
             # after a failure too: on a full disk the next commit can then write over the log from its start
@@ -302,6 +339,17 @@ class Writer:
         if grown >= _GAUGE_BYTES or time.monotonic() - self._gauged_at >= _GAUGE_S:
             self._gauge()
         self._shrink_under_load()
+
+    def _maintain(self, idle: bool) -> None:
+        if self._connection is None or self._last_error or time.monotonic() < self._maintain_at:
+            return
+        self._checked = None
+        try:
+            with reading():
+                self._committer.maintain(self._connection, idle)
+        except sqlite3.Error as error:
+            self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
+            self._upkeep_failed("maintenance", error)
 
     def _shrink_under_load(self) -> None:
         now = time.monotonic()
@@ -322,6 +370,7 @@ class Writer:
     def _checkpoint(self) -> None:
         if self._connection is None:
             return
+        self._checked = None
         try:
             if is_read_only(os.statvfs(self._directory)):
                 return  # the checkpoint would not be synced, yet the log would be reused
@@ -344,12 +393,19 @@ class Writer:
     def _vacuum_when_idle(self) -> float | None:
         """Vacuum while idle. Return the seconds until the next step, or None when done."""
         self._delete_deferred()
+        if self._committer.due(idle=True):
+            self._maintain(idle=True)
+            if self._meter.read() - self._wal_mark >= _CHECKPOINT_BYTES:
+                self._checkpoint()
+        self._meter.read()
         free = self._gauge()
         if (self._upkeep_error or self._wal_held) and self._connection is not None:
             self._checkpoint()
             return _IDLE_S
         if free > _SLACK_PAGES and self._vacuum():
             return _VACUUM_PAUSE_S
+        if self._committer.due(idle=True) and not self._last_error:
+            return max(_VACUUM_PAUSE_S, self._maintain_at - time.monotonic())
         return _IDLE_S if self._deferred.count or self._gauge_error else None
 
     def _vacuum(self) -> bool:

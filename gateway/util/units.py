@@ -22,6 +22,13 @@ def span(millis: float) -> str:
     return f"{hours} h {minutes} min" if hours < 24 else f"{hours // 24} d {hours % 24} h"
 
 
+def hours(seconds: float) -> str:
+    """Format an estimate: 12 minutes, 1.5 hours, 27 hours, 1,200 hours."""
+    if seconds < 3600:
+        return f"{seconds // 60:.0f} minute{'' if seconds // 60 == 1 else 's'}"
+    return f"{seconds / 3600:,.{1 if seconds < 36_000 else 0}f} hours"
+
+
 def count(number: float) -> str:
     """Format a count: 999, 12,345, 1.23 M."""
     if number < 100_000:

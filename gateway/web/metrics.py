@@ -69,6 +69,7 @@ GAUGES: Final = (
     ("store_full", "1 while the disk quota is reached.", "store.full", 1),
     ("store_evicting", "1 while a full store evicts without backpressure.", "store.evicting", 1),
     ("store_full_in_seconds", "Time until the quota is reached; absent while unknown.", "store.full_in_s", 1),
+    ("store_lasts_seconds", "Time until the quota is reached if nothing were collected.", "store.lasts_s", 1),
     ("store_read_errors", "1 while reads of the log fail.", "store.read_errors", 1),
     ("store_unreadable_messages", "Messages in unreadable ranges of the log.", "store.unreadable_messages", 1),
     ("ledger_exact", "0 if totals may be incomplete after an unclean shutdown.", "exact", 1),

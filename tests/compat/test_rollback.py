@@ -8,6 +8,7 @@ import pytest
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.harness import gateway_root
+from tests.unit.gateway.store.plant import query, reading
 
 
 def copy(folder: Path) -> Path:
@@ -21,7 +22,10 @@ def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: st
     tokens: dict[str, str] = {}
 
     def write(root: Path, label: str) -> None:
-        with Gateway(root, folder) as gateway:
+        gateway = Gateway(root, folder)
+        if label == creator == "new":  # a new store is compressed at once, unless its version is on trial
+            gateway.broker.settings["store.format"] = "compatible"
+        with gateway:
             tokens[label] = fill(gateway, label, first=not tokens)
             if stop == "sigterm":
                 gateway.peer.close()
@@ -36,12 +40,34 @@ def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: st
 
 
 @pytest.mark.slow
+def test_the_release_refuses_a_compressed_store_and_its_backup(released: Path, tmp_path: Path) -> None:
+    folder = configure(tmp_path / "site")
+    with Gateway(released, folder) as old:
+        tokens = {"old": fill(old, "old", first=True)}
+    new = Gateway(gateway_root(), folder)
+    new.broker.settings["store.format"] = "compressed"
+    with new:
+        subscribe_and_leave(session(new, "bulk"), "bulk")
+        put(new.connect("oven"), "bulk", reading(1))
+        new.cli("backup new.backup -c forebay.toml")
+    assert query(copy(folder) / "data/forebay.db", "SELECT 1 FROM segment WHERE hex(records) LIKE 'F_28B52FFD%'")
+    old = Gateway(released, folder)
+    for command in ("run -c forebay.toml", "restore new.backup --replace"):
+        with pytest.raises(AssertionError, match="written by a newer version"):
+            old.cli(command)
+    new.cli("restore new.backup --replace")
+    verify(gateway_root(), folder, tokens)
+    with Gateway(gateway_root(), folder) as again:
+        assert_receives(resume(again, "bulk"), [reading(1)])
+
+
+@pytest.mark.slow
 def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     alarms = [str(number).encode() for number in range(200)]
     bulk = [number.to_bytes(2) * 1500 for number in range(20 * len(alarms))]  # three times the quota
     new = Gateway(gateway_root(), folder)
-    new.broker.settings["store.push_back_s"] = 0
+    new.broker.settings |= {"store.push_back_s": 0, "store.format": "compatible"}
     with new:
         for name in ("alarm", "bulk"):
             subscribe_and_leave(session(new, name), name)

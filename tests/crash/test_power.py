@@ -7,17 +7,26 @@ full run takes 200), FOREBAY_SEED.
 import os
 import random
 import shutil
+import sqlite3
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from gateway.store.admin.queue_reader import waiting
+from gateway.store.db.compression import is_compressed
+from gateway.store.db.connection import DATABASE
+from gateway.store.db.migrations import versions
 from tests import spb_bytes
 from tests import wire_format as mqtt
 from tests.crash.powercut import MODES, rebuild
 from tests.crash.shimlog import Record, build_shim, early_acknowledgements, read_log, shim_env
+from tests.crash.stored import unsynced_messages
 from tests.crash.traffic import Traffic, deliveries, join, payload, verify
 from tests.harness import Broker
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import downgrade_to_schema_3
 from tests.wire import Wire
 from tests.wire_format import WireError
 
@@ -46,10 +55,15 @@ def record(shim: Path, directory: Path, batches: int, entry: tuple[str, ...]) ->
     return traffic, read_log(log)
 
 
+def early_answers(traffic: Traffic, records: list[Record]) -> list[str]:
+    unsynced = unsynced_messages(records, traffic.marker)
+    return unsynced + early_acknowledgements(records, None, set(traffic.ports.values()))
+
+
 @pytest.mark.timeout(120 + 15 * CUTS)
 def test_power_cuts(shim: Path, tmp_path: Path) -> None:
     traffic, records = record(shim, tmp_path, 5, ("-m", "gateway"))
-    early = early_acknowledgements(records, traffic.marker, set(traffic.ports.values()))
+    early = early_answers(traffic, records)
     assert not early, "\n".join(early[:20])
     ready = next(index for index, one in enumerate(records) if one.kind == "I" and one.port in traffic.ports.values())
     chance = random.Random(SEED)
@@ -85,10 +99,46 @@ def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim
         assert deliveries(broker, "collector") == bodies
 
 
+@pytest.mark.timeout(120 + 15 * CUTS)
+def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path) -> None:
+    """A schema 3 store gets its tables, its new format and compressed rows. Version 0.1.0 reads all or refuses."""
+    base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
+    backlog = [payload("old", number) for number in range(20)]
+    with Broker(base, {"store.format": "compatible"}) as broker:
+        with join(broker.port, "old") as wire:
+            wire.subscribe("old", qos=1)
+        with Wire.connect(broker.port, "p") as wire:
+            for one in backlog:
+                wire.publish_done("old", one)
+        assert broker.sigterm() == 0
+    downgrade_to_schema_3(base / DATABASE)
+    shutil.copytree(base, data)
+    with Broker(data, {"store.format": "compressed"}, env=shim_env(data, log=log), preload=[shim]) as broker:
+        traffic = Traffic(broker)
+        traffic.run(1)
+        broker.kill9()
+        traffic.close()
+    records, chance, seen = read_log(log), random.Random(SEED), set()
+    syncs = [at for at, one in enumerate(records) if one.kind == "F" and one.path.startswith(DATABASE)]
+    points = [at + done for at in syncs[:6] for done in (0, 1)] + chance.sample(range(len(records)), CUTS)
+    for turn, upto in enumerate([*points, len(records)]):
+        cut = tmp_path / f"cut{turn}"
+        rebuild(records, upto, cut, MODES[turn % len(MODES)], chance, base)
+        with closing(sqlite3.connect(shutil.copytree(cut, tmp_path / f"copy{turn}") / DATABASE)) as db:
+            schema, min_reader = versions(db)
+            compressed = any(is_compressed(row) for (row,) in db.execute("SELECT records FROM segment"))
+        seen.add((schema, min_reader, compressed))
+        with closing(Opened(cut / DATABASE, durability="os")) as store:
+            assert not store.snapshot.damage, (SEED, turn)
+            assert [one.message.payload for one in waiting(cut / DATABASE, "old")] == backlog
+    assert seen == {(3, 3, False), (4, 3, False), (4, 4, False), (4, 4, True)}
+    verify(traffic, records, cut)
+
+
 @pytest.mark.parametrize("mutant", ["mutant_no_sync.py", "mutant_early_ack.py"])
 def test_a_broker_that_acknowledges_too_early_is_caught(shim: Path, tmp_path: Path, mutant: str) -> None:
     traffic, records = record(shim, tmp_path, 2, (str(MUTANTS / mutant),))
-    early = early_acknowledgements(records, traffic.marker, set(traffic.ports.values()))
+    early = early_answers(traffic, records)
     assert len(early) > 10
     first = int(early[0].split()[1].rstrip(":"))
     rebuild(records, first + 1, tmp_path / "cut", "drop", random.Random(1))

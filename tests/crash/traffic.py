@@ -18,7 +18,7 @@ def marker(name: str, pid: int) -> bytes:
 
 
 def payload(name: str, pid: int) -> bytes:
-    """Three times the marker: one of them lies in one piece, wherever a page of the database ends."""
+    """Return a compressible payload with the marker in it."""
     return (marker(name, pid) + b"." * 40) * 3
 
 

@@ -98,7 +98,7 @@ class Publisher(PahoClient):
                 self.acknowledged[key] = when
 
     def _json(self, number: int) -> tuple[str, bytes]:
-        # At these sizes the board's 64 MiB quota is full after about 100 s.
+        # At these sizes the board's 64 MiB quota is full after about 170 s, since hex digits compress by half.
         topic, size = {
             "json": (f"plant/{self.name}/reading", 1600),
             "new-topics": (f"plant/{self.name}/part/{number}/result", 1600),

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -134,7 +135,8 @@ def answer_or_full(broker: Broker, wire: Wire) -> Packet | None:
 
 
 def numbered(number: int, size: int) -> bytes:
-    return b"%08d" % number + b"." * (size - 8)
+    """Return an incompressible payload, which takes its full size on disk."""
+    return (b"%08d." % number + random.Random(number).randbytes(size))[: max(size, 8)]
 
 
 def number_of(payload: bytes) -> int:

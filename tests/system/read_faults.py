@@ -20,6 +20,7 @@ from gateway.store.db.connection import StoreError
 from gateway.store.read_only import ReadOnlyStore
 from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import compressing, readings, retained
 from tests.unit.gateway.store.segments import segment
 
 IDS = list(range(1, 13))
@@ -95,6 +96,23 @@ def burst_at_each_read_of_a_start_after_a_crash(path: Path) -> None:
     for _ in bursts():
         reset(path, saved)
         assert_whole(path)
+
+
+@scenario
+def burst_in_the_compressed_format(path: Path) -> None:
+    ids = range(1, 31)
+    with closing(compressing(Opened(path, durability="os"))) as one:
+        for each in (*(readings(id, 2) for id in ids), retained(0, range(5))):
+            assert one.commit(each) is None
+        saved = shutil.copytree(path.parent, path.parent.with_name("crashed"))
+    for _ in bursts(5):
+        reset(path, saved)
+        with closing(Opened(path, durability="os")) as one:
+            assert one.snapshot.damage == [] and len(one.snapshot.retained) == 5
+    for _ in bursts():
+        with closing(Opened(path, durability="os")) as one:
+            until(lambda: one.read(*ids) == [(id, readings(id, 2).records) for id in ids], "segments are missing", 5)
+            assert one.store.stats().damaged == 0 and len(one.snapshot.retained) == 5
 
 
 @scenario

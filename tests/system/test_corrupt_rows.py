@@ -18,7 +18,8 @@ COUNT = 40
 
 @pytest.fixture(scope="module")
 def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    with Broker(tmp_path_factory.mktemp("saved") / "data", {"store.commit_interval_ms": 100}) as broker:
+    settings = {"store.commit_interval_ms": 100, "store.format": "compatible"}  # the cases search for plain text
+    with Broker(tmp_path_factory.mktemp("saved") / "data", settings) as broker:
         leave_behind(broker, "plant/#")
         with Wire.connect(broker.port, "p") as publisher:
             for number in range(COUNT):

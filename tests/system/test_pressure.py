@@ -1,6 +1,7 @@
 """A real broker at its limits, seen through its command line, its log and its RSS."""
 
 import json
+import os
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -23,10 +24,10 @@ def test_log_status_and_doctor_name_the_evicted_session_and_the_full_share(tmp_p
         leave_behind(broker, name="laptop")
         with Wire.connect(broker.port, "plc", version=5) as plc:
             for number in range(70):
-                plc.publish(f"recipe/{number}", bytes(20_000), 1, retain=True)
+                plc.publish(f"recipe/{number}", os.urandom(20_000), 1, retain=True)
             assert [plc.expect(mqtt.PUBACK)["code"] for _ in range(70)][-1] == 0x97
             for _ in range(100):
-                plc.publish_done("t/1", bytes(20_000), 1)
+                plc.publish_done("t/1", os.urandom(20_000), 1)
         until(lambda: status(broker)["store"]["evicting"], "a full store")
         assert "evicting the oldest messages of laptop" in broker.log()
         assert "messages of laptop are being evicted" in forebay(broker, "status")

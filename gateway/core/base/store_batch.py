@@ -44,6 +44,14 @@ class Batch:
         self.delayed: dict[int, bytes | None] = {}  # id -> serialized delayed message, None = delete
         self.counters: list[tuple[int, str, int]] = []  # (sid or 0, name, absolute value): insert or replace
         self.meta: dict[str, int | str] = {}  # insert or replace
+        self.spans: list[tuple[int, int]] = []  # ranges of segment ids that the next start may load as one
+        self.stored: int = 0  # set by the store: the bytes of the segment on disk
+
+    def changes_state(self) -> bool:
+        """Tell whether it changes anything but the log and retained messages."""
+        if self.sessions or self.gone or self.cursors or self.subscriptions or self.unsubscribed:
+            return True
+        return bool(self.wills) or bool(self.bridge) or bool(self.delayed) or bool(self.counters) or bool(self.meta)
 
 
 @final
@@ -61,4 +69,7 @@ class Snapshot:
         self.counters: list[tuple[int, str, int]] = []
         self.meta: dict[str, int | str] = {}
         self.segments: Sequence[SegmentRow] = []  # in order
+        self.stored: Sequence[int] = []  # the bytes of each on disk; empty = unknown
+        # for those that stand for several rows: id -> (id of the last row, time of the first)
+        self.spans: dict[int, tuple[int, int]] = {}
         self.damage: list[str] = []  # one line for each thing set aside or lost

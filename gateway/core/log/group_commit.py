@@ -68,6 +68,7 @@ def packed_from(targets: list[Target], at: int, end: int) -> bytes:
 def assign_offset(core: Core, m: Message, targets: list[Target], key: bytes) -> None:
     """Assign a log offset; the caller must then commit the message or defer its write."""
     m.seq = core.log.take_offset()
+    core.quota.entered_bytes += m.size + 32
     m.targets = targets
     m.key = key
     m.missing = len(targets)

@@ -85,8 +85,16 @@ def fetch(core: Core, b: Backlog, after: int) -> None:
         b.reading = other.token
     else:
         reading = Reading(b, ahead, first, "")
+        shorten(reading, ahead[-1], first)
         core.pending_reads[first] = reading
         b.reading = request(core, reading)
+
+
+def shorten(reading: Reading, last: Segment, first: int) -> None:
+    """Read only the next rows of a large segment, since every queue that reads holds them in RAM."""
+    if last.bytes > READ_BYTES and not last.faulty and not last.damaged:
+        rows = max(1, (last.upto - last.id + 1) * READ_BYTES // last.bytes)
+        reading.ids = reading.ids[: bisect_left(reading.ids, max(first, last.id) + rows)]
 
 
 def slice_fits(core: Core, b: Backlog) -> bool:

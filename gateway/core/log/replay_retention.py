@@ -26,5 +26,5 @@ def trim(core: Core, now: i64) -> None:
         if log.replayable_bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
             break
         log.release(segment)
-        over -= segment.bytes
+        over -= segment.stored
         delete(core, segment, now)

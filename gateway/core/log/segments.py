@@ -19,16 +19,26 @@ RECORD_BYTES: Final = 6  # that a record adds to its message, at least
 ROW_BYTES: Final = 40  # that a row adds to its records, at least
 JOIN_BYTES: Final = 65_536  # largest merged segment; it is deleted as a whole
 JOIN_MS: Final = 10_000  # longest time span of a merged segment, and thus the error of its age
+# Both limits grow with the log, so that the index of a long backlog stays small.
+SCALE_SEGMENTS: Final = 128
+SCALE_MAX: Final = 32
+JOIN_ROWS: Final = 4096
+JOIN_MESSAGES: Final = 16_384  # eviction and retention decode a segment in one event-loop iteration
 UNPACKED_BYTES: Final = 1_048_576  # serialized size of the cache of decoded rows
 
 
 def can_merge(core: Core, before: Segment, segment: Segment) -> bool:
     """Tell whether a segment may be merged into the previous one."""
-    most: i64 = JOIN_BYTES
+    scale: i64 = min(1 + len(core.log.segments) // SCALE_SEGMENTS, SCALE_MAX)
+    most: i64 = JOIN_BYTES * scale
     budget: i64 = core.limits.store_bytes_max
     if budget:
         most = min(most, budget // 100)
-    if segment.id != before.upto + 1 or before.bytes + segment.bytes > most or segment.time - before.since > JOIN_MS:
+    if segment.id != before.upto + 1 or before.bytes + segment.bytes > most:
+        return False
+    if segment.time - before.since > JOIN_MS * scale or segment.upto - before.id >= JOIN_ROWS:
+        return False
+    if before.messages + segment.messages > JOIN_MESSAGES:
         return False
     if (before.expires == 0) != (segment.expires == 0) or abs(segment.expires - before.expires) > JOIN_MS:
         return False
@@ -41,6 +51,7 @@ def absorb(before: Segment, segment: Segment) -> None:
     before.last = max(before.last, segment.last)
     before.time = segment.time
     before.bytes += segment.bytes
+    before.stored += segment.stored
     before.expires = max(before.expires, segment.expires)
     before.messages += segment.messages
     before.pending += segment.pending
@@ -50,7 +61,10 @@ def merge(core: Core, open: Commit, segment: Segment) -> Segment:
     """Merge a committed segment into the previous one if possible; return the segment that holds it."""
     before = core.log.newest
     core.log.set_newest(segment)
-    if before is None or not can_merge(core, before, segment):
+    if before is None:
+        return segment
+    if not can_merge(core, before, segment):
+        core.log.summarize(before)
         return segment
     if core.log.segments.get(before.id) is not before and not core.log.reactivate(before):
         return segment
@@ -79,6 +93,7 @@ def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlo
     part = Part(segment, NO_RECORDS if segment.holes >> (id - segment.id) & 1 else data)
     if part.damaged or part.unreadable:
         core.log.seal(segment)
+        segment.faulty = True
     elif b is not None and segment.pending > b.owed.get(segment.id, 0):
         core.unpacked.add(id, part, UNPACKED_BYTES)
     return part
@@ -109,12 +124,12 @@ def retire(core: Core, segment: Segment, now: i64) -> None:
 
 def delete(core: Core, segment: Segment, now: i64) -> None:
     core.commit.dead.extend(range(segment.id, segment.upto + 1))
-    core.commit.freed += segment.bytes
-    core.quota.log_bytes -= segment.bytes
+    core.commit.freed += segment.stored
+    core.quota.log_bytes -= segment.stored
     core.commit_lazily(now)
 
 
-def written(core: Core, open: Commit, now: i64) -> None:
+def written(core: Core, open: Commit, stored: int, now: i64) -> None:
     """Update the log after a successful commit."""
     core.log.committed(open.number)
     core.nodes.ids_end = max(core.nodes.ids_end, open.ids_end)
@@ -122,7 +137,9 @@ def written(core: Core, open: Commit, now: i64) -> None:
     if segment is None:
         return
     segment.committed = True
-    core.quota.log_bytes += segment.bytes
+    segment.stored = stored or segment.bytes
+    core.quota.log_bytes += segment.stored
+    core.quota.measure(open.bytes, segment.stored)
     if segment.pending or core.limits.log_keep_bytes:
         segment = merge(core, open, segment)
     if segment.pending == 0:

@@ -88,7 +88,7 @@ class Commit:
         self.delayed: dict[int, bytes | None] = {}
         self.dead: list[int] = []
         self.compacted: list[tuple[int, int, bytes, bytes]] = []
-        self.shrunk: list[tuple[Segment, int, int]] = []  # for each of those rows: messages and bytes removed
+        self.shrunk: list[tuple[Segment, int, int, int]] = []  # removed from each: messages, bytes, bytes on disk
         self.freed: i64 = 0  # bytes of the log that it gives up
         self.counts_drops: bool = False  # a PUBACK waits for its drop counts
         self.measure: bool = False

@@ -29,10 +29,12 @@ class Segment:
         self.since: int = 0  # of its first one
         self.committed: bool = False
         self.pending: int = 0  # deliveries not settled yet
-        self.bytes: int = 0
+        self.bytes: int = 0  # uncompressed
+        self.stored: int = 0  # bytes on disk, once it is committed
         self.messages: int = 0
         self.holes: int = 0  # bit n: compaction has deleted the row ``id + n``
         self.damaged: bool = False
+        self.faulty: bool = False  # a row was unreadable or corrupt, so it is read whole
         self.expires: int = 0  # monotonic ms by which all of it has expired; 0 = never
 
 

@@ -20,6 +20,17 @@ class MessageLog:
         self.replayable_bytes: i64 = 0
         self.deferred: Fifo[Message] = Fifo()  # delivered but not written, ordered by deadline
         self.deferred_bytes: i64 = 0
+        self.spans: list[tuple[int, int]] = []  # for the next batch
+
+    def summarize(self, segment: Segment) -> None:
+        """Ask the store to summarize the segment's rows for the next start."""
+        if segment.upto > segment.id:
+            self.spans.append((segment.id, segment.upto))
+
+    def take_spans(self) -> list[tuple[int, int]]:
+        spans = self.spans
+        self.spans = []
+        return spans
 
     def take_offset(self) -> i64:
         self.next_seq += 1
@@ -57,6 +68,7 @@ class MessageLog:
         """Let no later commit join this segment."""
         if self.newest is segment:
             self.newest = None
+            self.summarize(segment)
 
     def keep_for_replay(self, segment: Segment) -> None:
         self.replayable[segment.id] = segment

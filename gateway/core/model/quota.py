@@ -17,6 +17,7 @@ LOG_MIN: Final = 4  # the log gets this much even where existing data exceeds it
 PAGE_BYTES: Final = 4096
 INLINE_BYTES: Final = 1000  # SQLite moves the rest of a longer keyed row to pages of its own
 ROW_BYTES: Final = 16
+RECENT_BYTES: Final = 4_194_304  # over which the compression ratio is averaged
 
 
 def row_cost(size: i64) -> i64:
@@ -59,7 +60,11 @@ class Quota:
 
     def __init__(self) -> None:
         self.used_bytes: i64 = 0  # as the store measured it
-        self.log_bytes: i64 = 0
+        self.log_bytes: i64 = 0  # on disk
+        self.entered_bytes: i64 = 0  # of all messages that got a log offset, written or not
+        # recent commits: the bytes of their messages, and what those take on disk
+        self.recent_bytes: i64 = 0
+        self.recent_stored: i64 = 0
         self.sessions = Usage()  # an upper bound between two counts
         self.sessions_counted: bool = False  # within the last second
         self.births = Usage()
@@ -70,6 +75,7 @@ class Quota:
         self.evicting: bool = False  # that has lasted store.push_back_s
         self.tight_at: i64 = 0  # when it was last nearly full
         self.samples: list[tuple[int, int]] = []  # (time, fill) of the last minute
+        self.entered: list[tuple[int, int]] = []  # (time, entered_bytes) likewise
         self.warned: i64 = 0  # warnings given on the way to full
         # reclaim.py
         self.sparse: dict[int, Segment] = {}  # a queue is done with them, and another is not
@@ -77,6 +83,13 @@ class Quota:
         self.compacted: bool = False  # the last round finished with ``sparse``
         self.awaited_commit: int = 0  # frees what the last round gave up
         self.retry_at: i64 = 0
+
+    def measure(self, size: i64, stored: i64) -> None:
+        if self.recent_bytes > RECENT_BYTES:
+            self.recent_bytes //= 2
+            self.recent_stored //= 2
+        self.recent_bytes += size
+        self.recent_stored += stored + ROW_BYTES
 
     def fill(self, quota: i64) -> i64:
         """Return the bytes that count against the quota."""

@@ -299,6 +299,36 @@ def unpack_segment_targets(data: bytes) -> tuple[int, int, int, list[StoredSet]]
     return first, time, expires, out
 
 
+def merge_segment_targets(rows: list[bytes]) -> bytes:
+    """Serialize the target list of consecutive segments as if they were one. Raises Corrupt."""
+    by_key: dict[bytes, TargetSet] = {}
+    first: i64 = -1
+    time: i64 = 0
+    expires: i64 = -1
+    for data in rows:
+        r = Reader(data)
+        offset = r.u64()
+        if first < 0 or offset < first:
+            first = offset
+        time = r.u64()
+        end = r.u64()
+        if expires != 0 and (end == 0 or end > expires):
+            expires = end
+        n = r.number()
+        while n > 0:
+            messages: int = r.number()
+            size: int = r.number()
+            key = r.field()
+            merged = by_key.get(key)
+            if merged is None:
+                merged = TargetSet(len(by_key), key, [])
+                by_key[key] = merged
+            merged.messages += messages
+            merged.bytes += size
+            n -= 1
+    return pack_segment_targets(list(by_key.values()), first, time, expires)
+
+
 @mypyc_attr(acyclic=True)
 @final
 class Entry:

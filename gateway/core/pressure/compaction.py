@@ -81,17 +81,20 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
                 left += _compact_row(core, segment, id, entries, _needed(entries, readers))
         if whole and segment.messages < messages and left < segment.bytes:
             _free(core, segment, segment.bytes - left)  # the removed records were larger than estimated
+        if segment.messages < messages:
+            core.log.summarize(segment)
 
 
 def undo(core: Core, commit: Commit) -> None:
     """Take the rewrites out of a failed commit, so that its deletes get a chance. A later round makes them again."""
-    for segment, messages, size in commit.shrunk:
+    for segment, messages, size, stored in commit.shrunk:
         if core.log.segments.get(segment.id) is segment:
             segment.messages += messages
             segment.bytes += size
-            core.quota.log_bytes += size
+            segment.stored += stored
+            core.quota.log_bytes += stored
             core.quota.sparse[segment.id] = segment
-            commit.freed -= size
+            commit.freed -= stored
     commit.compacted = []
     commit.shrunk = []
     core.quota.compacted = False
@@ -130,7 +133,8 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     core.unpacked.forget(id)
     if needed:
         core.commit.compacted.append(_pack(segment, id, needed))
-        core.commit.shrunk.append((segment, len(entries) - len(needed), int(min(freed, segment.bytes))))
+        size: int = min(freed, segment.bytes)
+        core.commit.shrunk.append((segment, len(entries) - len(needed), size, _on_disk(segment, size)))
     else:
         core.commit.dead.append(id)
         segment.holes |= 1 << (id - segment.id)
@@ -140,10 +144,16 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     return before + ROW_BYTES - freed
 
 
+def _on_disk(segment: Segment, size: int) -> int:
+    return segment.stored * size // max(segment.bytes, 1)
+
+
 def _free(core: Core, segment: Segment, freed: i64) -> None:
+    stored = _on_disk(segment, freed)
     segment.bytes -= freed
-    core.quota.log_bytes -= freed
-    core.commit.freed += freed
+    segment.stored -= stored
+    core.quota.log_bytes -= stored
+    core.commit.freed += stored
 
 
 def _pack(segment: Segment, id: int, entries: list[Entry]) -> tuple[int, int, bytes, bytes]:

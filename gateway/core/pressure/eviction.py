@@ -4,6 +4,7 @@ Only sessions and groups above a fair share lose any: the log's room, divided by
 Undeclared ones go before declared collectors, uplinks and engines, and within each class the largest goes first.
 """
 
+from itertools import islice
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -30,6 +31,7 @@ from gateway.core.outbound.client_policy import is_internal, of_session
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
 TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
+SAMPLE: Final = 16  # segments at each end of a queue, from which its compression ratio is taken
 ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledged
 
 
@@ -37,23 +39,45 @@ ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledg
 class Holder:
     """A session or shared group with messages in the log."""
 
-    def __init__(self, name: str, queues: list[Backlog], members: list[Session]) -> None:
+    def __init__(self, core: Core, name: str, queues: list[Backlog], members: list[Session]) -> None:
         self.name = name
         self.queues = queues
         self.members = members
         self.declared: bool = False
-        self.bytes: i64 = 0
+        self.bytes: i64 = 0  # on disk
         for b in queues:
-            self.bytes += b.bytes + b.count * MESSAGE_BYTES
+            self.bytes += _queue_bytes(core, b)
             for gap in gaps.of(b):
                 self.bytes += _gap_bytes(gap)
+
+
+def _queue_bytes(core: Core, b: Backlog) -> int:
+    """Estimate the disk space of a queue's messages."""
+    size: int = b.bytes + b.count * MESSAGE_BYTES
+    plain = 0
+    stored = 0
+    for id in [*islice(b.owed, SAMPLE), *islice(reversed(b.owed), SAMPLE)]:
+        segment = core.log.segments.get(id)
+        if segment is not None and segment.committed:
+            plain += segment.bytes * b.owed[id] // max(segment.messages, 1)
+            stored += segment.stored * b.owed[id] // max(segment.messages, 1)
+    return max(1, size * stored // plain) if size and stored < plain else size
+
+
+def uncompressed(core: Core, h: Holder, stored: int) -> int:
+    """Estimate how many bytes of the holder's oldest messages take ``stored`` bytes on disk."""
+    ids = [next(iter(b.owed)) for b in h.queues if b.owed]
+    segment = core.log.segments.get(min(ids)) if ids else None
+    if segment is None or not segment.stored:
+        return stored
+    return max(stored, min(stored * segment.bytes // segment.stored, stored + segment.bytes * SAMPLE))
 
 
 def _gap_bytes(gap: Gap) -> int:
     """Estimate a gap's part of its segments, which may mostly hold other queues' messages."""
     segments = set(gap.rows.values())
     count = max(gap.count, 1)  # an unknown count still pins its segments
-    return sum([one.bytes for one in segments]) * count // max(sum([one.messages for one in segments]), count)
+    return sum([one.stored for one in segments]) * count // max(sum([one.messages for one in segments]), count)
 
 
 def is_declared(core: Core, s: Session) -> bool:
@@ -66,8 +90,8 @@ def is_declared(core: Core, s: Session) -> bool:
 
 def victims(core: Core) -> list[Holder]:
     """Return the holders above their fair share, in the order in which they lose messages."""
-    holders = [Holder(s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if s.durable]
-    holders += [Holder(g.share, [g.backlog], g.members) for g in core.groups.values() if g.backlog is not None]
+    holders = [Holder(core, s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if s.durable]
+    holders += [Holder(core, g.share, [g.backlog], g.members) for g in core.groups.values() if g.backlog is not None]
     holders = [h for h in holders if h.bytes > 0]
     if not holders:
         return []

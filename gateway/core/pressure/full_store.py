@@ -48,6 +48,8 @@ def check(core: Core, now: i64) -> None:
         q.paused_ms += now - q.samples[-1][0]
     q.samples = [sample for sample in q.samples if now - sample[0] < TREND_MS]
     q.samples.append((int(now), int(fill)))
+    q.entered = [sample for sample in q.entered if now - sample[0] < TREND_MS]
+    q.entered.append((int(now), int(q.entered_bytes)))
     if fill >= most // 100 * TIGHT_PERCENT:
         q.tight_at = now
     elif q.tight_at and (now - q.tight_at >= CALM_MS or q.log_bytes == 0):
@@ -121,6 +123,20 @@ def _full_in_s(core: Core) -> int | None:
     return min(times) if times else None
 
 
+def _lasts_s(core: Core) -> int | None:
+    """Estimate how long the rest of the quota lasts if nobody collects; None without traffic for a persistent queue."""
+    q = core.quota
+    if len(q.entered) < 2 or q.entered[-1][1] == q.entered[0][1]:
+        return None
+    if q.full or _evicts(core):
+        return 0
+    size = q.entered[-1][1] - q.entered[0][1]
+    if q.recent_bytes:
+        size = max(1, size * int(q.recent_stored) // int(q.recent_bytes))
+    room = max(0, core.limits.store_bytes_max - q.samples[-1][1])
+    return room * (q.entered[-1][0] - q.entered[0][0]) // size // 1000
+
+
 def _evict_in_s(core: Core) -> int | None:
     left = _full_in_s(core)
     if left is None or core.limits.when_full == BLOCK:
@@ -138,6 +154,7 @@ def status(core: Core) -> dict[str, object]:
         "when_full": core.limits.when_full,
         "evicting": _evicts(core),
         "full_in_s": _full_in_s(core),
+        "lasts_s": _lasts_s(core),
         "evict_in_s": _evict_in_s(core),
         "evict_from": _at_risk(core),
         "shares": quota_shares.status(core),

@@ -65,12 +65,13 @@ def _excess(core: Core) -> i64:
     return min(core.quota.fill(quota), core.quota.used_bytes - freed) - quota
 
 
-def _evict(core: Core, size: i64, now: i64) -> None:
-    size = min(size, ROUND_BYTES)
+def _evict(core: Core, stored: i64, now: i64) -> None:
+    stored = min(stored, ROUND_BYTES)
     victims = eviction.victims(core)
     for first in victims:
+        size: i64 = min(eviction.uncompressed(core, first, stored), ROUND_BYTES)
         # Holders of nearly the same size usually hold the same messages: one read serves them all.
-        alike = [h for h in victims if h.declared == first.declared and 0 <= first.bytes - h.bytes <= size]
+        alike = [h for h in victims if h.declared == first.declared and 0 <= first.bytes - h.bytes <= stored]
         before = core.ledger.dropped(0)
         eviction.drop_head(core, first, size, now)
         if core.ledger.dropped(0) > before:

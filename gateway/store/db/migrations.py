@@ -2,10 +2,13 @@
 
 ``meta`` carries ``store.schema`` (the newest migration that ran) and ``store.min_reader`` (the oldest version of this
 module that still understands the data). A newer schema opens as long as its ``min_reader`` allows it.
+
+Migration 4 only adds empty tables. They and compressed rows are used once a later commit has raised ``min_reader`` to
+``COMPRESSED``, which the broker does when no automatic rollback can follow.
 """
 
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -19,6 +22,7 @@ if TYPE_CHECKING:
 
 KEY_SCHEMA: Final = "store.schema"
 KEY_MIN_READER: Final = "store.min_reader"
+COMPRESSED: Final = 4  # the min_reader of the compressed format
 
 
 def _first(db: "Database") -> None:
@@ -56,8 +60,25 @@ def _delayed(db: "Database") -> None:
     db.create_table("delayed", {"id": int, "crc": int, "data": bytes}, pk="id")
 
 
+def _compression(db: "Database") -> None:
+    db.execute("CREATE TABLE dictionary (id INTEGER PRIMARY KEY, crc INTEGER, data BLOB, parity BLOB)")
+    db.execute(
+        "CREATE TABLE retained_log (id INTEGER PRIMARY KEY, changes INTEGER, crc INTEGER, data BLOB, parity BLOB)"
+    )
+    db.execute("CREATE TABLE span (upto INTEGER PRIMARY KEY, first INTEGER, crc INTEGER, data BLOB)")
+    db.execute(
+        "CREATE TRIGGER end_span AFTER DELETE ON segment BEGIN DELETE FROM span"
+        " WHERE upto = (SELECT min(upto) FROM span WHERE upto >= OLD.id) AND first <= OLD.id; END"
+    )
+
+
 # migration N is MIGRATIONS[N - 1]; each with the oldest version that can still read and write what it leaves
-MIGRATIONS: Final[list[tuple[Callable[["Database"], None], int]]] = [(_first, 1), (_bridge, 2), (_delayed, 3)]
+MIGRATIONS: Final[list[tuple[Callable[["Database"], None], int]]] = [
+    (_first, 1),
+    (_bridge, 2),
+    (_delayed, 3),
+    (_compression, 3),
+]
 SCHEMA: Final = len(MIGRATIONS)
 
 # Nullable checksum columns, by table. They need no schema number: older versions name the columns that they use, and
@@ -82,6 +103,11 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
     for table, (column, kind) in OPTIONAL_COLUMNS.items():
         if optional_column(connection, table) != column:
             connection.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
+
+
+def is_compressed_format(meta: Mapping[str, int | str]) -> bool:
+    oldest = meta.get(KEY_MIN_READER)
+    return isinstance(oldest, int) and oldest >= COMPRESSED
 
 
 def optional_column(connection: sqlite3.Connection, table: str) -> str:

@@ -6,7 +6,10 @@ from zlib import crc32
 
 from gateway.core.base.store_batch import PARTIAL
 from gateway.core.log.checksums import intact_records
+from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import is_damage
+from gateway.store.db.dictionaries import DictionaryReader
+from gateway.store.db.parity import repair
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
 
 _PIECE_BYTES: Final = 512
@@ -23,20 +26,31 @@ def intact(crc: object, data: object) -> bool:
     return isinstance(data, bytes) and crc32(data) == crc
 
 
-def read_records(connection: sqlite3.Connection, id: int) -> Stored:
+def read_records(connection: sqlite3.Connection, id: int, decompress: bool = True) -> Stored:
     """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
 
     Raises sqlite3.Error, which always means: try later.
     """
+    read = _read_decompressed if decompress else _read
     with reading():
-        stored = _read(connection, id)
+        stored = read(connection, id)
         if stored.corrupt is None:
             return stored
         connection.execute("PRAGMA shrink_memory")  # empties the page cache
-        again = _read(connection, id)
+        again = read(connection, id)
     if again.corrupt is not None and again != stored:
         raise ReadError
     return again
+
+
+def _read_decompressed(connection: sqlite3.Connection, id: int) -> Stored:
+    stored = _read(connection, id)
+    records = None
+    try:
+        records = DictionaryReader(connection).decompress(id, stored.records)
+    except sqlite3.Error as error:
+        _raise_unless_corrupt(error)
+    return Stored(b"", stored.corrupt or stored.records) if records is None else Stored(records, stored.corrupt)
 
 
 def _read(connection: sqlite3.Connection, id: int) -> Stored:
@@ -50,8 +64,19 @@ def _read(connection: sqlite3.Connection, id: int) -> Stored:
     except sqlite3.Error as error:
         _raise_unless_corrupt(error)
     raw, checksums, targets = (read_column(connection, id, name) for name in ("records", "checksums", "targets"))
+    repaired = repair(raw, checksums, _crc(connection, id))
+    if repaired is not None and is_compressed(repaired):
+        return Stored(repaired, raw)
     records, complete = intact_records(raw, checksums, targets)
     return Stored(records if complete or not records else PARTIAL + records, raw)
+
+
+def _crc(connection: sqlite3.Connection, id: int) -> object:
+    try:
+        return connection.execute("SELECT max(records_crc) FROM segment WHERE id = ?", (id,)).fetchall()[0][0]
+    except sqlite3.Error as error:
+        _raise_unless_corrupt(error)
+        return None
 
 
 def read_column(connection: sqlite3.Connection, id: int, column: str) -> bytes:

@@ -18,8 +18,10 @@ class SegmentRows(Sequence[SegmentRow]):
     def __init__(self) -> None:
         self._numbers = array("Q")  # id, last, end of its targets
         self._targets = bytearray()
+        self.stored = array("Q")  # bytes on disk, 0 = unknown
 
-    def add(self, id: int, last: int, targets: bytes) -> None:
+    def add(self, id: int, last: int, targets: bytes, stored: int = 0) -> None:
+        self.stored.append(stored)
         self._targets += targets
         self._numbers.extend((id, last, len(self._targets)))
 
@@ -39,7 +41,10 @@ class SegmentRows(Sequence[SegmentRow]):
         return id, last, bytes(self._targets[begin:end])
 
     def __iter__(self) -> Iterator[SegmentRow]:
-        return (self[index] for index in range(len(self)))
+        numbers, begin = iter(self._numbers), 0
+        for id, last, end in zip(numbers, numbers, numbers, strict=True):
+            yield id, last, bytes(self._targets[begin:end])
+            begin = end
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Sequence) and list(self) == list(other)

@@ -7,6 +7,8 @@ from typing import Any, Final, NamedTuple
 from gateway.core.base.counters import DAMAGED, DROPPED
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.record_format import Corrupt, Reader, read_message
+from gateway.store.db import retained_log
+from gateway.store.db.migrations import is_compressed_format
 from gateway.store.db.read_errors import reading
 from gateway.store.db.records import intact
 from gateway.store.db.repairs import Repairs
@@ -66,14 +68,31 @@ def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool
             snapshot.bridge = BridgeRows(connection, [key for key, _ in rows(_BRIDGE)])
             snapshot.delayed = list(rows(_DELAYED))
             load_targets(connection, snapshot, repairs, skip_unreadable)
+            _count_missing(snapshot, repairs)
+            if is_compressed_format(snapshot.meta):
+                _apply_retained_log(connection, snapshot, repairs)
     finally:
         connection.rollback()
-    _count_missing(snapshot, repairs)
     if repairs.lost:
         counters = {(sid, name): value for sid, name, value in snapshot.counters}
         counters[0, DROPPED + DAMAGED] = counters.get((0, DROPPED + DAMAGED), 0) + repairs.lost
         snapshot.counters = [(*key, value) for key, value in counters.items()]
     return snapshot
+
+
+def _apply_retained_log(connection: sqlite3.Connection, snapshot: Snapshot, repairs: Repairs) -> None:
+    changes: retained_log.Changes = {}
+    for row in retained_log.rows(connection):
+        if row.changes is not None:
+            changes.update(row.changes)
+            continue
+        snapshot.damage.append(f"{row.messages} retained update(s) were damaged: their topics keep the previous value")
+        repairs.set_aside("retained_log", row)
+        repairs.lost += row.messages
+        repairs.add(retained_log.DELETE, row.id)
+    if changes:
+        latest = {**dict(snapshot.retained), **changes}
+        snapshot.retained = sorted((topic, data) for topic, data in latest.items() if data is not None)
 
 
 def _count_missing(snapshot: Snapshot, repairs: Repairs) -> None:

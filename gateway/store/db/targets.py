@@ -8,30 +8,53 @@ from zlib import crc32
 from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.checksums import targets_from
 from gateway.core.model.record_format import Corrupt, unpack_segment_targets
+from gateway.store.db import spans
+from gateway.store.db.migrations import is_compressed_format
 from gateway.store.db.read_errors import ReadError, reading
 from gateway.store.db.records import intact, read_records
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.rows import SegmentRows
 from gateway.system.clock import KEY_GATEWAY_MS
 
-_SELECT: Final = "SELECT id, last, targets_crc, CAST(targets AS BLOB) FROM segment"
+_SELECT: Final = f"SELECT id, last, targets_crc, CAST(targets AS BLOB), {spans.STORED} FROM segment"
+_ID_MAX: Final = 2**63 - 1
 _UNREADABLE_MAX: Final = 20_000  # segment ids in one range; each costs RAM and is retried
 
 
 def load_targets(connection: sqlite3.Connection, snapshot: Snapshot, repairs: Repairs, skip_unreadable: bool) -> None:
     """Fill in the segments. With ``skip_unreadable``, ids on a bad sector get an empty target list."""
     segments = snapshot.segments = SegmentRows()
+    snapshot.stored = segments.stored
     after = 0
+    if is_compressed_format(snapshot.meta) and not skip_unreadable:
+        for span in spans.usable(connection, snapshot):
+            if span.id > after + 1:
+                _load_rows(connection, range(after + 1, span.id), segments, snapshot, repairs, False)
+            segments.add(span.id, span.last, span.targets, span.stored)
+            snapshot.spans[span.id] = span.upto, span.since
+            after = span.upto
+    _load_rows(connection, range(after + 1, _ID_MAX), segments, snapshot, repairs, skip_unreadable)
+
+
+def _load_rows(
+    connection: sqlite3.Connection,
+    ids: range,
+    segments: SegmentRows,
+    snapshot: Snapshot,
+    repairs: Repairs,
+    skip_unreadable: bool,
+) -> None:
+    select = f"{_SELECT} WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
+    after = ids.start - 1
     one_row = False
     while True:
-        limit = 1 if one_row else -1
         try:
             with reading():
-                for row in connection.execute(f"{_SELECT} WHERE id >= ? ORDER BY id LIMIT ?", (after + 1, limit)):
+                for row in connection.execute(select, (after + 1, ids.stop, 1 if one_row else -1)):
                     if intact(row[2], row[3]) and isinstance(row[1], int) and row[1] >= 0:
-                        segments.add(row[0], row[1], row[3])
+                        segments.add(row[0], row[1], row[3], row[4])
                     else:
-                        _rebuild(connection, row, segments, snapshot, repairs)
+                        _rebuild(connection, row[:4], segments, snapshot, repairs)
                     after = row[0]
             if not one_row:
                 return

@@ -13,11 +13,15 @@ from zlib import crc32
 
 from gateway.core.base.store_batch import Batch
 from gateway.core.log.checksums import record_checksums
+from gateway.store.db import retained_log
+from gateway.store.db.compression import Compressor
+from gateway.store.db.parity import parity_of
 from gateway.store.db.sessions import IDENTITY, SUBSCRIPTIONS, row_crc
 from gateway.store.db.totals import KEY_LOG_END, KEY_STAMP, ROWS_SID
 from gateway.system.clock import KEY_WALL_MS
 
 Parameters = tuple[int | bytes | str | None, ...]
+SegmentRow = tuple[int, int, int, int, bytes, bytes, bytes | None]  # as in _INSERT_SEGMENT
 
 _JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _COLUMNS: Final = (
@@ -119,37 +123,65 @@ def commit(connection: sqlite3.Connection, batch: Batch, deletes: bool = True) -
 
     Without ``deletes`` its dead segments stay.
     """
-    if not batch.compacted:
-        _apply(connection, batch, deletes)
+    segment = segment_row(batch.segment_id, batch.segment_last, batch.targets, batch.records)
+    write(connection, batch, segment, [segment_row(*row) for row in sorted(batch.compacted)], None, deletes)
+
+
+def write(
+    connection: sqlite3.Connection,
+    batch: Batch,
+    segment: SegmentRow,
+    compacted: list[SegmentRow],
+    appended: Parameters | None,
+    deletes: bool,
+) -> None:
+    """As ``commit``, with its segments encoded. ``appended`` is a row of the retained log with its retained changes."""
+    if not compacted and appended is None:
+        _apply(connection, batch, segment, batch.retained, deletes)
         return
     with connection:
         connection.execute("BEGIN IMMEDIATE")
-        # Delete all rows first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
-        delete_segments(connection, [row[0] for row in batch.compacted])
-        connection.executemany(_INSERT_SEGMENT, [_segment(*row) for row in sorted(batch.compacted)])
-        _apply(connection, batch, deletes)  # last, so that a segment that is both compacted and dead is deleted
+        if compacted:
+            # Delete all rows first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
+            delete_segments(connection, [row[0] for row in compacted])
+            connection.executemany(_INSERT_SEGMENT, compacted)
+        retained = batch.retained
+        if appended is not None:
+            connection.execute(retained_log.APPEND, appended)
+            retained = {topic: None for topic, data in retained.items() if data is None}  # they free space at once
+        # last, so that a segment that is both compacted and dead is deleted
+        _apply(connection, batch, segment, retained, deletes)
 
 
 def delete_segments(connection: sqlite3.Connection, ids: list[int]) -> None:
     connection.execute(_DELETE_SEGMENTS, (_rows(ids),))
 
 
-def _segment(id: int, last: int, targets: bytes, records: bytes) -> Parameters:
-    return id, last, crc32(targets), crc32(records), targets, records, record_checksums(records)
+def segment_row(id: int, last: int, targets: bytes, records: bytes, compressor: Compressor | None = None) -> SegmentRow:
+    """Encode a segment. ``checksums`` holds the parity of compressed records, or a checksum for each plain one."""
+    packed = None if compressor is None else compressor.compress(records)
+    if packed is None:
+        return id, last, crc32(targets), crc32(records), targets, records, record_checksums(records)
+    alone = int.from_bytes(records[:8], "big") == last  # corruption costs one message, as it does in a plain row
+    return id, last, crc32(targets), crc32(packed), targets, packed, None if alone else parity_of(packed)
 
 
-def _apply(connection: sqlite3.Connection, batch: Batch, deletes: bool) -> None:
-    values = _parameters(batch, deletes)
-    if any(values[_LOG_COLUMNS:]):
-        connection.execute(_APPLY, values)
+def _apply(
+    connection: sqlite3.Connection, batch: Batch, segment: SegmentRow, retained: retained_log.Changes, deletes: bool
+) -> None:
+    dead = _rows(batch.dead_segments) if deletes else None
+    if retained or batch.changes_state():
+        connection.execute(_APPLY, (*segment, dead, *_parameters(batch, retained)))
+    elif dead or not batch.segment_id:
+        connection.execute(_APPLY_LOG, (*segment, dead))
     else:
-        connection.execute(_APPLY_LOG, values[:_LOG_COLUMNS])
+        connection.execute(_INSERT_SEGMENT, segment)
 
 
-def _parameters(batch: Batch, deletes: bool) -> Parameters:
+def _parameters(batch: Batch, changes: retained_log.Changes) -> Parameters:
     packed: list[bytes] = []
     cursors, used = _pack(batch.cursors, packed, 0)
-    retained, used = _pack(batch.retained, packed, used)
+    retained, used = _pack(changes, packed, used)
     wills, used = _pack(batch.wills, packed, used)
     bridge, used = _pack(batch.bridge, packed, used)
     delayed, used = _pack(batch.delayed, packed, used)
@@ -157,15 +189,13 @@ def _parameters(batch: Batch, deletes: bool) -> Parameters:
     if KEY_WALL_MS in batch.meta:
         meta.append((KEY_STAMP, batch.meta[KEY_WALL_MS]))
     return (
-        *_segment(batch.segment_id, batch.segment_last, batch.targets, batch.records),
-        _rows(batch.dead_segments) if deletes else None,
         _rows(batch.gone),
         _rows([(*row, row_crc(row), row_crc(row[:3])) for row in batch.sessions]),
         _rows(cursors),
         _rows(batch.unsubscribed),
         _rows([(*row, row_crc(row)) for row in batch.subscriptions]),
         _rows(list({row[0] for row in (*batch.subscriptions, *batch.unsubscribed)})),
-        _rows([topic for topic, data in batch.retained.items() if data is None]),
+        _rows([topic for topic, data in changes.items() if data is None]),
         _rows(retained),
         _rows([client_id for client_id, data in batch.wills.items() if data is None]),
         _rows(wills),

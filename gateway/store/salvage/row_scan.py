@@ -3,8 +3,10 @@
 import sqlite3
 from collections.abc import Iterator
 from typing import Final, final
+from zlib import crc32
 
-from gateway.store.db.migrations import optional_column
+from gateway.store.db.compression import is_compressed
+from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, optional_column
 from gateway.store.db.read_errors import raise_if_unreadable
 from gateway.store.db.records import intact, read_column, read_records
 from gateway.store.db.repairs import COUNT_LOST
@@ -41,6 +43,8 @@ TABLES: Final = (
     Table("bridge", "key, crc, data", "tib", "key", "t"),
     Table("delayed", "id, crc, data", "iib", "id", "i"),
     Table("retained", "topic, crc, data", "tib", "topic", "t"),
+    Table("retained_log", "id, changes, crc, data, parity", "iiibb", "id", "i"),
+    Table("dictionary", "id, crc, data, parity", "iibb", "id", "i"),
     Table("segment", "id, last, targets_crc, records_crc, targets", "iiiib", "id", "i"),
 )
 
@@ -57,6 +61,7 @@ class RowCopier:
         self._lost_rows = 0  # of the log; each held at least one message
         self._first_reached: int | None = None  # the lowest segment id that the walk found
         self._sessions_damaged = False
+        self._compressed = False  # the database has the format that older versions must not open
         self._identities: list[Row] = []  # from the index of the sessions
         self._log_gaps: list[int] = []  # the segment id before each unreadable part, 0 at the start of the log
         self._before = {table.name: _count(target, table) for table in TABLES}
@@ -96,6 +101,8 @@ class RowCopier:
 
     def record_losses(self) -> None:
         """Count the lost messages in the new database, and leave what start-up needs to recover sessions."""
+        if self._compressed:
+            self._target.execute("UPDATE meta SET value = ? WHERE key = ?", (COMPRESSED, KEY_MIN_READER))
         if self._sessions_damaged:
             self._target.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, 1)", (KEY_SALVAGED,))
         for row in self._identities:
@@ -143,8 +150,15 @@ class RowCopier:
                     continue
                 good, whole = _with_records(source, good)
                 self._lost_records += not whole
+            self._compressed = self._compressed or _shows_compression(table, good)
             self._target.execute(insert, good)
         return bad
+
+
+def _shows_compression(table: Table, row: Row) -> bool:
+    if table.name == "segment":
+        return isinstance(row[5], bytes) and is_compressed(row[5])
+    return table.name in ("retained_log", "dictionary") or row == (KEY_MIN_READER, COMPRESSED)
 
 
 def _count(connection: sqlite3.Connection, table: Table) -> int:
@@ -176,10 +190,12 @@ def _checked(row: Row, kinds: str) -> Row | None:
 def _with_records(source: sqlite3.Connection, row: Row) -> tuple[Row, bool]:
     segment_id, last, targets_crc, records_crc, targets = row
     assert isinstance(segment_id, int)
-    stored = read_records(source, segment_id)
+    stored = read_records(source, segment_id, decompress=False)
     checksums = read_column(source, segment_id, "checksums") or None
     if stored.corrupt is None and intact(records_crc, stored.records):
         return (*row, stored.records, checksums), True
+    if is_compressed(stored.records):  # repaired
+        return (segment_id, last, targets_crc, crc32(stored.records), targets, stored.records, checksums), True
     # The targets stay, so that each session's loss is counted on reading. So do the bytes, if any record is intact.
     raw = stored.corrupt if stored.records and stored.corrupt else b""
     return (segment_id, last, targets_crc, NO_CRC, targets, raw, checksums), False

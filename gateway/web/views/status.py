@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from gateway.core.base import counters
-from gateway.util.units import count, rate, size, span
+from gateway.util.units import count, hours, rate, size, span
 from gateway.web.views import replays
 from gateway.web.views.charts import Chart, chart
 from gateway.web.views.history import History
@@ -120,6 +120,7 @@ def overview(report: Report, history: History) -> Values:
         "delayed": _delayed(status.get("delayed")),
         "drops": drops, "dropping": rates.get("dropped", 0) > 0,
         "fill": fill, "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
+        "lasts": None if store.get("lasts_s") is None else hours(store["lasts_s"]),
         "percent": percent(store["used_bytes"], store["max_bytes"]),
         "used": size(store["used_bytes"]), "budget": size(store["max_bytes"]), "free": size(store["free_bytes"]),
         "file": size(store["file_bytes"]), "written": size(store["bytes_written"]), "per_day": size(int(per_day)),

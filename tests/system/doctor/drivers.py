@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import json
 import logging
+import os
 import subprocess
 import threading
 import time
@@ -115,7 +116,7 @@ class Paho:
 
     def publish(self, number: int, size: int = 0) -> None:
         assert self.client is not None
-        info = self.client.publish(self.topic, b"%d %s" % (number, b"x" * size), self.qos)
+        info = self.client.publish(self.topic, b"%d %s" % (number, os.urandom(size)), self.qos)
         self.numbers[info.mid] = number
 
     def settle(self, numbers: Iterable[int]) -> None:
@@ -197,7 +198,7 @@ class Gmqtt:
         async def hand_over() -> None:
             how = {} if self.message_expiry is None else {"message_expiry_interval": self.message_expiry}
             with contextlib.suppress(OSError):
-                self.client.publish(self.topic, b"%d %s" % (number, b"x" * size), qos=self.qos, **how)
+                self.client.publish(self.topic, b"%d %s" % (number, os.urandom(size)), qos=self.qos, **how)
 
         self.loop.run(hand_over())
 

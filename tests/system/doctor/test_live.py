@@ -1,6 +1,7 @@
 """Findings that need a remote, a disk or time: planted on gateways that run, each with the setting that it names."""
 
 import json
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -122,7 +123,7 @@ def test_a_store_that_takes_nothing(tmp_path: Path) -> None:
             (broker.data_dir / "forebay.db.spare").unlink(missing_ok=True)
             fill(disk / "other")
             for number in range(10):
-                plc.publish("t", bytes(60_000), qos=1, pid=number + 1)
+                plc.publish("t", os.urandom(60_000), qos=1, pid=number + 1)
             (found,) = wait_found(broker, "store_fails")["store_fails"]
             assert found["setting"].startswith("replace the disk") and found["loses"] == ("always",)
 

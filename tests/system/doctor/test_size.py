@@ -33,7 +33,7 @@ def settled(broker: Broker) -> dict[str, Any]:
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    with Broker(tmp_path / "data", {"sys_interval": 0}) as started:
+    with Broker(tmp_path / "data", {"sys_interval": 0, "store.format": "compatible"}) as started:
         with Wire.connect(started.port, "s", clean=False) as wire:
             wire.subscribe("t/#", qos=1)
         yield started

@@ -16,7 +16,7 @@ from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
 from gateway.store.admin import backup as store
-from gateway.store.db.migrations import SCHEMA, create
+from gateway.store.db.migrations import create
 from tests import wire_format as mqtt
 from tests.command import Forebay
 from tests.harness import Broker
@@ -127,7 +127,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
     data, target = tmp_path / "data", str(tmp_path / "backup")
     create(data / "forebay.db")
     assert forebay("backup", target, "--data-dir", str(data)).code == 0
-    monkeypatch.setattr(store, "SCHEMA", SCHEMA - 1)
+    monkeypatch.setattr(store, "SCHEMA", 2)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     for words in (
         ("restore", target, "--replace"),

@@ -214,15 +214,13 @@ def test_deferred_deletes_do_not_count_against_the_quota(opened: Open, monkeypat
         batch.segment_id = batch.segment_last = number
         batch.records, batch.measure = bytes(100_000), True
         assert one.commit(batch) is None
-    before, commit = one.store.used_bytes(), write_batch.commit
+    before, commit = one.store.used_bytes(), write_batch.write
 
     def unreadable(*_: object) -> None:
         raise ReadError
 
     monkeypatch.setattr(deferred_deletes, "delete_segments", unreadable)
-    monkeypatch.setattr(
-        write_batch, "commit", lambda to, batch, delete: unreadable() if delete else commit(to, batch, False)
-    )
+    monkeypatch.setattr(write_batch, "write", lambda *arguments: unreadable() if arguments[-1] else commit(*arguments))
     batch = Batch(3)
     batch.dead_segments, batch.freed, batch.measure = [1], 100_000, True
     assert one.commit(batch) is None

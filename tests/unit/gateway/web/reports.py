@@ -55,7 +55,7 @@ def report(**more: Any) -> dict[str, Any]:
         "drain": {"sessions": 1, "messages_s": 44, "eta_s": 9}, "retained": 8, "subscriptions": 9, "parked": 1,
         "store": {
             "used_bytes": 250_000, "max_bytes": 1_000_000, "segments": 4, "kept_bytes": 5, "error": None, "full": False,
-            "evicting": False, "full_in_s": 70, "read_errors": False, "unreadable_messages": 0,
+            "evicting": False, "full_in_s": 70, "lasts_s": 97_200, "read_errors": False, "unreadable_messages": 0,
             "free_bytes": 9_000_000, "file_bytes": 300_000, "commits": 30, "failed_commits": 1,
             "bytes_written": 800_000, "damaged": 0, "commit_ms_p50": 1.0, "commit_ms_p99": 4.0, "commit_ms_max": 5.5,
         },

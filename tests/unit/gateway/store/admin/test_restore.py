@@ -107,10 +107,10 @@ def test_a_cut_file_is_refused_and_changes_nothing(data: Path, tmp_path: Path, l
 
 def test_a_version_too_old_for_it_restores_nothing(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     taken(data, tmp_path / "backup")
-    monkeypatch.setattr(backup, "SCHEMA", SCHEMA - 1)
+    monkeypatch.setattr(backup, "SCHEMA", 2)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     for folder in (None, tmp_path / "new"):
-        with pytest.raises(VersionError, match=f"newer version .*supports {SCHEMA - 1}"):
+        with pytest.raises(VersionError, match=r"newer version .*supports 2"):
             restore(tmp_path / "backup", folder, "old", True)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
     assert not (tmp_path / "new").exists()

@@ -50,7 +50,7 @@ def test_the_statements_of_a_commit_do_not_grow_with_its_rows(connection: sqlite
         assert {text.split("(")[0].lstrip("- ") for text in traced} == {"INSERT INTO apply "}
         counts.append(len(traced))
         assert not connection.in_transaction
-    assert counts[0] == counts[1] == counts[2]
+    assert counts[0] + 2 == counts[1] == counts[2]  # from the second on, a segment is deleted, with its span
     assert connection.execute("SELECT count(*), sum(length(state)) FROM cursor").fetchone() == (500, 500 * 501 // 2)
 
 
@@ -104,7 +104,7 @@ def test_a_commit_of_the_log_alone_takes_the_short_way(connection: sqlite3.Conne
     traced: list[str] = []
     connection.set_trace_callback(traced.append)
     write_batch.commit(connection, batch)
-    assert len(traced) <= 4
+    assert len(traced) <= 6
     assert connection.execute("SELECT id, records FROM segment").fetchall() == [(2, b"new")]
 
 

@@ -1,0 +1,32 @@
+"""Decides when the store moves to the compressed format, which version 0.1.0 cannot open."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, final
+
+from gateway.appliance import facts
+from gateway.appliance.slots import SWITCHING, TRIAL
+from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER
+from gateway.store.driver import KEY_RUNNING
+
+AUTO: Final = "auto"
+COMPATIBLE: Final = "compatible"
+PROVEN_MS: Final = 600_000  # without an updater to confirm it, a version must run this long
+
+
+@final
+class FormatGate:
+    def __init__(self, meta: Mapping[str, int | str], now: int, root: Path = Path("/")) -> None:
+        """``meta``: of the store, as it was opened."""
+        self._root = root
+        self._proven_at = now + PROVEN_MS if KEY_RUNNING in meta else now  # a new store has no version to return to
+
+    def rows(self, setting: str, now: int) -> dict[str, int | str]:
+        """Return the row that switches the format, once it may be committed."""
+        if setting == COMPATIBLE:
+            return {}
+        if (self._root / facts.PATH.relative_to("/")).exists():
+            ready = not (self._root / TRIAL).exists() and not (self._root / SWITCHING).exists()
+        else:
+            ready = setting != AUTO or now >= self._proven_at
+        return {KEY_MIN_READER: COMPRESSED} if ready else {}

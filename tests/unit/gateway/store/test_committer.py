@@ -1,0 +1,206 @@
+"""The compressed format on a real file: segments, dictionaries, spans and the retained log."""
+
+import shutil
+import threading
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from gateway.core.base.limits import Limits
+from gateway.core.base.store_batch import Batch, Snapshot
+from gateway.core.model.record_format import SessionState, pack_state
+from gateway.core.router import Router
+from gateway.store import committer
+from gateway.store.admin import online_copy
+from gateway.store.admin.queue_reader import waiting
+from gateway.store.db.migrations import COMPRESSED, min_reader_of
+from gateway.store.read_only import ReadOnlyStore
+from tests.system.disks import until
+from tests.unit.gateway.store.opened import WAIT_S, Opened
+from tests.unit.gateway.store.plant import compressing, downgrade_to_schema_3, query, reading, readings, retained
+
+Open = Callable[..., Opened]
+IDS = range(1, 101)
+
+
+def commit(store: Opened, *batches: Batch) -> None:
+    """Commit, and wait for the maintenance that follows."""
+    for batch in batches:
+        assert store.commit(batch) is None
+    done = threading.Event()
+    store.store.call(done.set)
+    assert done.wait(WAIT_S)
+
+
+def rows(ids: range = IDS, count: int = 1) -> list[tuple[int, bytes]]:
+    return [(id, readings(id, count).records) for id in ids]
+
+
+def crashed(path: Path) -> Path:
+    """Copy the files of a running store."""
+    return shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
+
+
+def flip(path: Path, table: str, column: str, id: int, at: int = 20) -> None:
+    [(data,)] = query(path, f"SELECT {column} FROM {table} WHERE id = ?", id)
+    query(path, f"UPDATE {table} SET {column} = ? WHERE id = ?", data[:at] + bytes([data[at] ^ 4]) + data[at + 1 :], id)
+
+
+@pytest.fixture
+def store(opened: Open) -> Opened:
+    return compressing(opened(durability="os"))
+
+
+def test_nothing_new_is_written_before_the_switch(opened: Open, path: Path) -> None:
+    store = opened(durability="os")
+    spans = Batch(0)
+    spans.spans = [(1, 5000)]
+    commit(store, *map(readings, IDS), retained(0, range(50)), spans)
+    assert query(path, "SELECT id, records FROM segment") == rows() and min_reader_of(path) == 3
+    assert [query(path, f"SELECT * FROM {table}") for table in ("dictionary", "retained_log", "span")] == [[]] * 3
+    commit(compressing(store), readings(101))
+    assert query(path, "SELECT id, records FROM segment WHERE id <= 100") == rows(), "the backlog is not rewritten"
+    assert store.read(*range(1, 102)) == rows(range(1, 102)) and min_reader_of(path) == COMPRESSED
+
+
+def test_a_read_only_store_opens_schema_3(opened: Open, path: Path) -> None:
+    store = opened()
+    commit(store, readings(1), retained(2, range(5)))
+    store.close()
+    downgrade_to_schema_3(path)
+    with closing(ReadOnlyStore(path, "test", print, print)) as frozen:
+        assert len(frozen.open().retained) == 5 and frozen.read_now([1]) == rows(range(1, 2))
+
+
+def test_small_commits_share_a_dictionary_that_goes_with_them(store: Opened, path: Path) -> None:
+    batches = [readings(id) for id in IDS]
+    commit(store, *batches)
+    assert batches[-1].stored < batches[0].stored < len(batches[0].records) / 3
+    assert store.read(*IDS) == rows()
+    assert query(path, "SELECT id FROM dictionary") == [(17,), (81,)]
+    drained = Batch(0)
+    drained.dead_segments = list(range(1, 81))
+    drained.compacted = [(90, 90, batches[0].targets, batches[0].records)]
+    commit(store, drained)
+    until(lambda: query(path, "SELECT id FROM dictionary") == [(81,)], "the old dictionary is deleted")
+    assert store.read(81, 90) == [(81, batches[80].records), (90, batches[0].records)]
+
+
+def test_a_restart_may_use_segment_ids_again(store: Opened, opened: Open) -> None:
+    drained = Batch(0)
+    drained.dead_segments = list(range(11, 101))
+    commit(store, *map(readings, IDS), drained)
+    store.close()
+    again = opened(durability="os")
+    commit(again, *(readings(id, 2) for id in range(11, 121)))
+    assert again.read(*range(1, 121)) == rows(range(1, 11)) + rows(range(11, 121), 2)
+
+
+def test_every_reader_gets_the_messages(store: Opened, path: Path, tmp_path: Path) -> None:
+    commit(store, *map(readings, IDS), retained(0, range(5)))
+    online_copy._copy_rows(path, tmp_path / "copy", lambda done, total: None)
+    for database in (path, tmp_path / "copy"):
+        assert [one.message.payload for one in waiting(database, "collector")] == list(map(reading, IDS))
+        with closing(ReadOnlyStore(database, "test", print, print)) as frozen:
+            assert len(frozen.open().retained) == 5 and frozen.read_now(list(IDS)) == rows()
+
+
+def test_a_corrupt_byte_is_repaired_and_wider_damage_costs_its_row(store: Opened, opened: Open, path: Path) -> None:
+    commit(store, *(readings(id, 3) for id in IDS))
+    store.close()
+    flip(path, "segment", "records", 1, at=0)
+    flip(path, "segment", "records", 50)
+    flip(path, "dictionary", "data", 81)
+    query(path, "UPDATE segment SET records = zeroblob(length(records)) WHERE id = 60")
+    again = opened()
+    assert again.read(*IDS) == [(id, b"" if id == 60 else records) for id, records in rows(count=3)]
+    assert again.store.stats().damaged == 3
+
+
+def test_a_lost_dictionary_is_reported_as_damage(store: Opened, opened: Open, path: Path) -> None:
+    commit(store, *map(readings, IDS))
+    store.close()
+    query(path, "DELETE FROM dictionary WHERE id = 81")
+    again = opened()
+    assert again.read(*IDS) == [(id, records if id < 81 else b"") for id, records in rows()]
+    assert again.store.stats().damaged == 20
+
+
+@pytest.mark.parametrize("table", ["sqlite_master", "meta", "segment", "span"])
+def test_a_salvage_keeps_the_rows_and_the_format(
+    store: Opened, path: Path, table: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(committer.Committer, "checkpoint_retained", lambda *_: None)
+    commit(store, *(readings(id, 3) for id in IDS), retained(0, range(5)))
+    store.close()
+    flip(path, "segment", "records", 50)
+    [(page,)] = query(path, "SELECT rootpage FROM sqlite_master WHERE name = ?", table) or [(1,)]
+    with path.open("r+b") as file:
+        file.seek((page - 1) * 4096)
+        file.write(bytes(4096))
+    with closing(Opened(path)) as again:
+        assert "set aside" in again.snapshot.damage[0]
+        assert again.read(*IDS) == rows(count=3) and len(again.snapshot.retained) == 5
+    assert min_reader_of(path) == COMPRESSED
+
+
+def queue_of(store: Opened, snapshot: Snapshot) -> tuple[int, int]:
+    router = Router(Limits(), snapshot, 0, 1, "test", 0, False)
+    router.finish_load(list(store.read(*router.needed_segments())), 0)
+    backlog = router.core.sessions["collector"].backlog
+    assert backlog is not None and router.core.log.next_segment == 101
+    return backlog.count, backlog.bytes
+
+
+@pytest.mark.parametrize(("cursor", "ahead", "used"), [(0, [], [1, 21, 61]), (50, [], [1, 61]), (0, [130], [1, 21])])
+def test_spans_load_the_same_queue_as_their_rows(
+    store: Opened, opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, cursor: int, ahead: list[int], used: list
+) -> None:
+    monkeypatch.setattr(committer, "_SPAN_ROWS", 90)
+    state, last, hole = SessionState(), Batch(0), Batch(0)
+    state.cursor, state.ahead = cursor, ahead
+    last.spans, last.cursors = [(1, 20), (21, 40), (41, 60), (61, 90)], {1: pack_state(state)}
+    hole.dead_segments = [45]
+    commit(store, *(readings(id, 2) for id in IDS), last, hole)
+    store.close()
+    again = opened()
+    assert list(again.snapshot.spans) == used
+    fast = queue_of(again, again.snapshot)
+    again.close()
+    query(path, "UPDATE span SET crc = crc + 1")
+    again = opened()
+    assert len(again.snapshot.segments) == 99 and not again.snapshot.damage
+    assert queue_of(again, again.snapshot) == fast and fast[0] == 198 - cursor - len(ahead)
+
+
+def test_retained_updates_are_appended_and_checkpointed(store: Opened, opened: Open, path: Path) -> None:
+    store.store.set_quota(32 * 20_000)
+    latest: dict[str, bytes | None] = {}
+    for number in range(1, 41):
+        batch = retained(number, range(number % 7, 300, 7) if number % 5 else range(1))
+        batch.retained[f"plant/{number * 3}"] = None
+        latest |= batch.retained
+        commit(store, batch)
+    wanted = sorted((topic, data) for topic, data in latest.items() if data is not None)
+    [(appended,)] = query(path, "SELECT count(*) FROM retained_log")
+    assert 0 < appended < 30 and query(path, "SELECT topic, data FROM retained") not in ([], wanted)
+    with closing(Opened(crashed(path))) as after:
+        assert after.snapshot.retained == wanted and not after.snapshot.damage
+        commit(after, retained(99, range(1)))
+    assert b"value 99" in query(path.parent.with_name("crashed") / path.name, "SELECT data FROM retained")[0][0]
+    store.close()
+    assert query(path, "SELECT * FROM retained_log") == [] and opened().snapshot.retained == wanted
+
+
+def test_a_corrupt_row_of_the_retained_log_is_counted_once(store: Opened, path: Path) -> None:
+    commit(store, retained(1, range(10)), retained(2, range(5)), retained(3, range(5, 9)))
+    copy = crashed(path)
+    flip(copy, "retained_log", "data", 1)
+    query(copy, "UPDATE retained_log SET data = zeroblob(50) WHERE id = 2")
+    for reports in (1, 0):
+        with closing(Opened(copy)) as after:
+            assert [data[-1:] for _, data in after.snapshot.retained] == [b"1"] * 5 + [b"3"] * 4 + [b"1"]
+            assert len(after.snapshot.damage) == reports
+            assert [value for _, name, value in after.snapshot.counters if "damaged" in name] == [5]
