@@ -1,17 +1,18 @@
 """Makes a Debian package of Forebay: /opt/forebay with all it needs, compiled, pinned and hashed; its units and user.
 
-    python3 tools/deb.py [--output DIR] [--version VERSION] [--architecture arm64]
+    python3 tools/deb.py [--output DIR] [--version VERSION] [--architecture arm64] [--release trixie] [--interpreted]
     python3 tools/deb.py --builder          only the environment that it is built in
 
 Needs Debian's python3 (3.11 or newer) with venv and headers, gcc and dpkg-deb; for another architecture than this
-machine's Debian's cross compiler. Two builds of the same tree are byte for byte the same. The last line of the output
-is its path.
+machine's Debian's cross compiler. A package for another Debian release is built in a chroot, which needs root and
+mmdebstrap instead. Two builds of the same tree are byte for byte the same. The last line of the output is its path.
 """
 
 import argparse
 import gzip
 import hashlib
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -35,6 +36,8 @@ COMPLETIONS: Final = {  # where the shells look for them
     "fish": "usr/share/fish/vendor_completions.d/forebay.fish",
     "zsh": "usr/share/zsh/vendor-completions/_forebay",
 }
+RELEASES: Final = ("bookworm", "trixie")
+HOST_FILES: Final = ("etc/resolv.conf", "etc/hosts", "etc/pip.conf", "etc/ssl/certs/ca-certificates.crt")  # for pip
 GLIBC: Final = range(36, 16, -1)  # minor versions that a wheel for Debian 12 may ask for
 
 
@@ -65,21 +68,26 @@ def main() -> None:
     asked.add_argument(
         "--builder", action="store_true", help="print the path of the builder's Python, and build nothing"
     )
+    asked.add_argument("--release", choices=RELEASES, help="Debian release of the package (default: this machine's)")
+    asked.add_argument("--interpreted", action="store_true", help="skip mypyc: a quick build of a slower broker")
     options = asked.parse_args()
     os.umask(0o022)
     WORK.mkdir(parents=True, exist_ok=True)
     if options.builder:
         print(_builder(options.python), flush=True)
         return
-    target = _target(options.architecture, options.python)
+    if options.release not in (None, platform.freedesktop_os_release().get("VERSION_CODENAME")):
+        print(_in_chroot(options), flush=True)
+        return
+    target = _target(options.architecture, options.python, options.interpreted)
     python = _builder(options.python)
     tree = WORK / "tree"
     shutil.rmtree(tree, ignore_errors=True)
-    _environment(tree, options.python, python, _wheel(python, target), target)
+    _environment(tree, options.python, python, _wheel(python, target, options.interpreted), target)
     _units(tree)
     _manual(tree, python)
     _completions(tree, python)
-    version = options.version or _version()
+    version = options.version or _version() + _release_suffix()
     print(_package(tree, options.python, version, options.output, target), flush=True)
 
 
@@ -91,6 +99,64 @@ def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path = 
     if done.returncode:
         sys.exit(f"deb: {' '.join(str(word) for word in command[:6])} ...: exit status {done.returncode}")
     return done.stdout
+
+
+def _in_chroot(options: argparse.Namespace) -> Path:
+    """Run this script in a chroot of the release, with a work folder of its own. Return the package's path."""
+    if os.geteuid() != 0 or shutil.which("mmdebstrap") is None:
+        sys.exit(f"deb: a package for {options.release} is built in a chroot: run as root, with mmdebstrap installed")
+    root, work = WORK / options.release / "root", WORK / options.release / "work"
+    if not root.exists():
+        _bootstrap(options.release, root)
+    for name in HOST_FILES:
+        if Path("/", name).is_file():
+            (root / name).unlink(missing_ok=True)
+            shutil.copyfile(Path("/", name), root / name)
+    work.mkdir(exist_ok=True)
+    (root / "src").mkdir(exist_ok=True)
+    # the mounts end with their namespace
+    mounts = 'mount --bind "$2" "$1/src" && mount --bind "$3" "$1/src/build/deb" && mount -t proc proc "$1/proc"'
+    script = f'{mounts} && mount --rbind /dev "$1/dev" && root=$1 && shift 3 && exec chroot "$root" "$@"'
+    inside: list[str | Path] = ["unshare", "--mount", "sh", "-c", script, "sh", root, ROOT, work]
+    env = {**os.environ, "SOURCE_DATE_EPOCH": _epoch(), "TMPDIR": "/tmp", "DEBIAN_FRONTEND": "noninteractive"}
+    if not options.interpreted and options.architecture != run("dpkg", "--print-architecture").strip():
+        compiler, packages = _cross_compiler(options.architecture)
+        if not (root / "usr/bin" / compiler).exists():
+            run(*inside, "apt-get", "-qq", "update", env=env)
+            run(*inside, "apt-get", "-qq", "install", "-y", "--no-install-recommends", *packages, env=env)
+    arguments = [f"--architecture={options.architecture}", f"--version={options.version}"]
+    arguments += ["--interpreted"] if options.interpreted else []
+    name = Path(run(*inside, "/usr/bin/python3", "/src/tools/deb.py", *arguments, env=env).splitlines()[-1]).name
+    options.output.mkdir(parents=True, exist_ok=True)
+    return Path(shutil.move(work / name, options.output / name)).resolve()
+
+
+def _bootstrap(release: str, root: Path) -> None:
+    print(f"creating a {release} chroot ...", file=sys.stderr, flush=True)
+    listing = (
+        "import pathlib, sys; from gateway.image.sources import find\n"
+        "for source in find(pathlib.Path('/etc/apt'), suite=sys.argv[1]): print(source.line())"
+    )
+    sources = run(sys.executable, "-B", "-c", listing, release, env={**os.environ, "PYTHONPATH": str(ROOT)})
+    unfinished = root.with_name("root.new")
+    shutil.rmtree(unfinished, ignore_errors=True)
+    unfinished.parent.mkdir(exist_ok=True)
+    options = ["--mode=root", "--variant=apt", "--quiet", '--aptopt=Acquire::Check-Valid-Until "false"']
+    options.append("--include=ca-certificates,gcc,libc6-dev,python3-dev,python3-venv")
+    run("mmdebstrap", *options, release, unfinished, *sources.splitlines())
+    unfinished.rename(root)
+
+
+def _release_suffix() -> str:
+    """Return "+deb13" on Debian 13, so that apt replaces the package after a release upgrade."""
+    system = platform.freedesktop_os_release()
+    return f"+deb{system['VERSION_ID']}" if system.get("ID") == "debian" and "VERSION_ID" in system else ""
+
+
+def _cross_compiler(architecture: str) -> tuple[str, tuple[str, str]]:
+    """Return the program and its Debian packages."""
+    machine = MACHINES[architecture]
+    return f"{machine}-linux-gnu-gcc", (f"gcc-{machine.replace('_', '-')}-linux-gnu", f"libc6-dev-{architecture}-cross")
 
 
 def _builder(python: str) -> Path:
@@ -115,15 +181,20 @@ def _builder(python: str) -> Path:
     return folder / "bin/python"
 
 
-def _target(architecture: str, debian: str) -> Target:
+def _target(architecture: str, debian: str, interpreted: bool = False) -> Target:
     """Set up a native or cross build. The target's sysconfig data and headers come from Debian packages."""
     if run("dpkg", "--print-architecture").strip() == architecture:
         return Target(architecture, {}, ())
     machine, version = MACHINES[architecture], _version_of(debian)
-    compiler = f"{machine}-linux-gnu-gcc"
+    names = [f"manylinux_2_{minor}" for minor in GLIBC] + ["manylinux2014", "linux"]
+    wheels = ["--only-binary=:all:", f"--python-version={version}", "--implementation=cp"]
+    wheels += [f"--abi={abi}" for abi in ("cp" + version.replace(".", ""), "abi3", "none")]
+    wheels += [f"--platform={name}_{machine}" for name in names]
+    if interpreted:
+        return Target(architecture, {}, wheels)
+    compiler, packages = _cross_compiler(architecture)
     if shutil.which(compiler) is None:
-        packages = f"gcc-{machine.replace('_', '-')}-linux-gnu libc6-dev-{architecture}-cross"
-        sys.exit(f"deb: {compiler}: not found: apt-get install {packages}")
+        sys.exit(f"deb: {compiler}: not found: apt-get install {' '.join(packages)}")
     root = WORK / "cross" / f"{architecture}-{version}"
     settings = root / f"usr/lib/python{version}" / f"_sysconfigdata__{machine}-linux-gnu.py"
     if not settings.exists():
@@ -137,10 +208,7 @@ def _target(architecture: str, debian: str) -> Target:
         "_PYTHON_HOST_PLATFORM": f"linux-{machine}",
         "CPPFLAGS": f"-I{root}/usr/include/python{version} -I{root}/usr/include",
     }
-    names = [f"manylinux_2_{minor}" for minor in GLIBC] + ["manylinux2014", "linux"]
-    wheels = ["--only-binary=:all:", f"--python-version={version}", "--implementation=cp"]
-    wheels += [f"--abi={abi}" for abi in ("cp" + version.replace(".", ""), "abi3", "none")]
-    return Target(architecture, env, [*wheels, *(f"--platform={name}_{machine}" for name in names)])
+    return Target(architecture, env, wheels)
 
 
 def _unpack_headers(architecture: str, version: str, root: Path) -> None:
@@ -173,13 +241,13 @@ def _sources() -> Iterator[Path]:
                 yield file
 
 
-def _wheel(python: Path, target: Target) -> Path:
-    """Build the compiled wheel, unless the sources are unchanged."""
+def _wheel(python: Path, target: Target, interpreted: bool) -> Path:
+    """Build the wheel, unless the sources are unchanged."""
     flags = " ".join(line for line in FLAGS.read_text().splitlines() if not line.startswith("#"))
     digest = hashlib.sha256((run(python, "-VV") + flags).encode())
     for file in _sources():
         digest.update(f"{file.relative_to(ROOT)}\0".encode() + file.read_bytes() + b"\0")
-    kept = WORK / "wheel" / target.architecture
+    kept = WORK / "wheel" / ("interpreted" if interpreted else target.architecture)
     folder = kept / digest.hexdigest()[:16]
     if not list(folder.glob("*.whl")):
         source = WORK / "source"
@@ -189,10 +257,11 @@ def _wheel(python: Path, target: Target) -> Path:
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(file, copy)
         # compiled code embeds its source path, so map that to a fixed one
-        env = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "1", "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
+        env = {**os.environ, "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
+        env["HATCH_BUILD_HOOKS_ENABLE"] = "0" if interpreted else "1"
         flags += f" -g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
         env |= {**target.env, "CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
-        print("compiling (two minutes) ...", file=sys.stderr, flush=True)
+        print("packing ..." if interpreted else "compiling ...", file=sys.stderr, flush=True)
         shutil.rmtree(kept, ignore_errors=True)
         pip = (python, "-m", "pip", "-q", "--disable-pip-version-check")
         run(*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", folder, source, env=env)
@@ -244,7 +313,7 @@ def _environment(tree: Path, debian: str, python: Path, wheel: Path, target: Tar
 def _units(tree: Path) -> None:
     systemd = ROOT / "systemd"
     for file in sorted(systemd.glob("forebay*.*")):
-        _write(tree / "lib/systemd/system" / file.name, file.read_text())
+        _write(tree / "usr/lib/systemd/system" / file.name, file.read_text())
     for kind in ("sysusers.d", "tmpfiles.d"):
         _write(tree / "usr/lib" / kind / "forebay.conf", (systemd / kind / "forebay.conf").read_text())
     for page in sorted((ROOT / "docs").rglob("*.md")):

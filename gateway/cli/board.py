@@ -115,7 +115,7 @@ def _profile_lines(one: Board) -> list[tuple[str, str]]:
         ("watchdog", watchdog or "none"),
         ("clock", _RTC[one.rtc]),
         ("console", one.console),
-        ("zram", f"{one.zram_percent} % of the RAM" if one.zram_percent else "none"),
+        ("zram", f"{one.zram_percent} % of the RAM (advice; not set up)" if one.zram_percent else "none"),
         ("image", "none: install the package instead" if image is None else f"{image.name}, by {image.boot_backend}"),
     ]
     return [*rows, ("note", one.notes)] if one.notes else rows

@@ -6,11 +6,14 @@ from pathlib import Path
 from typing import Final
 
 from gateway.image.plan import BuildError, Plan
+from gateway.image.running import environment, run
 
 SLOT: Final = "a"  # the other one is empty until the first update
 FIRMWARE: Final = Path("usr/lib/raspi-firmware")
 # of the firmware, by model: bootcode.bin only up to the Pi 3, start4 and fixup4 from the Pi 4
 FIRMWARE_FILES: Final = ("bootcode.bin", "start.elf", "fixup.dat", "start4.elf", "fixup4.dat")
+# versions of the Pi 5 firmware differ in the name that they load on a D0 chip
+TREE_ALIASES: Final = {"bcm2712-d-rpi-5-b.dtb": ("bcm2712d0-rpi-5-b.dtb",)}
 
 
 def loader_entry(plan: Plan, version: str, slot: str) -> str:
@@ -37,7 +40,7 @@ def fill(plan: Plan, root: Path, initrd: bytes, version: str, out: Path) -> None
     """Write the boot partition's files into the folder ``out``. Raises BuildError."""
     slot = out / SLOT
     slot.mkdir(parents=True)
-    kernels = sorted((root / "boot").glob("vmlinuz-*"))
+    kernels = sorted((root / "boot").glob("vmlinuz-*")) or sorted(root.glob("usr/lib/modules/*/vmlinuz"))
     if len(kernels) != 1:
         raise BuildError(f"{root}/boot: expected one kernel, found {len(kernels)}")
     shutil.copyfile(kernels[0], slot / "vmlinuz")
@@ -50,16 +53,22 @@ def fill(plan: Plan, root: Path, initrd: bytes, version: str, out: Path) -> None
         (out / "loader/loader.conf").write_text(loader_settings())
         (out / f"loader/entries/{SLOT}.conf").write_text(loader_entry(plan, version, SLOT))
         return
-    _fill_pi(plan, root, kernels[0].name.removeprefix("vmlinuz-"), out)
+    _fill_pi(plan, root, out)
 
 
-def _fill_pi(plan: Plan, root: Path, release: str, out: Path) -> None:
+def _fill_pi(plan: Plan, root: Path, out: Path) -> None:
     slot = out / SLOT
-    for path in _all(root / FIRMWARE, FIRMWARE_FILES, "raspi-firmware"):
-        shutil.copyfile(path, out / path.name)
-    trees = root / "usr/lib" / f"linux-image-{release}" / "broadcom"
-    for path in _all(trees, plan.device_trees, "the kernel"):
-        shutil.copyfile(path, slot / path.name)
+    if "raspi-firmware" in plan.packages:  # a Pi 5 has all its firmware in its EEPROM
+        for path in _all(root / FIRMWARE, FIRMWARE_FILES, "raspi-firmware"):
+            shutil.copyfile(path, out / path.name)
+    folders = [*root.glob("usr/lib/modules/*/dtb/broadcom"), *root.glob("usr/lib/linux-image-*/broadcom")]
+    for path in _all(next(iter(folders), root / "usr/lib"), plan.device_trees, "the kernel"):
+        for name in (path.name, *TREE_ALIASES.get(path.name, ())):
+            shutil.copyfile(path, slot / name)
+    for source in sorted(plan.folder.glob("*.dts")):
+        (slot / "overlays").mkdir(exist_ok=True)
+        (slot / "overlays/README").write_text("The firmware reads this folder only if this file exists.\n")
+        run(["dtc", "-q", "-O", "dtb", "-o", slot / "overlays" / f"{source.stem}.dtbo", source], environment(0))
     (out / "config.txt").write_text(pi_settings(SLOT))
     (slot / "cmdline.txt").write_text(plan.command_line(SLOT) + "\n")
 

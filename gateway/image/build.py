@@ -85,7 +85,7 @@ def _build(order: Order, say: Callable[[str], None]) -> Path:
     work.mkdir(parents=True)
     root = work / "root"
     say("packages")
-    bootstrap(plan, find(order.apt, plan.components), order.packages, root, order.epoch)
+    bootstrap(plan, find(order.apt, plan.components, backports=bool(plan.backports)), order.packages, root, order.epoch)
     say("root file system")
     parts = [*debian((root / "var/lib/dpkg/status").read_text()), *python(sorted(root.glob(_SITES)))]
     trim_modules(plan, root, order.epoch)
@@ -140,17 +140,14 @@ def _publish(order: Order, work: Path, disk: Path, bill: str) -> Path:
     spare = [(part.start * MIB, part.size * MIB) for part in plan.partitions() if part.name in ("root-a", "root-b")]
     write_bmap(disk, out / f"{base}.img.bmap", spare)
     run(["zstd", "-q", "-f", "-9", "-T2", disk, "-o", image], environment(order.epoch))
+    xz = out / f"{base}.img.xz"  # for graphical flashing tools; the root is compressed already
+    xz.write_bytes(run(["xz", "-0", "-T2", "--block-size=32MiB", "-c", disk], environment(order.epoch)))
     (out / f"{base}.cdx.json").write_text(bill)
-    kept = [image, out / f"{base}.img.bmap", out / f"{base}.cdx.json"]
-    for name, source in (("root.squashfs", work / "root.squashfs"), *_slot_files(work / "boot/a")):
-        target = out / "slot" / name
-        target.parent.mkdir(exist_ok=True)
-        os.replace(source, target)
+    kept = [image, xz, out / f"{base}.img.bmap", out / f"{base}.cdx.json"]
+    shutil.rmtree(out / "slot", ignore_errors=True)
+    os.replace(work / "boot/a", out / "slot")
+    os.replace(work / "root.squashfs", out / "slot/root.squashfs")
     manifest = out / (base + SUFFIX)
     manifest.write_text(describe(plan, __version__, order.epoch, disk, kept))
     sign(order.signing, manifest, out / (base + SIGNATURE))
     return image
-
-
-def _slot_files(folder: Path) -> list[tuple[str, Path]]:
-    return [(path.name, path) for path in sorted(folder.iterdir())]

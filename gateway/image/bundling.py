@@ -36,9 +36,7 @@ def make_bundle(plan: Plan, built: Path, version: Version, signing: Signing, out
         os.link(slot / ROOT, content / ROOT)
     except OSError:  # another file system
         shutil.copyfile(slot / ROOT, content / ROOT)
-    for path in slot.iterdir():
-        if path.name != ROOT:
-            shutil.copyfile(path, boot / path.name)
+    shutil.copytree(slot, boot, ignore=shutil.ignore_patterns(ROOT), dirs_exist_ok=True)
     if plan.is_gpt:
         (boot / "entry.conf").write_text(loader_entry(plan, version.version, _ANY))
     else:

@@ -3,6 +3,7 @@
 The archive is written here, so that it is the same bytes each time.
 """
 
+import lzma
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -82,9 +83,10 @@ def entries(root: Path, release: str, init: bytes, early: Sequence[str]) -> list
         "modules": Entry("modules", stat.S_IFREG | 0o644, "".join(f"{name}\n" for name in early).encode()),
     }
     for path in files:
-        name = str(modules / path)
-        found[name] = Entry(name, stat.S_IFREG | 0o644, (root / name).read_bytes())
+        name, data = str(modules / path).removesuffix(".xz"), (root / modules / path).read_bytes()
+        found[name] = Entry(name, stat.S_IFREG | 0o644, lzma.decompress(data) if path.endswith(".xz") else data)
     listed = "".join(f"{path}: {' '.join(needs[path])}".rstrip() + "\n" for path in files)
+    listed = listed.replace(".ko.xz", ".ko")  # the archive is compressed as a whole
     found[str(modules / "modules.dep")] = Entry(str(modules / "modules.dep"), stat.S_IFREG | 0o644, listed.encode())
     return _with_folders(found)
 

@@ -40,10 +40,10 @@ def describe(plan: Plan, version: str, epoch: int, disk: Path, files: Sequence[P
 
 def stem(image: Path) -> Path:
     """The name that the files of one build share: ``forebay-1.0.0-rpi`` of ``forebay-1.0.0-rpi.img.zst``."""
-    for ending in (".img.zst", ".img"):
+    for ending in (".img.zst", ".img.xz", ".img"):
         if image.name.endswith(ending):
             return image.with_name(image.name.removesuffix(ending))
-    raise BuildError(f"{image}: expected a file that ends in .img.zst or .img")
+    raise BuildError(f"{image}: expected a file that ends in .img.zst, .img.xz or .img")
 
 
 def verify(image: Path, authority: Path) -> dict[str, Any]:

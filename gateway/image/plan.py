@@ -45,6 +45,7 @@ class Plan:
     efi_loader: tuple[str, ...]
     device_trees: tuple[str, ...]
     components: tuple[str, ...]  # of Debian, beside those of the build machine
+    backports: tuple[str, ...] = ()  # packages to take from backports, as patterns
     boot_mib: int
     slot_mib: int
     data_mib: int
@@ -88,11 +89,12 @@ class Plan:
             f"forebay.data={self.data_number}",
         ]
         words += [f"console={console}" for console in self.consoles]
+        words.append("net.naming_scheme=v252")  # ports keep the names that they had under Debian 12
         return " ".join([*words, "systemd.gpt_auto=0", "quiet", "panic=10"])
 
 
 _TEXTS: Final = ("description", "arch", "kernel", "boot", "compatible")
-_LISTS: Final = ("consoles", "packages", "efi_loader", "device_trees", "components")
+_LISTS: Final = ("consoles", "packages", "efi_loader", "device_trees", "components", "backports")
 _SIZES: Final = ("boot_mib", "slot_mib", "data_mib")
 _CHOICES: Final = {"arch": tuple(ARCHITECTURES), "boot": (EFI, PI)}
 

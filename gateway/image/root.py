@@ -17,12 +17,15 @@ from gateway.image.sources import SUITE, Source
 PACKAGES: Final = (
     "busybox-static",
     "ca-certificates",
+    "chrony",
     "dbus",
     "dosfstools",
     "e2fsprogs",
     "fdisk",
     "init-system-helpers",
+    "initramfs-tools",  # the kernel package needs a generator, though none is run
     "kmod",
+    "nftables",
     "openssh-server",
     "python3",
     "rauc",
@@ -30,10 +33,10 @@ PACKAGES: Final = (
     "systemd",
     "systemd-resolved",
     "systemd-sysv",
-    "systemd-timesyncd",
     "udev",
     "zstd",
 )
+UNITS: Final = ("systemd-networkd.service", "forebay-provision.service")
 _EXCLUDED: Final = (
     "/usr/share/doc/*",
     "/usr/share/man/*",
@@ -45,8 +48,9 @@ _EXCLUDED: Final = (
     "/usr/share/bash-completion/*",
     "/usr/share/fish/*",
     "/usr/share/zsh/*",
+    "/usr/lib/firmware/rt[lw]*",  # Realtek Wi-Fi and Bluetooth
 )
-_INCLUDED: Final = ("/usr/share/doc/*/copyright",)  # the licences go with the programs
+_INCLUDED: Final = ("/usr/share/doc/*/copyright", "/usr/lib/firmware/rtl_nic*")
 # of no use where nothing is ever installed, or different at each build
 _REMOVED: Final = (
     "boot/*",
@@ -63,6 +67,8 @@ _REMOVED: Final = (
     "etc/ssh/ssh_host_*",
     "etc/systemd/system/sshd.*",
     "etc/systemd/system/*.wants/ssh.*",
+    "etc/systemd/system/*.wants/sshd*",
+    "etc/systemd/system/ssh*.wants",
     "etc/passwd-",
     "etc/group-",
     "etc/shadow-",
@@ -75,6 +81,10 @@ _REMOVED: Final = (
     "usr/lib/python3*/lib2to3",
     "usr/lib/python3*/pydoc_data",
     "usr/lib/systemd/boot",
+    "usr/lib/linux-image-*",
+    "usr/lib/modules/*/dtb",
+    "usr/lib/modules/*/vmlinuz*",
+    "usr/lib/raspi-firmware",
     "bin/busybox",
     "initrd.img*",
     "vmlinuz*",
@@ -93,11 +103,10 @@ def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], r
     listed = root.with_name("sources.list")
     listed.write_text("".join(source.line() + "\n" for source in sources))
     setup = ["mkdir -p $1/forebay-packages", *(f"cp {quote(str(path))} $1/forebay-packages/" for path in packages)]
-    enable = " ".join(quote(unit) for unit in units(plan))
     hooks = [
         " && ".join(setup),
         'chroot "$1" sh -c "dpkg -i /forebay-packages/*.deb" && rm -r "$1/forebay-packages"' if packages else "true",
-        f'chroot "$1" systemctl enable {enable}',
+        f'chroot "$1" systemctl enable {" ".join(UNITS)}',
         f'chroot "$1" python3 -c {quote(_COMPILE)}',
     ]
     command: list[str | Path] = ["mmdebstrap", "--mode=root", "--variant=apt", "--format=directory", "--quiet"]
@@ -107,15 +116,12 @@ def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], r
     # the mirror may be a copy of some day
     command += ['--aptopt=Acquire::Check-Valid-Until "false"', '--aptopt=APT::Install-Recommends "false"']
     command += [f"--customize-hook={hook}" for hook in hooks]
+    if plan.backports:
+        pin = f"Package: {' '.join(plan.backports)}\nPin: release n={SUITE}-backports\nPin-Priority: 500\n"
+        folder = '"$1/etc/apt/preferences.d"'
+        command.append(f"--setup-hook=mkdir -p {folder} && printf %s {quote(pin)} >{folder}/backports")
     # the initrd is written here, not by the kernel's package
     run([*command, SUITE, root, listed], environment(epoch, {"INITRD": "No"}))
-
-
-def units(plan: Plan) -> list[str]:
-    """What is started on an appliance beside what the packages start."""
-    terminals = [console.partition(",")[0].replace("tty0", "tty1") for console in plan.consoles]
-    consoles = [f"forebay-console@{terminal}.service" for terminal in terminals]
-    return ["systemd-networkd.service", "forebay-provision.service", *consoles]
 
 
 def kernel_release(root: Path) -> str:
@@ -153,6 +159,7 @@ def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) 
     _link(root / "etc/mtab", "/proc/self/mounts")
     (root / "etc/machine-id").touch()
     (root / "etc/hostname").write_text("forebay\n")
+    (root / "usr/lib/clock-epoch").touch()  # systemd advances the clock to its mtime: the time of the build
     (root / "etc/fstab").write_text("")
     (root / "etc/rauc/keyring.pem").write_bytes(keyring)
     about = {"board": plan.board, "version": __version__, "compatible": plan.compatible, "boot": plan.boot}

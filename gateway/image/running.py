@@ -18,6 +18,8 @@ PACKAGES: Final = {  # program -> Debian package
     "mcopy": "mtools",
     "mke2fs": "e2fsprogs",
     "zstd": "zstd",
+    "xz": "xz-utils",
+    "dtc": "device-tree-compiler",
     "depmod": "kmod",
     "openssl": "openssl",
 }

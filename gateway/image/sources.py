@@ -1,15 +1,16 @@
 """Where packages come from: the Debian entries of the build machine's own apt, so that the project names no mirror."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import final
 
 from gateway.image.plan import BuildError
 
-SUITE = "bookworm"
+RELEASES = {"bookworm": 12, "trixie": 13}
+SUITE = "trixie"  # of the images
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
-_PARTS = ("", "-updates", "-security", "/updates")
+_PARTS = ("", "-updates", "-security")
 
 
 @final
@@ -27,24 +28,37 @@ class Source:
         return f"deb [signed-by={self.signed_by or KEYRING}] {self.uri} {self.suite} {' '.join(self.components)}"
 
 
-def find(folder: Path, components: Sequence[str] = ()) -> list[Source]:
-    """The entries of ``/etc/apt`` for Debian's stable packages, with these components as well. Raises BuildError."""
+def find(folder: Path, components: Sequence[str] = (), suite: str = SUITE, backports: bool = False) -> list[Source]:
+    """Return the sources of ``suite`` on the mirrors that ``/etc/apt`` uses for any release. Raises BuildError."""
     found: list[Source] = []
     for path in [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*"))]:
         if not path.is_file():
             continue
         text = path.read_text(errors="replace")
         found += parse_deb822(text) if path.suffix == ".sources" else parse_lines(text)
-    # other people's archives may have a suite of the same name, but they hold no part of Debian's
-    debian = [source for source in found if _is_debian(source)]
-    if not any(source.suite == SUITE for source in debian):
-        raise BuildError(f"{folder}: no source for the suite {SUITE}: building an image needs a Debian APT source")
-    wanted = [replace(source, components=_with(source.components, components)) for source in debian]
-    return list(dict.fromkeys(wanted))
+    wanted: dict[tuple[str, str], Source] = {}
+    # Third-party archives may use Debian's suite names, so prefer the entries that are signed with Debian's keys.
+    for source in [one for one in found if _part(one) is not None and _has_debian_key(one)] or found:
+        part = _part(source)
+        for name in (part, "-backports") if part == "" and backports else (part,):
+            if name is not None:
+                same = source.suite == suite + name  # another release's key file may not sign this one
+                parts, key = _with(source.components, components), source.signed_by if same else ""
+                wanted.setdefault((source.uri, name), Source(source.uri, suite + name, parts, key))
+    if not any(name == "" for _, name in wanted):
+        raise BuildError(f"{folder}: no source for {' or '.join(RELEASES)}: the build needs a Debian APT source")
+    return list(wanted.values())
 
 
-def _is_debian(source: Source) -> bool:
-    return "main" in source.components and source.suite in {SUITE + part for part in _PARTS}
+def _part(source: Source) -> str | None:
+    """Return the suite's suffix, or None if it is not part of a Debian release."""
+    if "main" not in source.components:
+        return None
+    return next((part for part in _PARTS for name in RELEASES if source.suite == name + part), None)
+
+
+def _has_debian_key(source: Source) -> bool:
+    return not source.signed_by or Path(source.signed_by).name.startswith("debian-archive")
 
 
 def _with(components: Sequence[str], more: Sequence[str]) -> tuple[str, ...]:

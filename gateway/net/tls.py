@@ -122,6 +122,7 @@ def client_context(
         context = ssl.create_default_context(cafile=ca)
     except (OSError, ssl.SSLError) as e:
         raise TlsError(f"TLS CA {ca}: {_reason(e)}") from e
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, which rejects many private CAs
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     if insecure:
         context.check_hostname = False

@@ -102,19 +102,19 @@ def waits_for(root: Node, device: Node) -> list[Node]:
     todo = [device]
     while todo:
         node = todo.pop()
-        if node in found or not node.compatible or node is root:
+        if node in found or node is root:
             continue
         found.append(node)
         todo += _referred(node, by_handle)
         if node.up is not None:
             todo.append(node.up)
-    return found
+    return [node for node in found if node.compatible]
 
 
 def _referred(node: Node, by_handle: Mapping[bytes, Node]) -> Iterator[Node]:
     for key, value in node.values.items():
         words = [value[at : at + 4] for at in range(0, len(value), 4)]
-        if key.endswith("-supply") or key == "mmc-pwrseq":
+        if re.fullmatch(r".*-supply|mmc-pwrseq|msi-parent|interrupt-parent|pinctrl-\d+", key):
             yield from (by_handle[word] for word in words if word in by_handle)
             continue
         is_pin = key.endswith(("gpio", "gpios"))
@@ -135,4 +135,7 @@ def drivers(compatible: Sequence[str], aliases: str) -> set[str]:
         match = re.fullmatch(r"alias of:N\*T\*C(\S+?)(?:C\*)? (\S+)", line)
         if match is not None and match[1] in compatible:
             found.add(match[2])
+        match = re.fullmatch(r"alias pci:v0000(\w{4})d0000(\w{4})\S* (\S+)", line)
+        if match is not None and f"pci{int(match[1], 16):x},{int(match[2], 16):x}" in compatible:
+            found.add(match[3])
     return found

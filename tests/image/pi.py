@@ -16,6 +16,7 @@ from tests.image import device_tree
 STAGES: Final = {
     "bcm2837": ("bootcode.bin", "start.elf", "fixup.dat"),
     "bcm2711": ("start4.elf", "fixup4.dat"),
+    "bcm2712": (),  # all in the board's EEPROM
 }
 TEMPLATE: Final = b"bcm%d-rpi-%s.dtb\0"  # in the firmware: what device trees are called
 SETTINGS: Final = "config.txt"
@@ -33,12 +34,12 @@ class Model(NamedTuple):
         return self.tree.partition("-")[0]
 
 
-def models() -> list[Model]:
+def models(image: str = "rpi") -> list[Model]:
     """All that the image for the Pi is said to be for."""
     found = []
     for name in names():
         known = board(name)
-        if known.image is not None and known.image.name == "rpi":
+        if known.image is not None and known.image.name == image:
             found += [Model(name, Path(tree).name, known.compatible) for tree in known.image.dtb]
     return found
 
@@ -51,7 +52,7 @@ def faults(boot: Path, model: Model) -> list[str]:
 def _faults(boot: Path, model: Model) -> Iterator[str]:
     for name in STAGES[model.chip]:
         yield from _file(boot, name)
-    start = _bytes(boot / STAGES[model.chip][-2])
+    start = _bytes(boot / STAGES[model.chip][-2]) if STAGES[model.chip] else b""
     suffix = model.tree.removeprefix(f"{model.chip}-rpi-").removesuffix(".dtb").encode()
     if start and not (TEMPLATE in start and b"\0" + suffix + b"\0" in start):
         yield f"{STAGES[model.chip][-2]}: knows no device tree {model.tree}"

@@ -1,8 +1,9 @@
 """The image for Raspberry Pis as built: what the firmware reads, and what Linux needs until it has a root.
 
-``make image TASK=test BOARD=rpi`` runs it.
+``make image TASK=test BOARD=rpi`` runs it, and so does ``BOARD=rpi5``.
 """
 
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -14,15 +15,23 @@ from gateway.image.initrd import module_name
 from tests.image import device_tree
 from tests.image.conftest import Built
 from tests.image.machine import MIB, unpack
-from tests.image.pi import Model, faults, mbr_faults, models
+from tests.image.pi import STAGES, Model, faults, mbr_faults, models
 
-CARD = {"bcm2837": "brcm,bcm2835-sdhost", "bcm2711": "brcm,bcm2711-emmc2"}
-USB = {"bcm2837": "brcm,bcm2835-usb", "bcm2711": "brcm,bcm2711-pcie"}
+IMAGE = "rpi5" if os.environ.get("FOREBAY_IMAGE", "").rstrip("/").endswith("rpi5") else "rpi"
+MODELS = models(IMAGE)
+CARD = {"bcm2712": "brcm,bcm2712-sdhci", "bcm2837": "brcm,bcm2835-sdhost", "bcm2711": "brcm,bcm2711-emmc2"}
+USB = {"bcm2712": "snps,dwc3", "bcm2837": "brcm,bcm2835-usb", "bcm2711": "brcm,bcm2711-pcie"}
+# needed once there is a root: Ethernet, the power button and the random number generator
+LATER = ("raspberrypi,rp1-gem", "brcm,bcm2711-genet-v5", "gpio-keys", "brcm,bcm2711-rng200")
 # what is driven by a part of the kernel itself, as modules.builtin calls it; nothing of those is in modules.alias
 BUILT_IN = {
     "brcm,bcm2711-cprman": "clk-bcm2835",
     "brcm,bcm2711-gpio": "pinctrl-bcm2835",
     "brcm,bcm2711-pcie": "pcie-brcmstb",
+    "brcm,bcm2712-pcie": "pcie-brcmstb",
+    "brcm,bcm7216-pcie-sata-rescal": "reset-brcmstb-rescal",
+    "brcm,brcmstb-reset": "reset-brcmstb",
+    "brcm,bcm7271-l2-intc": "irq-brcmstb-l2",
     "brcm,bcm2835-cprman": "clk-bcm2835",
     "brcm,bcm2835-dma": "bcm2835-dma",
     "brcm,bcm2835-gpio": "pinctrl-bcm2835",
@@ -31,7 +40,7 @@ BUILT_IN = {
     "raspberrypi,bcm2835-power": "raspberrypi-power",
     "raspberrypi,firmware-gpio": "gpio-raspberrypi-exp",
 }
-ALWAYS = {"fixed-clock", "simple-bus"}
+ALWAYS = {"fixed-clock", "simple-bus", "arm,gic-400", "brcm,bcm2836-armctrl-ic", "brcm,bcm2836-l1-intc"}
 # clocks that may feed the clock generator, and need not be there
 OPTIONAL = {"brcm,bcm2711-dsi1", "brcm,bcm2835-dsi0", "brcm,bcm2835-dsi1"}
 
@@ -48,7 +57,7 @@ class Pi(NamedTuple):
 
 @pytest.fixture(scope="module")
 def pi(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Pi:
-    if built.manifest["board"] != "rpi":
+    if built.manifest["board"] != IMAGE:
         pytest.skip("not the image for Raspberry Pis")
     folder = tmp_path_factory.mktemp("pi")
     boot, disk = folder / "boot", folder / "disk.img"
@@ -77,7 +86,7 @@ def test_the_disk_is_one_that_each_model_reads(pi: Pi) -> None:
     assert mbr_faults(pi.head) == []
 
 
-@pytest.mark.parametrize("model", models(), ids=lambda model: str(model.tree))
+@pytest.mark.parametrize("model", MODELS, ids=lambda model: str(model.tree))
 def test_the_firmware_finds_what_it_reads(pi: Pi, model: Model) -> None:
     assert faults(pi.boot, model) == []
 
@@ -85,25 +94,54 @@ def test_the_firmware_finds_what_it_reads(pi: Pi, model: Model) -> None:
 def test_nothing_else_is_there(pi: Pi) -> None:
     """Among it: nothing of a slot that was not built, and nothing that the firmware would take before it."""
     found = {str(path.relative_to(pi.boot)) for path in pi.boot.rglob("*") if path.is_file()}
-    read = {"bootcode.bin", "start.elf", "fixup.dat", "start4.elf", "fixup4.dat", "config.txt"}
-    slot = {"vmlinuz", "initrd.img", "cmdline.txt", "bcm2837-rpi-3-b.dtb", *(model.tree for model in models())}
+    read = {"config.txt", *(name for model in MODELS for name in STAGES[model.chip])}
+    others = {"bcm2712d0-rpi-5-b.dtb", "overlays/README", "overlays/bcm2712d0.dtbo"}
+    others = others if IMAGE == "rpi5" else {"bcm2837-rpi-3-b.dtb"}
+    slot = {"vmlinuz", "initrd.img", "cmdline.txt", *others, *(model.tree for model in MODELS)}
     assert found == read | {f"a/{name}" for name in slot} | {"forebay.toml", "README.txt"}
 
 
-@pytest.mark.parametrize("model", models(), ids=lambda model: str(model.tree))
+@pytest.mark.parametrize("model", MODELS, ids=lambda model: str(model.tree))
 @pytest.mark.parametrize("devices", [CARD, USB], ids=["card", "usb"])
 def test_the_initrd_drives_all_that_the_disk_hangs_on(pi: Pi, model: Model, devices: dict[str, str]) -> None:
     """There is no udev in it, so what it does not load by name stays without a driver."""
     tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
     used = [node for node in tree.all() if devices[model.chip] in node.compatible and node.is_used]
     assert used
+    require_drivers(pi, tree, used, pi.early)
+
+
+@pytest.mark.parametrize("model", [model for model in MODELS if model.chip != "bcm2837"], ids=lambda m: str(m.tree))
+def test_the_root_drives_the_network_and_the_power_button(pi: Pi, model: Model) -> None:
+    tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
+    used = [node for node in tree.all() if set(LATER) & set(node.compatible) and node.is_used]
+    assert any(node.name.startswith("ethernet") for node in used)
+    modules = {line.split()[-1] for line in pi.aliases.splitlines()}
+    require_drivers(pi, tree, used, modules)
+    assert {"brcmfmac", "evdev", "loop", "8021q", "nf_tables"} <= modules | pi.built_in
+
+
+def require_drivers(pi: Pi, tree: device_tree.Node, used: list[device_tree.Node], present: set[str]) -> None:
     for node in (need for device in used for need in device_tree.waits_for(tree, device)):
         names = set(node.compatible)
         if names & (ALWAYS | OPTIONAL):
             continue
         known = {module_name(BUILT_IN[name]) for name in names if name in BUILT_IN}
         modules = device_tree.drivers(node.compatible, pi.aliases)
-        assert known & pi.built_in or modules & pi.early, f"{node.name} ({', '.join(names)}): {modules or 'no driver'}"
+        assert known & pi.built_in or modules & present, f"{node.name} ({', '.join(names)}): {modules or 'no driver'}"
+
+
+@pytest.mark.skipif(IMAGE != "rpi5", reason="only the Pi 5 has this overlay")
+def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path: Path) -> None:
+    slot, merged = pi.boot / "a", tmp_path / "merged.dtb"
+    command = ["fdtoverlay", "-i", slot / "bcm2712-rpi-5-b.dtb", "-o", merged, slot / "overlays/bcm2712d0.dtbo"]
+    subprocess.run(command, check=True)
+
+    def nodes(path: Path) -> list[object]:
+        found = device_tree.read(path.read_bytes()).all()
+        return [(node.name, node.values | {"gpio-line-names": b""}) for node in found]
+
+    assert nodes(merged) == nodes(slot / "bcm2712-d-rpi-5-b.dtb")
 
 
 def test_the_initrd_can_start_the_board_again(pi: Pi) -> None:

@@ -72,7 +72,7 @@ def build(
 
 @app.command()
 def verify(
-    image: Annotated[Path, typer.Argument(help="The .img or .img.zst file, next to the other build outputs.")],
+    image: Annotated[Path, typer.Argument(help="The image file, next to the other build outputs.")],
     authority: Annotated[Path, typer.Option("--ca", help="CA certificate used to verify the signature.")],
     as_json: JsonOption = False,
 ) -> None:

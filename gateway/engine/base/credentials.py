@@ -51,6 +51,7 @@ class Files:
     def _tls(self) -> ssl.SSLContext:
         with _named("engine_ca", self.ca) as ca:
             context = ssl.create_default_context(cafile=None if ca is None else str(ca))
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, which rejects many private CAs
         with _named("engine_cert", self.cert) as cert:
             if cert is not None:
                 context.load_cert_chain(cert, self.key)

@@ -1,3 +1,4 @@
+import shutil
 from pathlib import Path
 
 import pytest
@@ -120,3 +121,16 @@ def test_two_kernels(tmp_path: Path) -> None:
     (root / "boot/vmlinuz-6.2").touch()
     with pytest.raises(BuildError, match="expected one kernel, found 2"):
         fill(read_plan(IMAGES, "x86-64"), root, b"", "1", tmp_path / "out")
+
+
+@pytest.mark.skipif(shutil.which("dtc") is None, reason="needs the device tree compiler")
+def test_a_pi_5_takes_kernel_and_trees_from_the_modules_folder(tmp_path: Path) -> None:
+    plan, folder = read_plan(IMAGES, "rpi5"), tmp_path / "root/usr/lib/modules/7.3.4-arm64"
+    (folder / "dtb/broadcom").mkdir(parents=True)
+    for name in ("vmlinuz", *(f"dtb/broadcom/{tree}" for tree in plan.device_trees)):
+        (folder / name).write_text(name)
+    fill(plan, tmp_path / "root", b"initrd", "1.2.3", tmp_path / "out")
+    assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["a", "config.txt"]
+    assert b"bcm2712d0-pinctrl" in (tmp_path / "out/a/overlays/bcm2712d0.dtbo").read_bytes()
+    assert (tmp_path / "out/a/vmlinuz").read_text() == "vmlinuz"
+    assert (tmp_path / "out/a/bcm2712d0-rpi-5-b.dtb").read_text() == "dtb/broadcom/bcm2712-d-rpi-5-b.dtb"

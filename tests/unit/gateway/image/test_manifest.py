@@ -59,5 +59,5 @@ def test_a_manifest_of_something_else(built: tuple[Path, Signing]) -> None:
 
 def test_names() -> None:
     assert stem(Path("/x/f-1-rpi.img.zst")) == stem(Path("/x/f-1-rpi.img")) == Path("/x/f-1-rpi")
-    with pytest.raises(BuildError, match=r"expected a file that ends in \.img\.zst or \.img"):
+    with pytest.raises(BuildError, match=r"expected a file that ends in \.img\.zst, \.img\.xz or \.img"):
         stem(Path("x.iso"))

@@ -4,19 +4,16 @@ from pathlib import Path
 import pytest
 
 from gateway.image.plan import BuildError, read_plan
-from gateway.image.root import copy_tree, finish, kernel_release, units
+from gateway.image.root import UNITS, copy_tree, finish, kernel_release
 
 TOP = Path(__file__).parents[4]
 
 
 def test_what_is_started_is_there() -> None:
-    found = units(read_plan(TOP / "images", "x86-64"))
-    assert "forebay-console@ttyS0.service" in found
-    assert "forebay-console@tty1.service" in found
-    for name in found:
-        if name.startswith("forebay-"):
-            file = name.replace(name[name.index("@") + 1 : name.rindex(".")], "") if "@" in name else name
-            assert (TOP / "systemd" / file).is_file()
+    assert all((TOP / "systemd" / name).is_file() for name in UNITS if name.startswith("forebay-"))
+    links = list((TOP / "images/overlay/usr/lib/systemd/system").glob("*.wants/*"))
+    assert {"forebay-firewall.service", "forebay-firewall.path", "forebay-time.service"} <= {one.name for one in links}
+    assert all(link.is_file() for link in links)
 
 
 def test_a_board_without_a_radio_does_not_wait_for_one() -> None:
@@ -24,7 +21,7 @@ def test_a_board_without_a_radio_does_not_wait_for_one() -> None:
     overlay = TOP / "images/rpi/overlay/usr/lib/systemd/system"
     link = overlay / "sys-subsystem-net-devices-wlan0.device.wants/wpa_supplicant@wlan0.service"
     assert os.readlink(link) == "../wpa_supplicant@.service"
-    assert not [name for name in units(read_plan(TOP / "images", "rpi")) if name.startswith("wpa_")]
+    assert not [name for name in UNITS if name.startswith("wpa_")]
 
 
 def test_what_is_ours_goes_in_and_what_differs_goes_out(tmp_path: Path) -> None:

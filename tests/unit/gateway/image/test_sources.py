@@ -58,7 +58,7 @@ def test_only_debians_own_are_taken_and_components_added(tmp_path: Path) -> None
     (tmp_path / "sources.list.d").mkdir()
     (tmp_path / "sources.list.d/debian.sources").write_text(DEB822)
     (tmp_path / "sources.list.d/cloud.list").write_text("deb http://cloud.example cloud-bookworm main\n")
-    found = find(tmp_path, ["non-free-firmware"])
+    found = find(tmp_path, ["non-free-firmware"], "bookworm")
     assert [source.suite for source in found] == ["bookworm", "bookworm-updates"]
     assert found[0].line() == (
         "deb [signed-by=/usr/share/keyrings/one.gpg] http://one.example/debian bookworm main contrib non-free-firmware"
@@ -67,5 +67,19 @@ def test_only_debians_own_are_taken_and_components_added(tmp_path: Path) -> None
 
 
 def test_a_machine_of_another_kind(tmp_path: Path) -> None:
-    with pytest.raises(BuildError, match="no source for the suite bookworm"):
+    with pytest.raises(BuildError, match="no source for bookworm or trixie"):
         find(tmp_path)
+
+
+@pytest.mark.parametrize("host", ["bookworm", "trixie"])
+def test_the_image_uses_the_hosts_mirrors_for_its_own_release(tmp_path: Path, host: str) -> None:
+    (tmp_path / "sources.list").write_text(
+        f"deb [signed-by=/etc/apt/keyrings/vendor.gpg] http://vendor.example {host} main\n"
+        f"deb http://one.example/debian {host} main\n"
+        f"deb http://one.example/security {host}-security main\n"
+    )
+    assert [(source.uri, source.suite) for source in find(tmp_path, backports=True)] == [
+        ("http://one.example/debian", "trixie"),
+        ("http://one.example/debian", "trixie-backports"),
+        ("http://one.example/security", "trixie-security"),
+    ]

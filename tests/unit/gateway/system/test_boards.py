@@ -45,7 +45,7 @@ def test_an_image_has_what_its_boot_needs(name: str) -> None:
     if one.image is not None:
         assert one.image.partition_table == {"systemd-boot": "gpt", "config.txt": "mbr"}[one.image.boot_backend]
         assert bool(one.image.dtb) == (one.image.boot_backend == "config.txt")
-        assert one.arch == {"x86-64": "amd64", "rpi": "arm64", "arm64": "arm64"}[one.image.name]
+        assert one.arch == {"x86-64": "amd64", "rpi": "arm64", "rpi5": "arm64", "arm64": "arm64"}[one.image.name]
 
 
 def test_boards_are_told_apart() -> None:
