@@ -2,12 +2,13 @@
 
 import fcntl
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.appliance import rauc, sources, systemd
+from gateway.appliance import network_check, rauc, sources, systemd
 from gateway.appliance.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.health import wait_for_health
 from gateway.appliance.journal import Version, plain
@@ -77,6 +78,7 @@ class Updater:
             updates.require_ready()
             with _verified(updates, source, progress) as bundle, self._switching():
                 updates.require_fit(bundle, self._data_min_reader(), no_rollback)
+                network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
                 updates.install(bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
 
@@ -93,8 +95,13 @@ class Updater:
         """Keep a trial version if it is healthy. After the verdict LEAVE, the caller must reboot."""
 
         def problem() -> str:
+            end, pending = time.monotonic() + wait_s, updates.journal.pending
             with self._gateway() as settings:
-                return wait_for_health(settings.control_socket, wait_s)
+                reason = wait_for_health(settings.control_socket, wait_s)
+            if reason or (pending is not None and pending.asked):  # a rollback may be the cure for the network
+                return reason
+            boot_id = pending.boot_id if pending is not None else ""
+            return network_check.wait_for_network(self._root, updates.where.state_dir, boot_id, end - time.monotonic())
 
         with self._exclusive(wait=True) as updates:
             verdict = updates.confirm(lambda: failed or problem())

@@ -4,12 +4,14 @@ import getpass
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import typer
 
 from gateway import __version__
 from gateway.appliance import usb
 from gateway.appliance.facts import Facts, about, read
+from gateway.appliance.network_check import FIREWALL_STATE
 from gateway.appliance.systemd import reboot
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
@@ -133,6 +135,8 @@ def _shown() -> str:
         notes.append(f"forebay.toml has errors: see {ERRORS} next to it on the card")
     if ssh.ACTIVE_KEYS.exists():
         notes.append("SSH is on for root, with the public keys on the card")
+    if not Path("/", FIREWALL_STATE).exists():
+        notes.append("the firewall is not loaded: see forebay logs --unit network")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
     code, port = "", None

@@ -30,7 +30,15 @@ def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
 def set_(
     hostname: Annotated[str, typer.Option(help="New host name.")] = "",
     address: Annotated[str, typer.Option(help="dhcp, or an address such as 192.168.1.5/24.")] = "",
-    interface: Annotated[str, typer.Option(help="Port for --address, such as eth0.")] = "",
+    interface: Annotated[str, typer.Option(help="Port to change or add, such as eth0.")] = "",
+    vlan: Annotated[int | None, typer.Option(metavar="ID", help="Change or add this VLAN on --interface.")] = None,
+    allow: Annotated[
+        str | None, typer.Option(metavar="LIST", help="Services on this port: mqtt,management,ssh,ntp, or none.")
+    ] = None,
+    route: Annotated[
+        list[str] | None, typer.Option(help="Such as '10.2.0.0/16 via 192.168.1.1', or none; may be repeated.")
+    ] = None,
+    remove: Annotated[bool, typer.Option("--remove", help="Delete the entry of this port or VLAN.")] = False,
     router: Annotated[str, typer.Option(help="Default gateway for a static address.")] = "",
     dns: Annotated[list[str] | None, typer.Option(help="Name server; may be repeated.")] = None,
     ntp: Annotated[list[str] | None, typer.Option(help="Time server; may be repeated.")] = None,
@@ -42,30 +50,31 @@ def set_(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Change the given values. They revert unless the gateway is reachable afterwards.
+    """Change the given values of one port or VLAN. They revert unless the gateway is reachable afterwards.
 
     This command reconnects and confirms the change. If it cannot know the new address, as with DHCP, log in there and
     run forebay network confirm.
     """
     gateway = gateway_at(config, data_dir)
-    given = {"address": address, "interface": interface, "gateway": router, "dns": dns, "ntp": ntp}
+    given = _set({"address": address, "gateway": router, "dns": dns, "ntp": ntp})
+    if allow is not None:
+        given["allow"] = [] if allow == "none" else allow
+    if route:
+        given["routes"] = [] if route == ["none"] else route
     changes: dict[str, Any] = {"hostname": hostname} if hostname else {}
-    if any(given.values()):
-        current = gateway.call(machine.network).get("network") or {}
-        if address:
-            current.pop("gateway", None)  # it belongs to the old subnet
-        changes["network"] = {key: value for key, value in (current | _set(given)).items() if value}
+    if given or interface or vlan is not None or remove:
+        changes["network"] = _entries(gateway.call(machine.network), interface, vlan, None if remove else given)
     if ssid:
         password = read_password(password_file, f"Password for {ssid}") or b""
         changes["wifi"] = _set({"ssid": ssid, "country": country, "password": password.decode(errors="replace")})
     if not changes:
-        raise UsageError("nothing to change: expected --hostname, --address, --dns, --ntp or --ssid")
+        raise UsageError("nothing to change: expected --hostname, --address, --allow, --dns, --ntp or --ssid")
     trial = gateway.call(machine.set_network, changes, revert_after)
     if not isinstance(gateway, Remote):
         line = f"changed; it reverts in {revert_after} s unless you run forebay network confirm"
         say(as_json, line, **trial, confirmed=False)
         return
-    reached = _confirm(gateway, trial["id"], changes, revert_after)
+    reached = _confirm(gateway, trial["id"], hostname, address, revert_after)
     say(as_json, f"changed and confirmed at {reached.url}", **trial, confirmed=True)
 
 
@@ -79,11 +88,35 @@ def _set(values: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in values.items() if value}
 
 
-def _confirm(remote: Remote, trial: str, changes: dict[str, Any], within_s: int) -> Remote:
+def _entries(
+    now: dict[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
+) -> list[dict[str, Any]]:
+    """Return the gateway's entries with one of them changed or added, or removed if ``given`` is None."""
+    stored = now["network"] or []
+    entries = [stored] if isinstance(stored, dict) else stored
+    if not interface and (len(entries) > 1 or vlan is not None):
+        raise UsageError(f"expected --interface: one of {', '.join(now['ports'])}")
+    if interface and entries and not entries[0]["interface"]:
+        entries[0]["interface"] = now["chosen_port"] or interface
+    entry = next((e for e in entries if not interface or (e["interface"], e.get("vlan")) == (interface, vlan)), None)
+    if given is None:
+        if entry is None:
+            raise UsageError("--remove: there is no such entry: see forebay network show")
+        return [other for other in entries if other is not entry]
+    if entry is None:
+        entry = {"interface": interface} | ({} if vlan is None else {"vlan": vlan})
+        entries.append(entry)
+    if given.get("address", entry.get("address")) != entry.get("address"):
+        entry.pop("gateway", None)  # it belongs to the old subnet
+    entry.update(given)
+    return entries
+
+
+def _confirm(remote: Remote, trial: str, hostname: str, address: str, within_s: int) -> Remote:
     """Confirm at the old address or a new one, and save the one that works. Raises RefusedError."""
-    hosts = [str(changes.get("network", {}).get("address", "dhcp")).partition("/")[0]]
-    if "hostname" in changes and remote.host.endswith(".local"):
-        hosts.append(f"{changes['hostname']}.local")
+    hosts = [address.partition("/")[0] or "dhcp"]
+    if hostname and remote.host.endswith(".local"):
+        hosts.append(f"{hostname}.local")
     moved = [dataclasses.replace(remote, host=host, server_name="") for host in hosts if host.lower() != "dhcp"]
     print_error("waiting for the gateway with its new settings")
     reached = first_reachable([remote, *moved], within_s, lambda one: one.call(machine.confirm_network, trial))

@@ -62,6 +62,8 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     unread = list(errors)
     files = read_files(places.fat, card)
     record, is_new = _last_applied(places, data, card, files)
+    if card.networks and record.get("network") != record_of(card)["network"]:
+        is_new = True  # a port was missing, and may have been attached since
     changes = Changes(places, card, files, record, step, stamp)
 
     step("network", lambda: network_trial.revert(places.own))

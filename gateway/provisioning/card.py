@@ -11,8 +11,9 @@ import tomlkit.exceptions
 
 from gateway.auth.passwords import is_name
 from gateway.provisioning import setup_code
-from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_network, parse_wifi, table_of
+from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_wifi, table_of
 from gateway.provisioning.ssh import parse_keys
+from gateway.provisioning.topology import parse_networks
 from gateway.settings.collector import PRODUCTS
 from gateway.util import typed_toml
 from gateway.util.text import TextError
@@ -55,7 +56,7 @@ class Card:
 
     hostname: str = ""
     ssh_keys: tuple[str, ...] = ()
-    network: Network | None = None
+    networks: tuple[Network, ...] = ()
     wifi: Wifi | None = None
     users: list[User] = field(default_factory=list)
     uplinks: list[dict[str, Any]] = field(default_factory=list)
@@ -64,6 +65,10 @@ class Card:
     errors: list[str] = field(default_factory=list)
     is_toml: bool = True
     may_omit: set[str] = field(default_factory=set)  # sections that are certainly absent, rather than misspelled
+
+    @property
+    def network(self) -> Network | None:
+        return self.networks[0] if self.networks else None
 
     @property
     def user(self) -> User | None:
@@ -107,7 +112,7 @@ def parse(data: bytes) -> Card:
     card.may_omit = set() if unknown else set(_SECTIONS) - table.keys()
     card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
-    card.network = read("network", table.get("network"), lambda value: parse_network(table_of("network", value)))
+    card.networks = read("network", table.get("network"), parse_networks) or ()
     card.wifi = read("wifi", table.get("wifi"), lambda value: parse_wifi(table_of("wifi", value)))
     card.users = rows("user", _user)
     card.uplinks = rows("uplink", _uplink)

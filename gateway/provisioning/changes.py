@@ -17,6 +17,7 @@ from gateway.provisioning.card import SECRET, Card, Preset, User, is_secret
 from gateway.provisioning.card_files import CardFile
 from gateway.provisioning.effects import Places
 from gateway.provisioning.network import CardError
+from gateway.provisioning.topology import as_tables
 from gateway.system.impersonate import as_owner_of
 
 Record = dict[str, dict[str, str]]
@@ -38,9 +39,11 @@ def record_of(card: Card) -> Record:
 def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
     if card.hostname:
         yield "hostname", {"hostname": card.hostname}
-    for section, value in (("network", card.network), ("wifi", card.wifi)):
-        if value is not None:
-            yield section, dataclasses.asdict(value)
+    if card.networks:
+        tables = as_tables(card.networks)
+        yield "network", tables if isinstance(tables, dict) else {"entries": tables}
+    if card.wifi is not None:
+        yield "wifi", dataclasses.asdict(card.wifi)
     yield from ((label(_SETTINGS, key), {key: value}) for key, value in card.settings.items())
     yield from ((label("uplink", row["name"]), row) for row in card.uplinks)
     yield from ((label("collector", preset.name), dataclasses.asdict(preset)) for preset in card.collectors)
@@ -70,13 +73,13 @@ class Changes:
         places, card = self._places, self._card
         if card.hostname:
             self._apply("hostname", partial(effects.name_machine, places, card.hostname))
-        if card.network is not None:
-            self._apply("network", partial(effects.apply_network, places, card.network, None))
+        if card.networks:
+            self._apply("network", partial(effects.apply_network, places, card.networks, None))
         elif "network" in card.may_omit and "network" in self.record:
             if self._step("network", partial(effects.use_dhcp, places)):
                 del self.record["network"]
         if card.wifi is not None:
-            self._apply("wifi", partial(effects.apply_network, places, None, card.wifi))
+            self._apply("wifi", partial(effects.apply_network, places, (), card.wifi))
 
     def apply_gateway(self) -> None:
         with as_owner_of(self._places.data):

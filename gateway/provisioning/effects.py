@@ -5,7 +5,7 @@ import dataclasses
 import hashlib
 import os
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
@@ -20,6 +20,7 @@ from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset
 from gateway.provisioning.host import Ports, read_host, write_host
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
+from gateway.provisioning.topology import require_ports
 from gateway.settings.file import edited, read, write
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import SettingsError, Sources, load
@@ -43,6 +44,7 @@ class Places:
     settings: Path
     data: Path
     ports: Ports = wired_ports
+    links: Callable[[set[str]], list[str]] = lambda expected: []  # all interfaces; none if they are unknown
 
     @property
     def applied(self) -> Path:
@@ -80,15 +82,17 @@ def hostname(places: Places) -> str:
     return "forebay"
 
 
-def apply_network(places: Places, network: Network | None, wifi: Wifi | None) -> None:
+def apply_network(places: Places, networks: tuple[Network, ...], wifi: Wifi | None) -> None:
     """Store the parts that are given, for systemd-networkd and wpa_supplicant to read when they start."""
+    if named := {network.interface for network in networks} - {""}:
+        require_ports(networks, places.links(named))
     host = read_host(places.own)
     wifi = host.wifi if wifi is None else with_stored_password(wifi, host.wifi)
-    write_host(places.own, dataclasses.replace(host, network=network or host.network, wifi=wifi), places.ports)
+    write_host(places.own, dataclasses.replace(host, networks=networks or host.networks, wifi=wifi), places.ports)
 
 
 def use_dhcp(places: Places) -> None:
-    write_host(places.own, dataclasses.replace(read_host(places.own), network=None), places.ports)
+    write_host(places.own, dataclasses.replace(read_host(places.own), networks=()), places.ports)
 
 
 def first_settings(places: Places, stamp: str) -> None:

@@ -9,14 +9,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.provisioning import topology
 from gateway.provisioning.network import (
     CardError,
     Network,
     Wifi,
-    network_file,
-    network_from_file,
     parse_hostname,
-    parse_network,
     parse_wifi,
     table_of,
     wifi_file,
@@ -26,9 +24,7 @@ from gateway.provisioning.network import (
 from gateway.util.files import replace_durably, sync_folder
 
 HOSTNAME: Final = "hostname"
-NETWORK: Final = "network/10-forebay.network"
 WIFI: Final = "wifi/wpa_supplicant-wlan0.conf"
-MODES: Final = {HOSTNAME: 0o644, NETWORK: 0o644, WIFI: 0o600}
 
 Ports = Callable[[], list[str]]
 """Returns the wired ports, best first."""
@@ -37,19 +33,18 @@ Ports = Callable[[], list[str]]
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Host:
-    """Without ``network``, all ports use DHCP."""
+    """Ports that ``networks`` does not name use DHCP."""
 
     hostname: str
-    network: Network | None = None
+    networks: tuple[Network, ...] = ()
     wifi: Wifi | None = None
 
     def as_tables(self, secrets: bool) -> dict[str, Any]:
         """Return the form that ``changed`` accepts."""
-        network = None if self.network is None else dataclasses.asdict(self.network)
         wifi = None if self.wifi is None else dataclasses.asdict(self.wifi)
         if wifi is not None and not secrets:
             del wifi["password"]
-        return {"hostname": self.hostname, "network": network, "wifi": wifi}
+        return {"hostname": self.hostname, "network": topology.as_tables(self.networks), "wifi": wifi}
 
     def changed(self, changes: Mapping[str, Any]) -> "Host":
         """Replace the given parts; None removes a table. Raises CardError."""
@@ -58,7 +53,7 @@ class Host:
             if key == "hostname":
                 host = dataclasses.replace(host, hostname=parse_hostname(value))
             elif key == "network":
-                host = dataclasses.replace(host, network=None if value is None else parse_network(table_of(key, value)))
+                host = dataclasses.replace(host, networks=() if value is None else topology.parse_networks(value))
             elif key == "wifi":
                 wifi = None if value is None else with_stored_password(parse_wifi(table_of(key, value)), self.wifi)
                 host = dataclasses.replace(host, wifi=wifi)
@@ -70,10 +65,10 @@ class Host:
 def read_host(folder: Path) -> Host:
     """Raises OSError."""
     files = read_files(folder)
-    name, network, wifi = files[HOSTNAME], files[NETWORK], files[WIFI]
+    name, wifi = files[HOSTNAME], files[WIFI]
     return Host(
         (name or "forebay").strip(),
-        None if network is None else network_from_file(network),
+        topology.from_files(files),
         None if wifi is None else wifi_from_file(wifi),
     )
 
@@ -84,8 +79,8 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
     files: dict[str, str | None] = {}
     if host.hostname != stored.hostname:
         files[HOSTNAME] = f"{host.hostname}\n"
-    if host.network != stored.network:
-        files[NETWORK] = None if host.network is None else network_file(host.network, ports)
+    if host.networks != stored.networks:
+        files |= dict.fromkeys(_network_files(folder)) | topology.files_of(host.networks, ports)
     if host.wifi != stored.wifi:
         files[WIFI] = None if host.wifi is None else wifi_file(host.wifi)
     write_files(folder, files)
@@ -93,7 +88,17 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
 
 def read_files(folder: Path) -> dict[str, str | None]:
     """Return the text of each file, or None if it does not exist."""
-    return {name: (folder / name).read_text() if (folder / name).exists() else None for name in MODES}
+    names = (HOSTNAME, WIFI, topology.FIRST, *_network_files(folder))
+    return {name: (folder / name).read_text() if (folder / name).exists() else None for name in names}
+
+
+def restore_files(folder: Path, files: Mapping[str, str | None]) -> None:
+    """Go back to a result of ``read_files``."""
+    write_files(folder, {**dict.fromkeys(_network_files(folder)), **files})
+
+
+def _network_files(folder: Path) -> list[str]:
+    return sorted(path.relative_to(folder).as_posix() for path in folder.glob(topology.PATTERN))
 
 
 def write_files(folder: Path, files: Mapping[str, str | None]) -> None:
@@ -104,5 +109,5 @@ def write_files(folder: Path, files: Mapping[str, str | None]) -> None:
             path.unlink(missing_ok=True)
             sync_folder(path.parent)
         else:
-            replace_durably(path, text.encode(), MODES[name])
+            replace_durably(path, text.encode(), 0o600 if name == WIFI else 0o644)
     sync_folder(folder)

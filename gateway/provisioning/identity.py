@@ -1,7 +1,6 @@
 """The gateway's CA and certificate, and the files on the card that let a user verify them."""
 
 import contextlib
-import ipaddress
 import ssl
 import tomllib
 from collections.abc import Collection
@@ -14,7 +13,7 @@ from gateway.auth.certificates import read_chain
 from gateway.provisioning.card import flat
 from gateway.provisioning.effects import Places, hostname, set_keys
 from gateway.provisioning.host import read_host
-from gateway.provisioning.network import DHCP
+from gateway.provisioning.topology import static_addresses
 from gateway.settings.file import read
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.impersonate import as_owner_of
@@ -29,9 +28,8 @@ _LISTENERS: Final = {"listeners.tls": ["0.0.0.0:8883"], "http.listen_tls": ["0.0
 
 def make_certificate(places: Places, now_ms: int, stamp: str) -> None:
     """Create the CA and turn TLS on if the settings have no certificate yet; otherwise renew it if it is due."""
-    folder, name, network = places.data / "ca", hostname(places), read_host(places.own).network
-    static = [] if network is None or network.address == DHCP else [str(ipaddress.ip_interface(network.address).ip)]
-    names = renewal.machine_names(name, static)
+    folder, name = places.data / "ca", hostname(places)
+    names = renewal.machine_names(name, static_addresses(read_host(places.own).networks))
     with as_owner_of(places.data):
         present = flat(tomllib.loads(read(places.settings)))
         if "tls.cert" in present:

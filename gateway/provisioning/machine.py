@@ -19,7 +19,7 @@ from gateway.provisioning.effects import Places, give, hold_listeners, hostname
 from gateway.provisioning.fat import remounted
 from gateway.provisioning.growth import GrowthError, grow
 from gateway.settings.table import SettingsError
-from gateway.system.addresses import has_cable, switch_on, wired_ports
+from gateway.system.addresses import has_cable, interfaces, switch_on, wired_ports
 
 DATA: Final = Path("/data")
 FAT: Final = Path("/settings")
@@ -28,6 +28,7 @@ HELD: Final = Path("/run/systemd/system") / f"{SOCKET}.d" / "listen.conf"
 USER: Final = "forebay"
 RESET_FLAG: Final = "factory-reset"
 _CABLE_S: Final = 5  # for Ethernet auto-negotiation
+_PORT_S: Final = 15  # for a port on USB to appear
 
 
 def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> Outcome:
@@ -45,7 +46,7 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
     with _told(say):
         if not give_all():
             say(f"there is no user {USER}")
-    places = dataclasses.replace(PLACES, ports=_ports_at_boot)
+    places = dataclasses.replace(PLACES, ports=_ports_at_boot, links=_links_at_boot)
     outcome = apply(places, lambda: writable(FAT), now_ms, stamp, facts.is_writable)
     with _told(say):
         ssh.enable(outcome.ssh_keys)
@@ -73,6 +74,15 @@ def _ports_at_boot() -> list[str]:
             while not has_cable(min(ports)) and time.monotonic() < end:
                 time.sleep(0.2)
     return wired_ports()
+
+
+def _links_at_boot(expected: set[str]) -> list[str]:
+    with suppress(OSError):
+        systemd.run("udevadm", "settle", "--timeout=60")
+    end = time.monotonic() + _PORT_S
+    while not expected <= set(interfaces()) and time.monotonic() < end:
+        time.sleep(0.2)
+    return interfaces()
 
 
 def _hold(say: Callable[[str], None]) -> None:

@@ -3,16 +3,24 @@
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, final
 
 DHCP: Final = "dhcp"
+MQTT: Final = "mqtt"
+MANAGEMENT: Final = "management"
+SSH: Final = "ssh"
+NTP: Final = "ntp"
+SERVICES: Final = (MQTT, MANAGEMENT, SSH, NTP)
 _HOST: Final = re.compile(
     r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*"
 )
 _INTERFACE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _AUTOMATIC: Final = "# the port was chosen automatically"
+_ALLOW: Final = "# allow"  # networkd has no key for the firewall
+_NAME_MAX: Final = 15
+_ROUTES_MAX: Final = 64
 _SINGLE_PORT: Final = "eth0 end0 enx*"  # boards whose only port may appear after provisioning
 
 
@@ -23,13 +31,32 @@ class CardError(ValueError):
 @final
 @dataclass(frozen=True, slots=True)
 class Network:
-    """``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for the default."""
+    """``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for the default.
+
+    ``vlan`` is 0 for untagged traffic. ``allow`` lists the reachable services, and is None for the default.
+    """
 
     address: str = DHCP
     interface: str = ""
     gateway: str = ""
     dns: tuple[str, ...] = ()
     ntp: tuple[str, ...] = ()
+    vlan: int = 0
+    routes: tuple[str, ...] = ()  # "10.20.0.0/16 via 192.168.1.1"
+    allow: tuple[str, ...] | None = None
+
+    @property
+    def link(self) -> str:
+        """The name of the kernel's interface that gets the address."""
+        if not self.vlan:
+            return self.interface
+        name = f"{self.interface}.{self.vlan}"
+        return name if len(name) <= _NAME_MAX else f"vlan{self.vlan}"
+
+    def as_table(self) -> dict[str, Any]:
+        """Return the form that ``parse_network`` accepts."""
+        unset = {"vlan": 0, "routes": (), "allow": None}
+        return {key: value for key, value in dataclasses.asdict(self).items() if (key, value) not in unset.items()}
 
 
 @final
@@ -64,7 +91,7 @@ def parse_hostname(value: object) -> str:
 
 def parse_network(table: Mapping[str, Any]) -> Network:
     """Raises CardError."""
-    _known("network", table, ("address", "interface", "gateway", "dns", "ntp"))
+    _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow"))
     address = _address(_text("network", table, "address", DHCP))
     interface = _text("network", table, "interface", "")
     if interface and not _INTERFACE.fullmatch(interface):
@@ -81,7 +108,44 @@ def parse_network(table: Mapping[str, Any]) -> Network:
     for name in ntp:
         if not (_is_address(name) or is_host(name)):
             raise CardError(f'network.ntp = "{name}": expected addresses or names of time servers')
-    return Network(address, interface, gateway, dns, ntp)
+    if gateway:
+        _require_neighbour("gateway", gateway, address)
+    vlan = table.get("vlan", 0)
+    if "vlan" in table and (type(vlan) is not int or not 1 <= vlan <= 4094):
+        raise CardError(f"network.vlan = {vlan!r}: expected a number from 1 to 4094, without quotes")
+    allow = None if "allow" not in table else _services(_texts(table, "allow"))
+    if not interface and (vlan or allow is not None):
+        raise CardError(f"network.{'vlan' if vlan else 'allow'}: expected network.interface as well")
+    routes = tuple(_route(text, address) for text in _texts(table, "routes"))
+    if len(routes) > _ROUTES_MAX:
+        raise CardError(f"network.routes: expected {_ROUTES_MAX} at most")
+    return Network(address, interface, gateway, dns, ntp, vlan, routes, allow)
+
+
+def _services(names: tuple[str, ...]) -> tuple[str, ...]:
+    for name in names:
+        if name.lower() not in SERVICES:
+            raise CardError(f'network.allow = "{name}": expected any of {", ".join(SERVICES)}')
+    return tuple(service for service in SERVICES if service in map(str.lower, names))
+
+
+def _route(text: str, address: str) -> str:
+    try:
+        subnet, via, router = text.split()
+        target = ipaddress.ip_network(subnet)
+        if via != "via" or "%" in text or ipaddress.ip_address(router).version != target.version:
+            raise ValueError
+    except ValueError:
+        raise CardError(f'network.routes = "{text}": expected a route such as "10.2.0.0/16 via 192.168.1.1"') from None
+    if address != DHCP:
+        _require_neighbour("routes", router, address)
+    return f"{target} via {router}"
+
+
+def _require_neighbour(key: str, router: str, address: str) -> None:
+    own, other = ipaddress.ip_interface(address), ipaddress.ip_address(router)
+    if other == own.ip or not (other in own.network or (other.version == 6 and other.is_link_local)):
+        raise CardError(f'network.{key} = "{router}": expected the address of a router in {own.network}')
 
 
 def _address(text: str) -> str:
@@ -90,7 +154,11 @@ def _address(text: str) -> str:
         return DHCP
     try:
         if "/" in text and "%" not in text:
-            return ipaddress.ip_interface(text.replace(" ", "")).with_prefixlen
+            found = ipaddress.ip_interface(text.replace(" ", ""))
+            subnet = found.network
+            ends = (subnet[0], subnet[-1]) if found.version == 4 and subnet.prefixlen < 31 else ()
+            if subnet.prefixlen and found.ip not in ends and not (found.ip.is_multicast or found.ip.is_unspecified):
+                return found.with_prefixlen
     except ValueError:
         pass
     raise CardError(f'network.address = "{text}": expected "dhcp" or an address such as "192.168.1.5/24"')
@@ -125,10 +193,10 @@ def with_stored_password(wifi: Wifi, stored: Wifi | None) -> Wifi:
     )
 
 
-def network_file(network: Network, ports: Callable[[], list[str]] = list) -> str:
+def network_file(network: Network, ports: Callable[[], list[str]] = list, vlans: Sequence[str] = ()) -> str:
     """Return a .network file. A static address without an interface goes to the first of ``ports`` only."""
     if network.interface:
-        match = [f"Name={network.interface}"]
+        match = [f"Name={network.link}"]
     elif network.address == DHCP:
         match = ["Name=en* eth* end*"]
     else:
@@ -142,7 +210,15 @@ def network_file(network: Network, ports: Callable[[], list[str]] = list) -> str
         lines.append(f"Gateway={network.gateway}")
     lines += [f"DNS={name}" for name in network.dns]
     lines += [f"NTP={name}" for name in network.ntp]
+    lines += [f"VLAN={name}" for name in vlans]
     lines += ["MulticastDNS=yes", "", "[Link]", "RequiredForOnline=no"]
+    if network.vlan:
+        lines += [f"# port={network.interface}", f"# vlan={network.vlan}"]
+    if network.allow is not None:
+        lines.append(f"{_ALLOW}={' '.join(network.allow)}")
+    for route in network.routes:
+        subnet, _, router = route.split()
+        lines += ["", "[Route]", f"Destination={subnet}", f"Gateway={router}"]
     return "".join(line + "\n" for line in lines)
 
 
@@ -152,10 +228,20 @@ def network_from_file(text: str) -> Network:
     def values(key: str) -> tuple[str, ...]:
         return tuple(re.findall(f"^{key}=(.*)$", text, re.MULTILINE))
 
-    names = "".join(values("Name"))
+    routes = tuple(f"{to} via {by}" for to, by in re.findall("^Destination=(.*)\nGateway=(.*)$", text, re.MULTILINE))
+    text = text.partition("[Route]")[0]
+    names = "".join(values("# port") or values("Name"))
     interface = "" if _AUTOMATIC in text or "*" in names else names
     address = "".join(values("Address")) or DHCP
-    return Network(address, interface, "".join(values("Gateway")), values("DNS"), values("NTP"))
+    allow = tuple(values(_ALLOW)[0].split()) if values(_ALLOW) else None
+    vlan = int("".join(values("# vlan")) or 0)
+    return Network(address, interface, "".join(values("Gateway")), values("DNS"), values("NTP"), vlan, routes, allow)
+
+
+def chosen_port(text: str) -> str:
+    """Return the port that ``network_file`` chose for a static address without an interface, or ""."""
+    found = re.search(f"^{_AUTOMATIC}\nName=({_INTERFACE.pattern})$", text, re.MULTILINE)
+    return found[1] if found else ""
 
 
 def wifi_from_file(text: str) -> Wifi:

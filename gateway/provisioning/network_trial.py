@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.provisioning.host import Host, Ports, read_files, write_files, write_host
+from gateway.provisioning.host import Host, Ports, read_files, restore_files, write_host
 from gateway.provisioning.network import CardError
 from gateway.util.files import locked, replace_durably
 
@@ -63,7 +63,7 @@ def revert(folder: Path, trial_id: str = "") -> bool:
         trial = _read(folder)
         if trial is None or trial_id not in ("", trial["id"]):
             return False
-        write_files(folder, trial["previous"])
+        restore_files(folder, trial["previous"])
         (folder / FILE).unlink()
     return True
 

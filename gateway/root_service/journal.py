@@ -10,12 +10,13 @@ from gateway.root_service.call import Call
 
 MESSAGE_CHARS_MAX: Final = 2000
 _TIMEOUT_S: Final = 120
+_NETWORK_UNITS: Final = ("systemd-networkd", "systemd-resolved", "wpa_*", "forebay-firewall", "chrony", "forebay-time")
 _FILTERS: Final = {
     "gateway": ("--unit=forebay.service",),
     "update": ("--unit=forebay-confirm.service", "--unit=forebay-usb-update.service", "--unit=rauc.service"),
     "provision": ("--unit=forebay-provision.service",),
     "backup": ("--unit=forebay-backup.service", "--unit=forebay-root.service"),
-    "network": ("--unit=systemd-networkd", "--unit=systemd-resolved", "--unit=systemd-timesyncd", "--unit=wpa_*"),
+    "network": tuple(f"--unit={name}" for name in _NETWORK_UNITS),
     "kernel": ("_TRANSPORT=kernel",),
     "all": (),
 }

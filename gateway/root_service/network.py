@@ -1,15 +1,18 @@
 """Read and change the host name, wired network and Wi-Fi of a flashed gateway."""
 
+import contextlib
 import sys
 import time
 from functools import partial
 from typing import Any
 
 from gateway.appliance import systemd
-from gateway.provisioning import network_trial
-from gateway.provisioning.host import Host, read_host
+from gateway.appliance.network_check import FIREWALL_STATE
+from gateway.provisioning import firewall, network_trial, topology
+from gateway.provisioning.host import Host, read_files, read_host
+from gateway.provisioning.network import chosen_port
 from gateway.root_service.call import Call, System
-from gateway.system.addresses import addresses, wired_ports
+from gateway.system.addresses import addresses, interfaces, wired_ports
 
 
 def backup(call: Call) -> dict[str, Any]:
@@ -19,8 +22,12 @@ def backup(call: Call) -> dict[str, Any]:
 
 def get(call: Call) -> dict[str, Any]:
     call.system.require_appliance()
+    host = read_host(call.system.own)
     return {
-        **read_host(call.system.own).as_tables(secrets=False),
+        **host.as_tables(secrets=False),
+        "ports": _ports(call.system),
+        "chosen_port": chosen_port(read_files(call.system.own)[topology.FIRST] or ""),
+        "firewall": firewall.sides(host.networks) if (call.system.root / FIREWALL_STATE).exists() else None,
         "addresses": [address._asdict() for address in addresses()],
         "trial": network_trial.pending(call.system.own),
     }
@@ -31,9 +38,21 @@ def change(call: Call) -> dict[str, Any]:
     system.require_appliance()
     seconds = call.number("revert_after_s", 1, 3600)
     before = read_host(system.own)
-    trial = network_trial.begin(system.own, before.changed(call.value("changes", dict)), wired_ports, seconds)
+    host = before.changed(call.value("changes", dict))
+    if host.networks != before.networks:
+        require_ports(system, host)
+    trial = network_trial.begin(system.own, host, wired_ports, seconds)
     call.afterwards = partial(_watch, system, before, trial)
     return {"id": trial, "revert_after_s": seconds}
+
+
+def require_ports(system: System, host: Host) -> None:
+    """Raises CardError."""
+    topology.require_ports(host.networks, _ports(system))
+
+
+def _ports(system: System) -> list[str]:
+    return interfaces(system.root / "sys/class/net")
 
 
 def confirm(call: Call) -> dict[str, Any]:
@@ -60,8 +79,15 @@ def activate(system: System, before: Host) -> None:
         (system.root / "proc/sys/kernel/hostname").write_text(host.hostname)
     if host.wifi != before.wifi and (system.root / "sys/class/net/wlan0").exists():
         systemd.run("systemctl", "--no-block", "restart", "wpa_supplicant@wlan0.service")
-    if host.network != before.network:
-        systemd.run("networkctl", "reload")
+    if host.networks != before.networks:
+        kept = {(one.link, one.interface) for one in host.networks}
+        for gone in (one for one in before.networks if one.vlan and (one.link, one.interface) not in kept):
+            with contextlib.suppress(OSError):  # a reload deletes no VLAN; this one may never have been created
+                systemd.run("networkctl", "delete", gone.link)
+        try:
+            systemd.run("systemctl", "restart", firewall.UNIT)
+        finally:
+            systemd.run("networkctl", "reload")
 
 
 def _watch(system: System, before: Host, trial: str) -> None:

@@ -19,7 +19,8 @@ from gateway.settings.table import SettingsError
 _EARLIEST_MS: Final = 1_767_225_600_000  # 2026
 _LATEST_MS: Final = 4_102_444_800_000  # 2100
 _RTC_SET_TIME: Final = 0x4024700A
-_SAVED_CLOCK: Final = "var/lib/systemd/timesync/clock"  # at boot, timesyncd advances the clock to its mtime
+_SAVED_CLOCK: Final = "var/lib/systemd/timesync/clock"  # at boot, systemd advances the clock to its mtime
+_WAS_SET: Final = ("run/forebay-time/set", "var/lib/forebay-root/time-set")  # the image's keep-time then serves NTP
 
 
 def reboot(call: Call) -> dict[str, Any]:
@@ -52,8 +53,10 @@ def set_time(call: Call) -> dict[str, Any]:
     except PrivilegedError:
         raise PrivilegedError("expected a time between the years 2026 and 2100") from None
     time.clock_settime(time.CLOCK_REALTIME, seconds)
-    with contextlib.suppress(OSError):
-        os.utime(call.system.root / _SAVED_CLOCK, follow_symlinks=False)
+    for name in (_SAVED_CLOCK, *_WAS_SET):
+        with contextlib.suppress(OSError):
+            (call.system.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (call.system.root / name).touch()
     with contextlib.suppress(OSError), (call.system.root / "dev/rtc0").open("rb") as rtc:  # many boards have none
         now = time.gmtime()
         fields = (now.tm_sec, now.tm_min, now.tm_hour, now.tm_mday, now.tm_mon - 1, now.tm_year - 1900, 0, 0, 0)

@@ -3,6 +3,7 @@
 The archive is read and its files are written as the gateway's user. Root only applies the validated host settings.
 """
 
+import dataclasses
 import fcntl
 import json
 import os
@@ -99,13 +100,19 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
 
 def _restore_host(system: System, host: Host) -> str:
     """The data is restored by now, so a failure here is reported without failing the restore."""
+    result = "host name, network and Wi-Fi: restored"
     try:
         before = read_host(system.own)
+        try:
+            network.require_ports(system, host)
+        except CardError as error:  # other hardware: its ports would be closed by the firewall
+            host = dataclasses.replace(host, networks=before.networks)
+            result = f"host name and Wi-Fi: restored; the network stays as it is: {error}"
         write_host(system.own, host, wired_ports)
         network.activate(system, before)
     except OSError as error:
         return f"host name, network and Wi-Fi: not in effect: {error}"
-    return "host name, network and Wi-Fi: restored"
+    return result
 
 
 def _record(system: System, job: str, state: str, error: str = "", actions: list[str] | None = None) -> dict[str, Any]:

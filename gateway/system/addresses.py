@@ -26,7 +26,7 @@ def addresses() -> list[Address]:
     """Return each interface's IPv4 address, then the stable global IPv6 addresses."""
     found = []
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for name in _interfaces():
+        for name in interfaces():
             with contextlib.suppress(OSError):  # it has none
                 answer = _ioctl(sock, _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
                 found.append(Address(socket.inet_ntoa(answer[20:24]), name))
@@ -40,7 +40,7 @@ def addresses() -> list[Address]:
 
 def wired_ports() -> list[str]:
     """Return the Ethernet ports by name, those with a cable first."""
-    ports = [name for name in _interfaces() if name.startswith(("en", "eth"))]
+    ports = [name for name in interfaces() if name.startswith(("en", "eth"))]
     return sorted(ports, key=lambda name: not has_cable(name))
 
 
@@ -58,9 +58,9 @@ def switch_on(port: str) -> None:
         _ioctl(sock, _SIOCSIFFLAGS, struct.pack("16sH22x", port.encode(), flags | _IFF_UP))
 
 
-def _interfaces() -> list[str]:
+def interfaces(folder: Path | None = None) -> list[str]:
     try:
-        return sorted(path.name for path in INTERFACES.iterdir() if path.name != "lo")
+        return sorted(path.name for path in (folder or INTERFACES).iterdir() if path.name != "lo")
     except OSError:
         return []
 

@@ -23,7 +23,7 @@ KEY_SYNCED: Final = "clock.synced"
 
 PROC_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 BOOT_ID: Final = "FOREBAY_BOOT_ID"  # environment
-SYNCHRONISED: Final = Path("/run/systemd/timesync/synchronized")  # made by systemd-timesyncd, once for each boot
+SYNCHRONISED: Final = Path("/run/systemd/timesync/synchronized")  # made by systemd-timesyncd, or by the image
 
 _TIME_ERROR: Final = 5  # adjtimex: the clock is not synchronised
 _STA_UNSYNC: Final = 0x0040

@@ -79,7 +79,7 @@ def test_update_card_edit_and_rollback(released: Path, tmp_path: Path) -> None:
     assert "line-5.local" in run(released, tmp_path, "-m", "gateway", "cert", "list", "--json", "--dir", "data/ca")
     assert boot(gateway_root(), tmp_path) == [[], False, True]
     assert network.read_text() == before
-    assert read_host(tmp_path / "own") == Host("line-5", Network("192.0.2.5/24"), Wifi("plant", "radio-secret"))
+    assert read_host(tmp_path / "own") == Host("line-5", (Network("192.0.2.5/24"),), Wifi("plant", "radio-secret"))
     assert tomllib.loads((tmp_path / "etc/forebay.toml").read_text())["uplink"][0]["password"] == "uplink-secret"
     assert Passwords(tmp_path / "data/passwd").verify("plc", b"plc-secret")
 

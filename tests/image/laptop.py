@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, final
 
-from tests.image.machine import BOOT_S, Machine
+from tests.image.machine import BOOT_S, Machine, free_port
 
 READY = "Enter: refresh"  # on the console
 
@@ -67,3 +67,24 @@ def fingerprint_on(console: str) -> str:
 
 def setup_code_on(console: str) -> str:
     return str(re.findall(r"setup code (\w{4}-\w{4}-\w{4})", console)[-1])
+
+
+def allow_ssh(gateway: Machine) -> None:
+    """Put a new public key on the card."""
+    key = gateway.disk.with_name("key")
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    gateway.ports[22] = free_port()
+    gateway.write("authorized_keys", key.with_suffix(".pub").read_bytes())
+
+
+def ssh(gateway: Machine, line: str) -> str:
+    """Run a command as root, once the server answers."""
+    command = ["ssh", "-F", "/dev/null", "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no"]
+    command += ["-o", "UserKnownHostsFile=/dev/null", "-o", "IdentitiesOnly=yes", "-p", str(gateway.ports[22])]
+    command += ["-i", str(gateway.disk.with_name("key")), "root@127.0.0.1", line]
+    end = time.monotonic() + BOOT_S
+    while (done := subprocess.run(command, capture_output=True, text=True)).returncode == 255:
+        assert time.monotonic() < end, done
+        time.sleep(2)
+    assert done.returncode == 0, done
+    return done.stdout

@@ -3,6 +3,7 @@
 A Raspberry Pi 3 has no firmware there: what that would read is taken from the disk's boot partition at each start.
 """
 
+import os
 import re
 import shutil
 import signal
@@ -50,7 +51,7 @@ class Machine:
         self.ports = {1883: free_port(), 8883: free_port(), 8443: free_port()}
         self.extra: list[str] = []
         self.network: list[str] = []  # more options of QEMU's user network
-        self.cores = 2
+        self.cores = int(os.environ.get("FOREBAY_CORES", "2"))
         self.reboots = False  # a reset starts it again, rather than ends it
         self.restricted = True  # it reaches nobody by itself; else whom this machine's network namespace reaches
         self._arch = arch
@@ -111,6 +112,7 @@ class Machine:
             "-chardev",
             f"socket,id=console,path={self._socket},server=on,wait=off,logfile={self.log},logappend=on",
         ]
+        command += ["-qmp", f"unix:{self._folder / 'qmp.sock'},server=on,wait=off"]
         command += ["-serial", "chardev:console", *self.extra]
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
 
@@ -146,6 +148,14 @@ class Machine:
             sock.connect(str(self._socket))
             sock.sendall(text.encode())
             time.sleep(1)  # what is sent before the socket closes may be thrown away
+
+    def press_power_button(self) -> None:
+        with socket.socket(socket.AF_UNIX) as sock, sock.makefile("rb") as answers:
+            sock.connect(str(self._folder / "qmp.sock"))
+            answers.readline()
+            for command in ("qmp_capabilities", "system_powerdown"):
+                sock.sendall(b'{"execute": "%s"}\n' % command.encode())
+                answers.readline()
 
     def is_running(self) -> bool:
         return self._process is not None and self._process.poll() is None

@@ -39,7 +39,6 @@ address = "dhcp"
 ntp = ["10.0.2.2"]
 """  # the address by which QEMU's network has the loopback of its host
 IN_GUEST: Final = ("tests/__init__.py", "tests/faults.py", "tests/wire.py", "tests/wire_format.py")
-OFTEN: Final = Path("/etc/systemd/timesyncd.conf.d/often.conf")  # a server that does not answer is asked less and less
 FAULTS: Final = f"cd /etc/agent && python3 -m tests.faults --data /var --user {USER} --password '{PASSWORD}' "
 DISK_BYTES: Final = 2 << 30
 READY: Final = "Enter: refresh"
@@ -129,9 +128,7 @@ def test_each_of_these_heals_by_itself(box: Box) -> None:
 
 
 def test_the_first_sync_moves_the_clock_by_ten_years(box: Box) -> None:
-    """By a time server that systemd-timesyncd asks: expiry and sessions do not see it, nobody is cut off."""
-    box.ok(f"mkdir -p {OFTEN.parent}; printf '[Time]\\nPollIntervalMinSec=16\\nPollIntervalMaxSec=32\\n' >{OFTEN}; "
-           "systemctl restart systemd-timesyncd")  # fmt: skip
+    """By a time server that chrony asks: expiry and sessions do not see it, nobody is cut off."""
     was_s = int(box.ok("date -s 2016-11-30 >/dev/null; date +%s"))
     assert box.ok("ls /run/systemd/timesync").split() == []
     pid = box.ok("systemctl show -P MainPID forebay.service")
@@ -145,7 +142,8 @@ def test_the_first_sync_moves_the_clock_by_ten_years(box: Box) -> None:
             end = time.monotonic() + BOOT_S
             while int(box.ok("date +%s")) < was_s + TEN_YEARS_S:
                 assert time.monotonic() < end, f"the clock was not set; the server was asked {len(asked)} times"
-                time.sleep(1)
+                box.ok("chronyc burst 4/4; sleep 10")  # a server that did not answer is asked less and less often
+            box.ok("until test -e /run/forebay-time/serve.conf; do sleep 1; done")
         box.ok("test -e /run/systemd/timesync/synchronized")
         time.sleep(3)  # ticks of the gateway
         for client in (publisher, online):

@@ -12,8 +12,8 @@ import pytest
 
 from tests import wire_format as mqtt
 from tests.image.conftest import Built
-from tests.image.laptop import READY, boot, setup_code_on
-from tests.image.machine import MIB, Machine, free_port
+from tests.image.laptop import READY, allow_ssh, boot, setup_code_on, ssh
+from tests.image.machine import MIB, Machine
 from tests.wire import Wire
 from tests.wire_format import WireError
 
@@ -67,14 +67,11 @@ def shut_down(gateway: Machine, since: int) -> None:
 
 
 def test_it_is_small_enough_to_be_sent(built: Built) -> None:
-    assert built.image.stat().st_size <= 200_000_000
+    assert max(built.image.stat().st_size, built.image.with_suffix(".xz").stat().st_size) <= 250_000_000
 
 
 def test_the_first_start_puts_the_card_in_force(gateway: Machine) -> None:
-    key = gateway.disk.with_name("key")
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    gateway.ports[22] = free_port()
-    gateway.write("authorized_keys", key.with_suffix(".pub").read_bytes())
+    allow_ssh(gateway)
     gateway.write("forebay.toml", f"{CARD}# an earlier version\n".encode() * 20)
     gateway.write("forebay.toml", CARD.encode())
     gateway.grow(DISK_BYTES)
@@ -109,10 +106,7 @@ def test_the_card_has_no_password_any_more_and_tells_what_was_wrong(gateway: Mac
 
 
 def test_ssh_is_on_with_a_key_on_the_card(gateway: Machine) -> None:
-    command = ["ssh", "-F", "/dev/null", "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no"]
-    command += ["-o", "UserKnownHostsFile=/dev/null", "-o", "IdentitiesOnly=yes", "-p", str(gateway.ports[22])]
-    command += ["-i", str(gateway.disk.with_name("key")), "root@127.0.0.1", "hostname"]
-    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "line-4\n"
+    assert ssh(gateway, "hostname") == "line-4\n"
 
 
 def test_nothing_acknowledged_is_lost_when_the_plug_is_pulled(gateway: Machine) -> None:

@@ -1,4 +1,4 @@
-"""A time server on loopback port 123, whose time is what the test says: all that systemd-timesyncd wants of one."""
+"""A time server on loopback port 123, whose time is what the test says: all that chrony wants of one."""
 
 import contextlib
 import socket

@@ -76,7 +76,10 @@ def network(gateway: Gateway) -> dict[str, Any]:
 def set_network(
     gateway: Gateway, changes: dict[str, Any], revert_after_s: Annotated[int, Range(20, 3600)] = 120
 ) -> dict[str, Any]:
-    """Replace `hostname`, `network` or `wifi`, given as on the card. The change reverts unless it is confirmed."""
+    """Replace `hostname`, `network` or `wifi`, given as on the card. The change reverts unless it is confirmed.
+
+    `network` is one table, or a list with one for each port or VLAN.
+    """
     return privileged.network_set(changes, revert_after_s=revert_after_s)
 
 

@@ -98,11 +98,11 @@ def test_keys_of_its_own_and_tls_by_them(places: Places) -> None:
 
 
 def test_network_files(places: Places) -> None:
-    apply_network(places, Network("10.0.0.2/8"), Wifi("plant", "12345678"))
+    apply_network(places, (Network("10.0.0.2/8"),), Wifi("plant", "12345678"))
     assert "Address=10.0.0.2/8" in (places.own / "network/10-forebay.network").read_text()
     secret = places.own / "wifi/wpa_supplicant-wlan0.conf"
     assert stat.S_IMODE(secret.stat().st_mode) == 0o600
-    apply_network(places, None, Wifi("plant", ""))  # as it stands on the card once the password is wiped
+    apply_network(places, (), Wifi("plant", ""))  # as it stands on the card once the password is wiped
     assert "12345678" in secret.read_text()
 
 

@@ -14,6 +14,7 @@ from gateway.root_service.call import System
 from gateway.system.clock import read_clocks
 from tests.machine_root import machine_root
 from tests.root_service import root_service, system_in
+from tests.unit.gateway.cli.conftest import forebay  # noqa: F401
 
 
 @pytest.fixture

@@ -10,8 +10,10 @@ from gateway.provisioning.applying import apply
 from gateway.provisioning.host import read_files, read_host
 from gateway.root_service.call import System
 from gateway.system.clock import read_clocks
+from tests.command import Forebay
 from tests.root_service import commands, root_service, wait_for
 
+RELOAD = ["systemctl restart forebay-firewall.service", "networkctl reload"]
 CHANGES = {
     "hostname": "line-5",
     "network": {"address": "192.0.2.5/24", "interface": "enp1s0", "dns": ["192.0.2.1"]},
@@ -30,7 +32,7 @@ def test_a_confirmed_change_stays(service: System) -> None:
     found = privileged.network_get()
     assert (found["hostname"], found["network"]["address"], found["trial"]) == ("line-5", "192.0.2.5/24", None)
     assert "secret" not in str(found)
-    assert commands(service) == ["networkctl reload"]
+    assert commands(service) == RELOAD
     assert (service.root / "proc/sys/kernel/hostname").read_text() == "line-5"
     confirmed({"wifi": {**found["wifi"], "ssid": "hall"}, "network": None})
     machine = privileged.machine_backup()
@@ -41,7 +43,7 @@ def test_a_confirmed_change_stays(service: System) -> None:
 def test_an_unconfirmed_change_is_reverted(service: System) -> None:
     before = read_files(service.own)
     trial = privileged.network_set(CHANGES, revert_after_s=1)["id"]
-    wait_for(lambda: commands(service) == ["networkctl reload"] * 2)
+    wait_for(lambda: commands(service) == RELOAD * 2)
     assert read_files(service.own) == before
     assert (service.root / "proc/sys/kernel/hostname").read_text() == "line-4"
     with pytest.raises(PrivilegedError, match="confirmed or reverted"):
@@ -76,3 +78,36 @@ def test_invalid_changes_change_nothing(service: System) -> None:
         with pytest.raises(PrivilegedError):
             privileged.network_set(changes)
     assert read_files(service.own) == before and privileged.network_get()["trial"] is None
+
+
+def test_vlans_are_added_and_reverted(service: System) -> None:
+    confirmed({"network": CHANGES["network"]})
+    before = read_files(service.own)
+    privileged.network_set({"network": [{"interface": "enp1s0", "vlan": n} for n in (10, 20)]}, revert_after_s=1)
+    wait_for(lambda: commands(service).count("networkctl reload") == 3)
+    assert read_files(service.own) == before
+    assert commands(service)[-4:] == ["networkctl delete enp1s0.10", "networkctl delete enp1s0.20", *RELOAD]
+
+
+def test_the_command_edits_one_entry_at_a_time(service: System, forebay: Forebay) -> None:
+    for port in ("enp1s0", "enp2s0"):
+        (service.root / "sys/class/net" / port).mkdir(parents=True)
+
+    def change(line: str) -> str:
+        result = forebay("network", "set", *line.split(), "--config", str(service.config))
+        if not result.code:
+            wait_for(lambda: privileged.network_get()["trial"]["in_effect"])
+            privileged.network_confirm("")
+        return result.err
+
+    assert change("--interface enp1s0 --address 192.0.2.5/24 --router 192.0.2.1") == ""
+    assert change("--interface enp2s0 --vlan 20 --allow management,ssh") == ""
+    assert change("--interface enp1s0 --allow mqtt") == ""
+    assert "expected --interface: one of enp1s0, enp2s0" in change("--dns 192.0.2.9")
+    assert "no such port; this machine has enp1s0, enp2s0" in change("--interface enp3s0 --allow none")
+    assert [(one.link, one.gateway, one.allow) for one in read_host(service.own).networks] == [
+        ("enp1s0", "192.0.2.1", ("mqtt",)),
+        ("enp2s0.20", "", ("management", "ssh")),
+    ]
+    assert change("--interface enp2s0 --vlan 20 --remove") == ""
+    assert [path.name for path in (service.own / "network").iterdir()] == ["10-forebay.network"]

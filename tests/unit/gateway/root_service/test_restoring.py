@@ -88,12 +88,16 @@ def test_a_fresh_unit_becomes_the_old_one(service: System, backup: Path, top: Pa
     assert privileged.restore_status()["state"] == "none"
     assert restored(backup)["state"] == "done"
     wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
-    assert commands(service)[:2] == ["systemctl stop forebay.socket forebay.service", "networkctl reload"]
+    assert commands(service)[:3:2] == ["systemctl stop forebay.socket forebay.service", "networkctl reload"]
     assert not (service.data_dir / "tokens").exists()
     for _ in range(2):  # now, and after the next boot with the fresh unit's card
         host = read_host(service.own)
-        assert host.network is not None and host.wifi is not None
-        assert (host.hostname, host.network.address, host.wifi.password) == ("old-unit", "192.0.2.5/24", "radio-secret")
+        assert len(host.networks) == 1 and host.wifi is not None
+        assert (host.hostname, host.networks[0].address, host.wifi.password) == (
+            "old-unit",
+            "192.0.2.5/24",
+            "radio-secret",
+        )
         assert Passwords(service.places.users).names() == ["boss"] and Access(service.places.access).admins == {"boss"}
         assert (service.places.fat / "ca.crt").read_bytes() == (top / "old-ca.crt").read_bytes()
         assert valid_setup_code(service.places) == ""

@@ -1,0 +1,81 @@
+"""The second condition for confirming an update: the network came up as it did before."""
+
+import contextlib
+import json
+import time
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.system.addresses import addresses, interfaces
+from gateway.util.files import replace_durably
+
+FILE: Final = "network-before.json"  # beside the update journal
+FIREWALL_STATE: Final = "run/forebay-firewall.json"  # exists once the rules are loaded
+_LINKS: Final = "sys/class/net"
+
+
+class Link(NamedTuple):
+    """``ip`` is the IPv4 address if there is one, else an IPv6 address or ""."""
+
+    name: str
+    mac: str
+    has_carrier: bool
+    ip: str
+
+
+def links(root: Path) -> list[Link]:
+    folder, ips = root / _LINKS, {name: ip for ip, name in reversed(addresses())}
+    return [
+        Link(name, _read(folder / name / "address"), _read(folder / name / "carrier") == "1", ips.get(name, ""))
+        for name in interfaces(folder)
+    ]
+
+
+def remember(root: Path, folder: Path, boot_id: str) -> None:
+    """Record the network for the trial of the version that is installed in this boot. Raises OSError."""
+    replace_durably(folder / FILE, json.dumps({"boot_id": boot_id, "links": links(root)}).encode(), 0o644)
+
+
+def wait_for_network(root: Path, folder: Path, boot_id: str, seconds: float) -> str:
+    """Return "" as soon as the network is as it was in the boot ``boot_id``, or the problem after ``seconds``."""
+    if not (root / _LINKS).is_dir():
+        return ""
+    if (root / "usr/sbin/nft").exists() and not (root / FIREWALL_STATE).exists():
+        return "the firewall was not loaded"
+    before, end = _recall(folder, boot_id), time.monotonic() + seconds
+    while (reason := problem(before, links(root))) and time.monotonic() < end:
+        time.sleep(1)
+    return reason
+
+
+def problem(before: list[Link] | None, now: list[Link]) -> str:
+    """``before`` is None if the version that installed the update kept no record."""
+    if before is None:
+        if not now:
+            return "the network did not come up: no port was found"
+        if any(link.has_carrier for link in now) and not any(link.ip for link in now):
+            return "the network did not come up: no port has an address"
+        return ""
+    names = {link.name for link in before}
+    for old in (link for link in before if link.ip):
+        # DHCP may give another address, and a driver may rename its port
+        same = [link for link in now if link.name == old.name or (link.mac == old.mac and link.name not in names)]
+        if not any(link.ip and (":" in old.ip or ":" not in link.ip) for link in same):
+            state = "has no address" if same else "is missing"
+            return f"the network did not come up as before: {old.name} had {old.ip}, and now {state}"
+    return ""
+
+
+def _recall(folder: Path, boot_id: str) -> list[Link] | None:
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        record = json.loads((folder / FILE).read_bytes())
+        if record["boot_id"] == boot_id:
+            return [Link(*row) for row in record["links"]]
+    return None
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text().strip()
+    except OSError:  # a port that is down reports no carrier
+        return ""

@@ -1,0 +1,159 @@
+"""The default-deny nftables firewall of a flashed gateway.
+
+``forebay-firewall.service`` runs this module before the network starts, and after each change of the settings file or
+the network. It is the only caller of ``nft``.
+"""
+
+import contextlib
+import ipaddress
+import json
+import os
+import sys
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.appliance import systemd
+from gateway.appliance.network_check import FIREWALL_STATE
+from gateway.provisioning import topology
+from gateway.provisioning.host import read_files
+from gateway.provisioning.network import MANAGEMENT, MQTT, NTP, SSH, Network
+from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.system.impersonate import as_owner_of
+from gateway.util.files import replace
+
+UNIT: Final = "forebay-firewall.service"
+DEFAULT: Final = (MQTT, MANAGEMENT, SSH)
+_CONFIG: Final = "etc/forebay/forebay.toml"
+_SSH_KEYS: Final = "run/forebay-ssh/authorized_keys"
+_LISTEN_STATE: Final = "0A"  # in /proc/net/tcp
+_ALWAYS: Final = (
+    'iifname "lo" accept',
+    "ct direction reply ct state established accept",
+    "meta l4proto { icmp, igmp, ipv6-icmp } accept",
+    "udp sport 67 udp dport 68 accept",
+    "udp sport 547 udp dport 546 accept",
+    "udp dport 5353 accept",
+)
+
+
+class Listener(NamedTuple):
+    service: str
+    host: str
+    port: int
+
+
+_FALLBACK: Final = (Listener(MQTT, "", 1883), Listener(MQTT, "", 8883), Listener(MANAGEMENT, "", 8443))
+
+
+def listeners_of(settings: Settings) -> list[Listener]:
+    mqtt = (*settings.listen, *settings.listeners_tls, *settings.listeners_mtls)
+    mqtt += (*settings.listeners_ws, *settings.listeners_wss)
+    found = [Listener(MQTT, *address) for address in mqtt]
+    return found + [Listener(MANAGEMENT, *address) for address in (*settings.http_listen, *settings.http_listen_tls)]
+
+
+def sides(networks: Sequence[Network]) -> dict[str, tuple[str, ...]]:
+    """Return the services of each interface. "*" stands for all others, which get what no ``allow`` names."""
+    found = {one.link: DEFAULT if one.allow is None else one.allow for one in networks if one.interface}
+    placed = {service for one in networks for service in one.allow or ()}
+    trunks = {one.interface: () for one in networks if one.vlan and one.interface not in found}
+    return {**found, **trunks, "*": tuple(service for service in DEFAULT if service not in placed)}
+
+
+def ruleset(networks: Sequence[Network], listeners: Collection[Listener]) -> str:
+    """Return a script that replaces the table in one transaction.
+
+    Inbound connections are not tracked: a change applies to open ones too, and clients cannot fill the conntrack table.
+    """
+    services = sides(networks)
+    named = ", ".join(f'"{link}"' for link in services if link != "*")
+    rules = list(_ALWAYS)
+    for link, allowed in services.items():
+        side = f'iifname "{link}" ' if link != "*" else f"iifname != {{ {named} }} " if named else ""
+        rules += dict.fromkeys(f"{side}{_match(one)} accept" for one in listeners if one.service in allowed)
+        rules += [f"{side}udp dport 123 accept"] if NTP in allowed else []
+    rules.append("tcp flags & (syn | ack) == syn reject with tcp reset")
+    ports = sorted({one.port for one in listeners})
+    lines = ["table inet forebay", "delete table inet forebay", "table inet forebay {"]
+    lines += _chain("input", "filter", "drop", rules)
+    lines += _chain("forward", "filter", "drop", [])
+    lines += _chain("prerouting", "raw", "accept", [f"tcp dport {port} notrack" for port in ports])
+    lines += _chain("output", "raw", "accept", [f"tcp sport {port} notrack" for port in ports])
+    return "\n".join([*lines, "}", ""])
+
+
+def _chain(hook: str, priority: str, policy: str, rules: list[str]) -> Iterator[str]:
+    yield f"  chain {hook} {{"
+    yield f"    type filter hook {hook} priority {priority}; policy {policy};"
+    yield from (f"    {rule}" for rule in rules)
+    yield "  }"
+
+
+def _match(listener: Listener) -> str:
+    """Include the address, because two services may use one port on different addresses."""
+    with contextlib.suppress(ValueError):  # a host name
+        address = ipaddress.ip_address(listener.host.partition("%")[0])
+        if not address.is_unspecified:
+            return f"{'ip' if address.version == 4 else 'ip6'} daddr {address} tcp dport {listener.port}"
+    return f"tcp dport {listener.port}"
+
+
+def refresh(root: Path) -> None:
+    """Load the rules for the stored network and settings. Raises OSError, and the previous rules then stay."""
+    listeners = _listeners(root)
+    ssh = [Listener(SSH, "", 22)] if (root / _SSH_KEYS).exists() else []
+    networks = topology.from_files(read_files(root / "data/appliance"))
+    script = (root / FIREWALL_STATE).with_suffix(".nft")
+    replace(script, ruleset(networks, [*listeners, *ssh]).encode(), 0o600)
+    systemd.run("nft", "-f", str(script))
+    replace(root / FIREWALL_STATE, json.dumps(listeners).encode(), 0o644)
+
+
+def _listeners(root: Path) -> list[Listener]:
+    """Return the configured listeners, and earlier ones that are in use until the broker restarts."""
+    try:
+        before = [Listener(*row) for row in json.loads((root / FIREWALL_STATE).read_bytes())]
+    except FileNotFoundError:
+        before = []
+    try:
+        with as_owner_of(root / "var/lib/forebay"):
+            now = [one for one in listeners_of(load(Sources(root / _CONFIG), {})) if one.port]
+    except (SettingsError, OSError) as error:
+        print(f"the open ports stay as they are: {error}", file=sys.stderr)
+        return before or list(_FALLBACK)
+    listening = _listening_ports(root)
+    kept = [one for one in before if one.port in listening and one not in now]
+    # a port that has gone to the other service must not stay open on its old side
+    return now + [one for one in kept if all(new.port != one.port or new.service == one.service for new in now)]
+
+
+def _listening_ports(root: Path) -> set[int]:
+    ports = set()
+    for name in ("tcp", "tcp6"):
+        with contextlib.suppress(FileNotFoundError), (root / "proc/net" / name).open() as table:
+            ports |= {int(row[1].rpartition(":")[2], 16) for row in map(str.split, table) if row[3] == _LISTEN_STATE}
+    return ports
+
+
+def _version(path: Path) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        return path.stat().st_ino, path.stat().st_ctime_ns
+    return None
+
+
+def main() -> None:
+    """Repeat until the settings are stable, because systemd drops a trigger that comes while the unit runs."""
+    root = Path("/")
+    while True:
+        seen = _version(root / _CONFIG)
+        try:
+            refresh(root)
+        except OSError as error:
+            sys.exit(f"the firewall was not loaded: {error}")
+        if seen == _version(root / _CONFIG):
+            os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

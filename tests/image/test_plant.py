@@ -1,0 +1,193 @@
+"""docs/how-to/plant-network.md on the unmodified x86-64 image: three ports, a VLAN, and a dead clock battery.
+
+The tests are steps: each continues where the previous one ended.
+"""
+
+import json
+import socket
+import struct
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+import pytest
+
+from tests.image.conftest import Built
+from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
+from tests.image.machine import BOOT_S, Machine, free_port
+from tests.image.timeserver import SINCE_1900_S
+from tests.wire import Wire
+
+pytestmark = pytest.mark.timeout(1800)
+PASSWORD = "correct horse"
+CARD = f"""[user]
+name = "admin"
+role = "admin"
+password = "{PASSWORD}"
+
+[[network]]
+interface = "enp0s2"
+allow = ["management", "ssh"]
+
+[[network]]
+interface = "enp0s8"
+address = "192.0.2.5/24"
+allow = ["mqtt", "ntp"]
+
+[[network]]
+interface = "enp0s9"
+vlan = 20
+address = "198.51.100.5/24"
+allow = []
+"""
+SET_TO_S = 1_950_000_000  # in 2031
+
+
+@dataclass
+class Plant:
+    """The office side is the machine's usual port. Each side maps the guest's ports to ports on loopback."""
+
+    gateway: Machine
+    laptop: Laptop
+    machines: dict[int, int]
+    office_ntp: int
+    trunk: socket.socket  # Ethernet frames of the third port
+
+    def cli(self, line: str) -> str:
+        return self.laptop.run(f"--gateway line {line}")
+
+    def publish(self, port: int = 1883) -> None:
+        with Wire.connect(self.machines[port], "plc", username="admin", password=PASSWORD, timeout=120) as wire:
+            wire.publish_done("line/1", b"1", qos=1)
+
+    def answers_arp(self, vlan: int, address: str) -> bool:
+        mac, tag = bytes.fromhex("020000000001"), struct.pack("!HH", 0x8100, vlan) if vlan else b""
+        asking = mac + socket.inet_aton(address)[:3] + b"\x63" + bytes(6) + socket.inet_aton(address)
+        self.trunk.send(b"\xff" * 6 + mac + tag + struct.pack("!HHHBBH", 0x0806, 1, 0x0800, 6, 4, 1) + asking)
+        with suppress(TimeoutError):
+            while frame := self.trunk.recv(2000):
+                if frame.startswith(mac) and frame[12:].startswith(tag + b"\x08\x06"):
+                    return True
+        return False
+
+
+@pytest.fixture(scope="module")
+def plant(gateway: Machine) -> Iterator[Plant]:
+    machines, ntp, frames = {port: free_port() for port in (22, 123, 1883, 1884, 8443, 8883)}, free_port(), free_port()
+    forwards = [f"hostfwd={'udp' if to == 123 else 'tcp'}:127.0.0.1:{at}-192.0.2.5:{to}" for to, at in machines.items()]
+    gateway.ports[1884] = free_port()
+    gateway.network += [f"hostfwd=udp:127.0.0.1:{ntp}-:123"]
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trunk:
+        trunk.bind(("127.0.0.1", 0))
+        trunk.connect(("127.0.0.1", frames))
+        trunk.settimeout(5)
+        gateway.extra += [
+            "-netdev", f"user,id=machines,restrict=on,net=192.0.2.0/24,{','.join(forwards)}",
+            "-device", "virtio-net-pci,netdev=machines,romfile=,addr=8",
+            "-netdev", f"socket,id=trunk,udp=127.0.0.1:{trunk.getsockname()[1]},localaddr=127.0.0.1:{frames}",
+            "-device", "virtio-net-pci,netdev=trunk,romfile=,addr=9",
+            "-rtc", "base=2010-01-01",
+        ]  # fmt: skip
+        allow_ssh(gateway)
+        gateway.write("forebay.toml", CARD.encode())
+        gateway.grow(4 << 30)
+        console, laptop = boot(gateway), Laptop(gateway.disk.parent)
+        (laptop.folder / "pw").write_text(PASSWORD)
+        laptop.until(
+            f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(console)} "
+            "--user admin --password-file pw"
+        )
+        yield Plant(gateway, laptop, machines, ntp, trunk)
+
+
+def is_refused(port: int) -> bool:
+    """QEMU accepts every connection, and closes it if the guest refuses. A server would wait or greet."""
+    with socket.create_connection(("127.0.0.1", port), 8) as sock:
+        try:
+            return sock.recv(100) == b""
+        except (TimeoutError, ConnectionResetError) as error:
+            return isinstance(error, ConnectionResetError)
+
+
+def ntp_time(port: int) -> int | None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, suppress(TimeoutError):
+        sock.settimeout(5)
+        sock.sendto(b"\x23" + bytes(39) + struct.pack("!Q", time.time_ns()), ("127.0.0.1", port))
+        answer = sock.recv(100)
+        assert answer[0] >> 6 == 0 and answer[1] == 10, "synchronised, stratum 10"
+        return int.from_bytes(answer[40:44]) - SINCE_1900_S
+    return None
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + BOOT_S
+    while not condition():
+        assert time.monotonic() < end
+        time.sleep(2)
+
+
+def test_each_side_has_its_services_and_no_others(plant: Plant) -> None:
+    assert "applied, 0 errors" in plant.gateway.said()
+    plant.publish()
+    assert ssh(plant.gateway, "systemctl list-units --state=failed --plain --no-legend") == ""
+    assert [port for port in (22, 1883, 8443, 8883) if not is_refused(plant.machines[port])] == [1883, 8883]
+    assert [port for port in (22, 1883, 8443, 8883) if not is_refused(plant.gateway.ports[port])] == [22, 8443]
+
+
+def test_the_vlan_is_tagged(plant: Plant) -> None:
+    assert [vlan for vlan in (0, 20, 21) if plant.answers_arp(vlan, "198.51.100.5")] == [20]
+
+
+def test_the_clock_starts_at_the_build_and_is_served_once_it_is_set(plant: Plant, built: Built) -> None:
+    clock = json.loads(plant.cli("time show --json"))
+    assert 0 < clock["time_ms"] // 1000 - built.manifest["epoch"] < 3600 and not clock["synchronised"]
+    assert ntp_time(plant.machines[123]) is None
+    plant.cli(f"time set {time.strftime('%FT%TZ', time.gmtime(built.manifest['epoch'] + 86_400))}")
+    eventually(lambda: ntp_time(plant.machines[123]))
+    assert 0 <= (ntp_time(plant.machines[123]) or 0) - built.manifest["epoch"] - 86_400 < BOOT_S
+    assert ntp_time(plant.office_ntp) is None
+
+
+def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
+    plant.cli("""config set 'listen=["0.0.0.0:1884"]'""")
+    eventually(lambda: "dport 1884 accept" in ssh(plant.gateway, "nft list ruleset"))
+    plant.publish(1883)
+    plant.cli("restart")
+    eventually(lambda: not is_refused(plant.machines[1884]))
+    plant.publish(1884)
+    assert is_refused(plant.gateway.ports[1884])
+    plant.laptop.until("--gateway line status")
+
+
+def test_changes_through_the_api(plant: Plant) -> None:
+    refused = plant.laptop.attempt("--gateway line network set --interface enp0s7 --allow mqtt")
+    assert refused.returncode and "no such port" in refused.stderr, refused
+    plant.cli("network set --interface enp0s9 --vlan 20 --remove")
+    plant.cli("network set --interface enp0s9 --vlan 21 --address 198.51.100.5/24 --allow none")
+    eventually(lambda: plant.answers_arp(21, "198.51.100.5"))
+    assert not plant.answers_arp(20, "198.51.100.5")
+    lost = plant.laptop.attempt("--gateway line network set --interface enp0s2 --allow ssh --revert-after 20")
+    assert lost.returncode, lost
+    network = plant.laptop.until("--gateway line network show", lambda network: network["trial"] is None)
+    assert network["firewall"]["enp0s2"] == ["management", "ssh"]
+
+
+def test_the_power_button_shuts_down_cleanly(plant: Plant) -> None:
+    plant.cli(f"time set {time.strftime('%FT%TZ', time.gmtime(SET_TO_S))}")
+    since = len(plant.gateway.said())
+    plant.gateway.press_power_button()
+    plant.gateway.wait(BOOT_S)
+    said = plant.gateway.said()[since:]
+    assert "Power down" in said and "Failed" not in said, said
+
+
+def test_a_bad_card_changes_nothing_and_the_clock_does_not_go_back(plant: Plant) -> None:
+    card = plant.gateway.read("forebay.toml")
+    plant.gateway.write("forebay.toml", card.replace(b"198.51.100.5/24", b"192.0.2.6/24"))
+    boot(plant.gateway)
+    assert b"overlap" in plant.gateway.read("forebay-errors.txt")
+    plant.publish(1884)
+    assert plant.answers_arp(21, "198.51.100.5")
+    assert 0 < int(ssh(plant.gateway, "date +%s")) - SET_TO_S < 3600
+    assert ntp_time(plant.machines[123]) is None, "the hardware clock did not run, so the time is only a lower bound"

@@ -1,0 +1,87 @@
+"""Several ports and VLANs, on the card and in the files of systemd-networkd."""
+
+import contextlib
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.provisioning.applying import ERRORS, apply
+from gateway.provisioning.effects import Places
+from gateway.provisioning.host import read_files, read_host
+from gateway.provisioning.network import CardError
+from gateway.provisioning.topology import as_tables, files_of, from_files, parse_networks
+from gateway.system.clock import read_clocks
+
+MACHINES = {"interface": "eth0", "address": "192.0.2.5/24"}
+CARD = """[[network]]
+interface = "eth0"
+address = "192.0.2.5/24"
+allow = ["mqtt"]
+
+[[network]]
+interface = "eth1"
+vlan = 20
+"""
+
+
+def test_the_files_are_a_complete_record() -> None:
+    networks = parse_networks(
+        [
+            MACHINES | {"gateway": "192.0.2.1", "routes": ["10.2.0.0/16 via 192.0.2.2"], "allow": ["NTP", "mqtt"]},
+            {"interface": "eth0", "vlan": 10, "allow": []},
+            {"interface": "enx001122334455", "vlan": 20, "address": "2001:db8::5/64", "gateway": "fe80::1"},
+        ]
+    )
+    files = files_of(networks, list)
+    assert from_files(files) == networks == parse_networks(json.loads(json.dumps(as_tables(networks))))
+    assert "VLAN=eth0.10\n" in files["network/10-forebay.network"]
+    assert "Name=vlan20\nKind=vlan\n\n[VLAN]\nId=20\n" in files["network/40-forebay-vlan20.netdev"]
+    trunk = files["network/40-forebay-trunk-enx001122334455.network"]
+    assert "VLAN=vlan20\n" in trunk and "DHCP" not in trunk
+
+
+@pytest.mark.parametrize(
+    ("other", "said"),
+    [
+        ({}, "network.interface: expected in each entry"),
+        ({"interface": "eth0"}, "eth0 appears twice"),
+        ({"address": "192.0.2.130/25"}, "192.0.2.5/24 on eth0 and 192.0.2.130/25 on eth1 overlap"),
+        ({"address": "10.0.0.2/8", "gateway": "10.0.0.1"}, "eth0 and eth1 both have one"),
+        ({"address": "10.0.0.2/24", "gateway": "10.0.1.1"}, "expected the address of a router in 10.0.0.0/24"),
+        ({"address": "10.0.0.0/24"}, "network.address"),
+        ({"address": "10.0.0.255/24"}, "network.address"),
+        ({"vlan": 4095}, "network.vlan = 4095: expected a number from 1 to 4094, without quotes (entry 2)"),
+        ({"vlan": True}, "network.vlan"),
+        ({"allow": ["web"]}, 'network.allow = "web": expected any of mqtt, management, ssh, ntp'),
+        ({"routes": ["10.2.0.0/16"]}, "expected a route such as"),
+        ({"routes": ["10.2.0.0/16 via fe80::1%a"]}, "expected a route such as"),
+    ],
+)
+def test_a_bad_entry_is_named(other: dict[str, Any], said: str) -> None:
+    with pytest.raises(CardError) as error:
+        parse_networks([MACHINES | {"gateway": "192.0.2.1"}, other and {"interface": "eth1"} | other])
+    assert said in str(error.value)
+
+
+def test_a_bad_card_leaves_the_network_as_it_is(tmp_path: Path) -> None:
+    ports = ["eth0", "eth1"]
+    places = Places(tmp_path / "fat", tmp_path / "own", tmp_path / "x.toml", tmp_path / "data", links=lambda _: ports)
+    for folder in (places.fat, places.own, places.data):
+        folder.mkdir()
+    (places.own / "machine-id").write_text("0" * 32)
+
+    def boot(card: str) -> list[str]:
+        (places.fat / "forebay.toml").write_text(card)
+        return apply(places, contextlib.nullcontext, read_clocks().wall_ms, "stamp").errors
+
+    assert boot(CARD) == []
+    before = read_files(places.own)
+    assert "network.vlan" in boot(CARD.replace("20", "0").replace(".5/", ".6/"))[0]
+    assert "no such port; this machine has eth0, eth1" in boot(CARD.replace("eth1", "eth2"))[0]
+    assert read_files(places.own) == before
+    ports.append("eth2")
+    assert boot(CARD.replace("eth1", "eth2")) == [] and not (places.fat / ERRORS).exists()
+    assert [network.link for network in read_host(places.own).networks] == ["eth0", "eth2.20"]
+    assert boot("") == [] and not list((places.own / "network").iterdir())
