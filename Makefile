@@ -41,8 +41,8 @@ format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev .venv/.installed  ## benchmark against an installed mosquitto; fails when a target is missed
-	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check
+bench: .venv/.dev .venv/.installed  ## benchmark plant traffic beside mosquitto and nats-server, in about ten minutes; BENCH=--help lists options
+	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 drill: .venv/.dev .venv/.installed  ## simulate a ten-hour collector outage with Sparkplug nodes, two crashes and a link failure
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill

@@ -132,8 +132,11 @@ class Broker:
         self._writable_again = False
         self._access = AccessControl(log)
         self._stopping = asyncio.Event()
-        self._board = None if settings.on_board == NONE else board_of(settings.on_board, settings.store_endurance)
-        self._wear = Wear(disk_of(settings.data_dir), self._board)
+        disk = disk_of(settings.data_dir)
+        storage = "" if disk is None else disk.storage()
+        name = settings.on_board
+        self._board = None if name == NONE else board_of(name, settings.store_endurance, storage)
+        self._wear = Wear(disk, self._board)
         self._clock = Clock()
         self.now = self._clock.now
         self._driver = StoreDriver(self.now, log, self._stamp_rows)

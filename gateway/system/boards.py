@@ -17,6 +17,7 @@ ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "armhf"
 CLASSES: Final = {
     "sd": "SD card", "emmc": "eMMC", "cf": "CF card", "ssd": "SSD", "nvme": "NVMe", "hdd": "hard disk",
 }  # fmt: skip
+TYPICAL: Final = {"sd": "pi-4", "emmc": "cm4", "cf": "x86-cf"}  # the profiles that describe these kinds of flash
 
 
 @final
@@ -75,10 +76,21 @@ def names() -> list[str]:
 
 
 @functools.cache
-def board(name: str, endurance_bytes: int = 0) -> Board:
-    """Load a profile, optionally with the endurance of the storage in use."""
-    found = parse(tomllib.loads((BOARDS / f"{name}.toml").read_text(encoding="utf-8")))
+def board(name: str, endurance_bytes: int = 0, storage: str = "") -> Board:
+    """Load a profile, optionally with the endurance and the class of the storage in use."""
+    found = on_storage(parse(tomllib.loads((BOARDS / f"{name}.toml").read_text(encoding="utf-8"))), storage)
     return replace(found, endurance_bytes=endurance_bytes) if endurance_bytes else found
+
+
+def on_storage(profile: Board, storage: str) -> Board:
+    """Adapt a profile to data on weaker flash than it assumes, such as a Pi 5 on an SD card."""
+    typical = board(TYPICAL[storage]) if storage in TYPICAL and storage != profile.storage else profile
+    if typical.lifetime_bytes >= profile.lifetime_bytes:
+        return profile
+    return replace(
+        profile, storage=storage, commit_ms=typical.commit_ms, endurance_bytes=typical.endurance_bytes,
+        amplification=typical.amplification,
+    )  # fmt: skip
 
 
 def parse(values: dict[str, Any]) -> Board:

@@ -1,4 +1,4 @@
-"""Forebay beside mosquitto on one machine, taking turns: the broker on one core, the load on the other."""
+"""Benchmark Forebay beside other brokers on one machine: the broker on one core, the load on the other."""
 
 import argparse
 import importlib.util
@@ -16,9 +16,11 @@ from typing import Final
 
 from tests.bench import applications, engines, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench, Figures, interpreted_modules
+from tests.bench.plant import report as plant_report
+from tests.bench.plant import run as plant
 from tests.bench.report import show
 from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, Row, selected
-from tests.harness import beside_env, mosquitto_version
+from tests.harness import REPO, beside_env, mosquitto_version
 
 SCALES = (
     "connections",
@@ -148,20 +150,28 @@ def beside(bench: Bench, module: str, *arguments: str) -> Figures:
 def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the figures there")
+    parser.add_argument("--quick", action="store_true", help="one short round; too short for the byte targets")
+    parser.add_argument("--rounds", type=int, help="rounds of each row; figures are medians")
+    parser.add_argument("--seconds", type=float, help="seconds measured in a run")
+    parser.add_argument("--only", default="", metavar="ROWS", help=f"some of {','.join(plant.NAMES)}")
     parser.add_argument(
-        "--quick", action="store_true", help="one round of 0.7 s each, 100,000 queued; 5 minutes in all"
+        "--extended",
+        action="store_true",
+        help="run the pipelined, latency and scale workloads instead (half an hour); --only then takes their rows or "
+        f"groups, as in W1,paced, or {','.join(SCALES)}",
     )
-    parser.add_argument("--rounds", type=int, help="rounds (3); figures are medians")
-    parser.add_argument("--seconds", type=float, help="seconds measured in a run (2)")
-    parser.add_argument(
-        "--only", default="", help=f"rows or groups, as in W1,paced; {', '.join(SCALES)} are names of their own"
-    )
+    parser.add_argument("--update-docs", action="store_true", help="put the results into README.md and docs/")
     parser.add_argument("--broker", choices=[FOREBAY, MOSQUITTO], help="measure one of the two")
     parser.add_argument(
         "--check", action="store_true", help="exit 1 when a target is missed, or a module is not compiled"
     )
     parser.add_argument("--dir", type=Path, help="the disk to measure on (the one of temporary files)")
-    return parser.parse_args(arguments)
+    chosen = parser.parse_args(arguments)
+    if chosen.only and not chosen.extended and not set(chosen.only.split(",")) <= set(plant.NAMES):
+        parser.error(f"--only {chosen.only}: expected some of {','.join(plant.NAMES)}, or --extended")
+    if chosen.update_docs and (chosen.only or chosen.extended or chosen.broker):
+        parser.error("--update-docs needs all rows and brokers")
+    return chosen
 
 
 def title_of(kinds: Sequence[str], slow: Sequence[str], directory: Path, rounds: int, run_ms: int) -> str:
@@ -179,17 +189,31 @@ def keep(figures: Figures, target: Path | None) -> None:
         target.write_text(json.dumps(figures, indent=1) + "\n")
 
 
+def plant_rows(chosen: argparse.Namespace) -> int:
+    names = chosen.only.split(",") if chosen.only else plant.NAMES
+    with tempfile.TemporaryDirectory(prefix="forebay-bench-", dir=chosen.dir) as name:
+        brokers = plant.contestants(chosen.broker)
+        figures = plant.run(names, brokers, Path(name), chosen.quick, chosen.rounds, chosen.seconds)
+    print(plant_report.markdown(figures))
+    keep(figures, chosen.json)
+    if chosen.update_docs:
+        plant_report.update_docs(figures, REPO)
+    return 0 if plant_report.passes(figures) or not chosen.check else 1
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     chosen = arguments_of(arguments)
     os.environ["PATH"] += ":/usr/sbin"
     kinds = [chosen.broker] if chosen.broker else [MOSQUITTO, FOREBAY, INTERPRETED, AUTOSAVE]
-    for need in ["cc", *(["mosquitto"] if MOSQUITTO in kinds else [])]:
+    for need in ["cc" if chosen.extended else "openssl", *(["mosquitto"] if MOSQUITTO in kinds else [])]:
         if not shutil.which(need):
             print(f"bench: {need} is not installed", file=sys.stderr)
             return 2
     if FOREBAY in kinds and importlib.util.find_spec("gateway") is None:
         print(f"bench: {sys.executable} has no gateway to measure: install it, or set PYTHONPATH", file=sys.stderr)
         return 2
+    if not chosen.extended:
+        return plant_rows(chosen)
     slow = interpreted_modules() if FOREBAY in kinds else []
     rounds = chosen.rounds or (1 if chosen.quick else 3)
     run_ms = round((chosen.seconds or (0.7 if chosen.quick else 2)) * 1000)

@@ -146,7 +146,24 @@ def test_connections_are_counted(bench: Bench) -> None:
 
 def test_the_whole_command_writes_its_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
-    assert main(["--only", "W8", "--broker", FOREBAY, "--rounds", "1", "--seconds", "0.1", "--json", str(target)]) == 0
+    assert (
+        main(
+            [
+                "--extended",
+                "--only",
+                "W8",
+                "--broker",
+                FOREBAY,
+                "--rounds",
+                "1",
+                "--seconds",
+                "0.1",
+                "--json",
+                str(target),
+            ]
+        )
+        == 0
+    )
     assert "W8: QoS 1, 1 -> 1, one at a time" in capsys.readouterr().out
     assert json.loads(target.read_text())["rows"]["W8"][FOREBAY]["rate"] > 0
 

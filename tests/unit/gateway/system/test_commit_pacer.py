@@ -107,3 +107,9 @@ def test_only_a_publisher_that_keeps_waiting_is_limited() -> None:
         pacer.delayed(["plc", "sensor"] if number % 2 else ["plc"], 0)
     assert pacer.report(0)["limited"] == ["plc"]
     assert pacer.report(LIMITED_MS)["limited"] == []
+
+
+def test_the_allowance_follows_weaker_flash_and_the_owners_endurance() -> None:
+    assert board("pi-5", 0, "sd").lifetime_bytes == PI.lifetime_bytes < board("pi-5", 0, "nvme").lifetime_bytes
+    assert board("pi-4", 0, "emmc") == PI
+    assert board("pi-5", 2 * PI.endurance_bytes, "sd").lifetime_bytes == 2 * PI.lifetime_bytes

@@ -1,0 +1,128 @@
+"""The plant benchmark's figures and targets as Markdown, for the terminal and the documentation."""
+
+import re
+import textwrap
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from statistics import median
+from typing import Final, NamedTuple
+
+from tests.bench.measuring import Figures
+from tests.bench.plant.rows import BROKERS, NATS, PI, ROWS, SPENT
+from tests.bench.targets import paired
+from tests.bench.workloads import FOREBAY, MOSQUITTO
+
+UNITS: Final = {
+    "rate": "messages/s", "cpu_us": "CPU µs per message", "written": "bytes written per message",
+    "stored": "bytes stored per message", "day_gb": "GB written per day",
+}  # fmt: skip
+MARKED: Final = re.compile(r"(?<=<!-- bench -->\n).*?(?=<!-- /bench -->)", re.DOTALL)
+
+
+def values(figures: Figures, row: str, broker: str, key: str) -> list[float]:
+    return [run[key] for run in figures["runs"][row][broker]]
+
+
+def value(figures: Figures, row: str, broker: str, key: str) -> float:
+    return median(values(figures, row, broker, key))
+
+
+def ratio(figures: Figures, row: str, key: str, broker: str, other: str) -> float:
+    return paired(values(figures, row, broker, key), values(figures, row, other, key))
+
+
+class Target(NamedTuple):
+    text: str
+    value: Callable[[Figures], float]  # KeyError: not measured
+    bound: float
+    least: bool = False
+    binding: bool = True  # otherwise it depends on the machine, and a miss does not fail the run
+
+    def held(self, found: float) -> bool:
+        return found >= self.bound if self.least else found <= self.bound
+
+
+def _limit(row: str, key: str, bound: float, *brokers: str) -> Target:
+    return Target(f"{row}: {UNITS[key]}", lambda f: max(value(f, row, one, key) for one in brokers), bound)
+
+
+def _versus(row: str, key: str, other: str, bound: float) -> Target:
+    text = f"{row}: {'rate' if key == 'rate' else 'CPU'} over {other}"
+    return Target(text, lambda f: ratio(f, row, key, FOREBAY, other), bound, key == "rate", False)
+
+
+TARGETS: Final = (
+    _limit("spb", "written", 100, FOREBAY, PI),
+    _limit("spb-slow", "day_gb", 0.5, PI),
+    _limit("spb-away", "stored", 350, FOREBAY, PI),
+    _limit("spb-away", "written", 1259, FOREBAY, PI),
+    _limit("retained", "written", 600, SPENT),
+    Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
+    _versus("json", "cpu_us", MOSQUITTO, 0.8),
+    _versus("spb", "cpu_us", MOSQUITTO, 1.0),
+    _versus("away-1", "rate", NATS, 2.5),
+    _versus("away-50", "rate", NATS, 15),
+    Target("logins: CPU s for 1,000 after a restart", lambda f: f["logins"], 5),
+    Target("status: CPU s of `forebay status`", lambda f: f["status"], 0.25, binding=False),
+)
+
+
+def verdicts(figures: Figures) -> Iterator[tuple[Target, float]]:
+    """Yield the targets that were measured, with their values."""
+    for target in TARGETS:
+        try:
+            yield target, target.value(figures)
+        except KeyError:
+            continue
+
+
+def passes(figures: Figures) -> bool:
+    return not figures["interpreted"] and all(one.held(found) for one, found in verdicts(figures) if one.binding)
+
+
+def number(found: float) -> str:
+    return f"{found:,.0f}" if found >= 100 else f"{found:.3g}" if found >= 10 else f"{round(found, 2):g}"
+
+
+def markdown(figures: Figures) -> str:
+    lines = [textwrap.fill(figures["title"], 130), "", "| Figure | Result | Target | |", "|---|--:|--:|---|"]
+    for target, found in verdicts(figures):
+        bound = f"{'≥' if target.least else '≤'} {number(target.bound)}"
+        lines.append(f"| {target.text} | {number(found)} | {bound} | {'met' if target.held(found) else 'missed'} |")
+    lines += ["", f"| Row | Figure | {' | '.join(BROKERS)} |", "|---|---|" + "--:|" * len(BROKERS)]
+    for row in ROWS:
+        runs = figures["runs"].get(row.name, {})
+        for key in row.shown if runs else ():
+            cells = [number(value(figures, row.name, one, key)) if one in runs else "" for one in BROKERS]
+            lines.append(f"| {row.name} | {UNITS[key]} | {' | '.join(cells)} |")
+    if "sync" in figures:
+        lines += ["", f"A bare write and `fdatasync` ran {number(figures['sync'])} times a second on this disk."]
+    return "\n".join(lines) + "\n"
+
+
+def headline(figures: Figures) -> str:
+    """Return the README's summary of a full run."""
+
+    def shown(row: str, key: str, broker: str = FOREBAY) -> str:
+        return number(value(figures, row, broker, key))
+
+    def versus(row: str, key: str, other: str) -> str:
+        return f"{ratio(figures, row, key, FOREBAY, other):.1f}"
+
+    items = [
+        f"With the collector offline, each PUBACK follows an fsync: {shown('away-1', 'rate')} messages/s for one "
+        f"device and {shown('away-50', 'rate')} for 50. That is {versus('away-1', 'rate', NATS)} and "
+        f"{versus('away-50', 'rate', NATS)} times nats-server with the same guarantee.",
+        f"A Sparkplug message of {shown('spb', 'payload')} bytes takes {shown('spb-away', 'stored')} bytes on disk. "
+        f"With the collector online, {shown('spb', 'written')} bytes per message are written.",
+        f"CPU per message is {versus('json', 'cpu_us', MOSQUITTO)} times mosquitto's for JSON, and "
+        f"{versus('spb', 'cpu_us', MOSQUITTO)} times for Sparkplug.",
+    ]
+    return "".join(textwrap.fill(item, 130, initial_indent="- ", subsequent_indent="  ") + "\n" for item in items)
+
+
+def update_docs(figures: Figures, repository: Path) -> None:
+    """Replace the text between the bench markers of the README and the benchmark page."""
+    for name, text in (("README.md", headline(figures)), ("docs/reference/benchmarks.md", markdown(figures))):
+        before, after = MARKED.split((repository / name).read_text())
+        (repository / name).write_text(before + text + after)

@@ -1,0 +1,113 @@
+"""The rows and brokers of the plant benchmark, and one run of a row."""
+
+import subprocess
+import tempfile
+import time
+from contextlib import closing
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from tests.bench.measuring import Figures, cores, pinned
+from tests.bench.plant.load import Load, Shape
+from tests.bench.workloads import FOREBAY, MOSQUITTO
+from tests.engines import NatsServer
+from tests.harness import Broker, Mosquitto, Server, free_port
+
+PI: Final = "pi-4"
+SPENT: Final = "pi-4, spent"
+NATS: Final = "nats-server"
+BROKERS: Final = (FOREBAY, PI, SPENT, MOSQUITTO, NATS)
+_BOARDS: Final = {FOREBAY: {}, PI: {"board": "pi-4"}, SPENT: {"board": "pi-4", "store.wear_allowance": 0}}
+
+
+class Row(NamedTuple):
+    name: str
+    shape: Shape
+    brokers: tuple[str, ...]
+    shown: tuple[str, ...]  # keys of its figures
+    seconds: float
+    rounds: int = 1  # rows that count bytes run once, and long enough to include checkpoints
+    warm_s: float = 1
+
+
+_JSON: Final = Shape(100, 2000, 20)
+_SPARKPLUG: Final = Shape(50, 500, sparkplug=True)
+_ALL: Final = (FOREBAY, PI, MOSQUITTO, NATS)
+ROWS: Final = (
+    Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 3),
+    Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
+    Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
+    Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
+    Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate",), 2, 3, 0.3),
+    Row("away-50", Shape(50, away=True), _ALL, ("rate",), 2, 3, 0.3),
+    Row("json", _JSON, (FOREBAY, MOSQUITTO, NATS), ("rate", "cpu_us"), 5, 3),
+    Row("tls", _JSON._replace(tls=True), (FOREBAY, MOSQUITTO), ("cpu_us",), 5, 3),
+)
+
+
+def certificate(folder: Path) -> tuple[Path, Path]:
+    cert, key = folder / "cert.pem", folder / "key.pem"
+    line = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=bench", "-newkey", "rsa:2048"]
+    subprocess.run([*line, "-out", cert, "-keyout", key], check=True, capture_output=True)
+    return cert, key
+
+
+def server(name: str, folder: Path, tls: bool) -> tuple[Server, int]:
+    """Return a broker that is not started yet, and its port for the load."""
+    port = free_port()
+    cert, key = certificate(folder) if tls else (None, None)
+    if name == NATS:
+        return NatsServer(folder / "data", lines=f'mqtt {{ listen: "127.0.0.1:{port}" }}'), port
+    if name == MOSQUITTO:
+        lines = {"persistence": True, "queue_qos0_messages": True, "max_inflight_messages": 32, "log_type": "error"}
+        return Mosquitto(folder / "data", lines | ({"certfile": cert, "keyfile": key} if tls else {}), port=port), port
+    secure = {"listeners.tls": f"127.0.0.1:{port}", "tls.cert": cert, "tls.key": key} if tls else {}
+    return Broker(folder / "data", _BOARDS[name] | secure, port=None if tls else port), port
+
+
+def usage(pid: int) -> tuple[float, int]:
+    """Return the CPU seconds of a process with its threads, and the bytes that it has sent to the disk."""
+    io = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
+    return time.clock_gettime(~pid << 3 | 2), int(io["write_bytes"])  # the id that clock_getcpuclockid() returns
+
+
+def stored_bytes(folder: Path) -> int:
+    """Return the space of a data folder, without Forebay's fixed reserve for a full disk."""
+    return sum(one.stat().st_blocks * 512 for one in folder.rglob("*") if one.is_file() and one.suffix != ".spare")
+
+
+def connected(port: int, broker: Server, shape: Shape, seconds: float) -> Load:
+    """Retry briefly, because nats-server opens its MQTT port last."""
+    for _ in range(100):
+        try:
+            return Load(port, shape, seconds)
+        except ConnectionRefusedError:
+            time.sleep(0.05)
+    raise RuntimeError(f"the broker does not listen:\n{broker.log()}")
+
+
+def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
+    """Run a row once against a fresh broker; the figures are per message."""
+    with tempfile.TemporaryDirectory(dir=directory) as folder:
+        broker, port = server(name, Path(folder), row.shape.tls)
+        with pinned(cores()[0]):
+            broker.start()
+        warm_s = min(row.warm_s, 2 * seconds)
+        with broker, closing(connected(port, broker, row.shape, warm_s + seconds)) as load, pinned(cores()[1]):
+            load.run(warm_s)
+            load.confirm()
+            warm, (cpu_s, written), began = load.sent, usage(broker.pid), time.monotonic()
+            load.run(seconds)
+            passed, (cpu_end_s, written_end) = time.monotonic() - began, usage(broker.pid)
+            load.confirm()
+            load.close()
+            broker.sigterm()
+        count = load.sent - warm
+        return {
+            "rate": count / passed,
+            "cpu_us": (cpu_end_s - cpu_s) / count * 1e6,
+            "written": (written_end - written) / count,
+            "day_gb": (written_end - written) / passed * 86_400 / 1e9,
+            "stored": stored_bytes(broker.data_dir) / load.sent,
+            "payload": load.payload_bytes,
+        }
