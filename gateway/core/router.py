@@ -71,6 +71,7 @@ from gateway.mqtt.reasons import (
 
 READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
 FLUSH_BYTES: Final = 4_194_304
+_NOBODY: Final[list[Client]] = []  # shared empty list; never mutated
 
 
 @final
@@ -353,6 +354,8 @@ class Router:
                 release_acks(core, c)
         core.memory.unflushed = 0
         sends = core.sends
+        if not sends:
+            return _NOBODY
         core.sends = []
         for c in sends:
             c.in_sends = False
@@ -405,6 +408,8 @@ class Router:
             core.retry = False
             self._retry_paused(now)
         resumed = core.resumed
+        if not resumed:
+            return _NOBODY
         core.resumed = []
         return resumed
 

@@ -8,7 +8,7 @@ from mypy_extensions import i64
 from gateway.core.base.counters import EXPIRED
 from gateway.core.inbound import delayed
 from gateway.core.log import replay_retention, retention
-from gateway.core.log.deferred_write import expire
+from gateway.core.log.deferred_write import expire, next_expiry
 from gateway.core.log.readahead import request
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
 from gateway.core.model.session import RATE, Client
@@ -37,8 +37,7 @@ def tick(core: Core, now: i64) -> i64:
     due: i64 = core.checked_at + CHECK_MS
     if core.timers:
         due = min(due, core.timers[0][0])
-    if core.log.deferred:
-        due = min(due, core.log.deferred.head().until)
+    due = next_expiry(core, due, now)
     if core.commit.lazy_at:
         due = min(due, core.commit.lazy_at)
     if core.commit.due_at and now >= core.commit.due_at:

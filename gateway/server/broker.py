@@ -55,7 +55,7 @@ from gateway.util.log import Log, LogHandler
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
-CHORES_MS: Final = 100  # minimum interval of housekeeping
+CHORES_MS: Final = 250  # minimum interval of housekeeping
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
 NEEDS_RESTART: Final = (
     *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
@@ -339,7 +339,7 @@ class Broker:
             self._access.look(now)
             self._log.sweep()
             self._recover(now)
-        self._after_turn(now)
+            self._after_turn(now)
         self._turn.touch()
 
     def _recover(self, now: int) -> None:

@@ -20,6 +20,8 @@ class MessageLog:
         self.replayable_bytes: i64 = 0
         self.deferred: Fifo[Message] = Fifo()  # delivered but not written, ordered by deadline
         self.deferred_bytes: i64 = 0
+        self.deferrals: i64 = 0  # since the last tick
+        self.deferred_ms: i64 = 0  # for how long the last write was deferred
         self.spans: list[tuple[int, int]] = []  # for the next batch
 
     def summarize(self, segment: Segment) -> None:
@@ -94,6 +96,7 @@ class MessageLog:
             deferred.from_end(n).until = m.until
             n += 1
         deferred.append(m)
+        self.deferrals += 1
         self.deferred_bytes += m.size
 
     def pop_deferred(self) -> Message:

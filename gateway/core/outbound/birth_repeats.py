@@ -10,7 +10,7 @@ from gateway.core.base.ingest_properties import is_late
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Source
+from gateway.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Node, Source
 from gateway.core.outbound.client_policy import is_internal, withholds
 from gateway.mqtt.user_properties import encode_pair
 
@@ -24,8 +24,13 @@ def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
     s = c.session
     if b is None or s is None or b.session is not s or b.external or m.single or c.remote is not None or len(c.mark):
         return []
-    source = core.nodes.source_of(m.topic.decode())
+    route = core.routes.by_topic.get(m.topic)
+    source = route.source if route is not None and route.generation == core.trie.generation else None
+    if source is None:
+        source = core.nodes.source_of(m.topic.decode())
     if source is None or source.kind > DDATA:
+        return []
+    if source.kind > DBIRTH and has_latest(c, source.node, "", m) and has_latest(c, source.node, source.device, m):
         return []
     if source.kind <= DBIRTH and not is_late(m.tail):
         c.births[source] = m.seq
@@ -40,6 +45,15 @@ def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
                 c.births[owner] = birth.id
                 add_repeat(core, s, owner, birth, found)
     return found
+
+
+def has_latest(c: Client, node: Node, device: str, m: Message) -> bool:
+    """Tell whether the device's latest birth precedes the message and was sent, as is usual for live data."""
+    owner = node.birth_sources.get(device)
+    if owner is None or not owner.births:
+        return True
+    latest = owner.births[-1].id
+    return latest <= m.seq and c.births.get(owner, -1) == latest
 
 
 def add_repeat(core: Core, s: Session, source: Source, birth: Birth, found: list[Delivery]) -> None:
