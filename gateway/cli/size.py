@@ -17,7 +17,7 @@ from gateway.cli.config.edit import print_outcome
 from gateway.cli.doctor import OutageOption, seconds_of
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
-from gateway.doctor.size import Load, Sized, size
+from gateway.doctor.size import Load, Sized, size, typical_compression
 from gateway.manage.operations import broker, machine
 from gateway.manage.operations import config as configuration
 from gateway.settings.kinds import Size
@@ -42,6 +42,17 @@ def size_command(
     batching: Annotated[
         bool, typer.Option("--batching", help="The collectors acknowledge in batches, later than the commit window.")
     ] = False,
+    sparkplug: Annotated[
+        bool, typer.Option("--sparkplug", help="The messages are Sparkplug at QoS 0, whose commits are batched.")
+    ] = False,
+    compression: Annotated[
+        float | None,
+        typer.Option(
+            "--compression",
+            min=1,
+            help="Compression ratio; 1 for encrypted or binary data (default: 3, or 6 from 1 kB).",
+        ),
+    ] = None,
     drain: Annotated[
         float, typer.Option("--drain", min=1, help="Messages per second that a collector can receive.")
     ] = 5000.0,
@@ -75,11 +86,13 @@ def size_command(
     load = Load(
         rate=rate, payload=payload, topic=topic, burst=burst, collectors=sessions, connections=connections,
         outage_s=seconds_of("--outage", outage), away_days=away, prompt=not batching, drain=drain,
+        sparkplug=sparkplug,
     )  # fmt: skip
     if measure:
         load = _measured(load, gateway, seconds_of("--measure", measure))
     if load.rate <= 0:
         raise UsageError("no rate: expected --rate MESSAGES or --measure TIME")
+    load = dataclasses.replace(load, compression=compression or typical_compression(load.payload))
     sized = size(load, where)
     if as_json:
         told = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
@@ -158,9 +171,12 @@ def _lines(load: Load, board: Board, sized: Sized) -> list[tuple[str, str]]:
         ("outage", f"{span(load.outage_s * 1000)}: {sized.messages} messages"),
         ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
         ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
+        ("compression", f"{load.compression:g}x assumed; set it with --compression"),
+        ("appliance quota", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
         ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
         ("RAM", shown_size(round(sized.ram))),
         ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s, {sized.written_per_message:.0f} a message"),
+        ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
         ("writes, online", f"{shown_size(round(sized.written_s_online))}/s"),
         ("flash endurance", f"{shown_size(board.endurance_bytes)}, write amplification {board.amplification:g}x"),
         ("  collectors online", worn(sized.flash_year_online)),

@@ -1,7 +1,7 @@
 """Model the disk, RAM and flash wear of an outage. The model is tested against the real store.
 
-The store writes one SQLite row per commit (``core/model/record_format.py``). What does not fit in a b-tree leaf goes to
-overflow pages. In WAL mode each modified page is written to the log at commit and to the database file at checkpoint.
+The store writes one compressed SQLite row per commit. What does not fit in a b-tree leaf goes to overflow pages. In WAL
+mode each modified page is written to the log at commit and to the database file at checkpoint.
 """
 
 import math
@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from gateway.system.boards import Board
+from gateway.system.commit_pacer import STARTING_SHARE, earned_per_s
+from gateway.system.partition_quota import quota_for
 
 PAGE: Final = 4096
 FRAME: Final = PAGE + 24  # a page in the write-ahead log
@@ -21,6 +23,11 @@ CELL: Final = 8  # head and pointer of a row in its leaf
 RECORD: Final = 6  # beside topic and payload: position, set, flags, lengths
 ROW: Final = 59  # of a segment beside its records: times, checksums, sets
 TARGET: Final = 5  # each collector, in targets and records
+PACKED_MIN: Final = 128  # of records; fewer are not compressed
+PACKED_FIXED: Final = 50  # of a compressed row, however well its records compress
+PARITY: Final = 1 / 16  # added to a compressed row of several messages
+LARGE_PAYLOAD: Final = 1000  # such payloads repeat many names
+QOS0_DELAY_MS: Final = 70
 DRAINED: Final = 0.5  # of the pages in use is written again when they are given up
 
 JOURNAL: Final = 8_000  # of an ext4's own for a commit by itself: descriptor, inode, commit, and some written back
@@ -31,6 +38,8 @@ STAMP_S: Final = 60  # the clock is stored so often, with all quiet
 STAMP_PAGES: Final = 2
 SEGMENT_BYTES: Final = 65_536  # small commits are one segment in RAM up to this size
 SEGMENT_S: Final = 10  # and this age
+SCALE_SEGMENTS: Final = 128  # both limits grow by their initial value with each so many segments,
+SCALE_MAX: Final = 32  # up to this factor
 SEGMENT_RAM: Final = 500  # a segment, and an entry for it in a queue
 BASE_RAM: Final = 43_000_000
 CONNECTION_RAM: Final = 6_400
@@ -57,6 +66,8 @@ class Load:
     away_days: float = 5  # in a year, the collectors together
     prompt: bool = True  # they acknowledge within the commit window
     drain: float = 5_000  # messages/s that a collector takes
+    compression: float = 1  # ratio for a batch of messages; 1 = they do not compress
+    sparkplug: bool = False  # published at QoS 0, so that commits are batched
 
 
 @final
@@ -78,40 +89,82 @@ class Sized:
     ram: float
     drain_s: float | None  # None = never
     longest_s: float  # outage that the board's disk holds
+    default_quota: int  # of an appliance with the board's disk
+    default_s: float  # outage that it holds
+    unpaced_s: float  # of an outage, until the wear allowance is spent and publishers are paced; at most the outage
     settings: dict[str, object]
     fits: bool
 
 
-def size(load: Load, board: Board) -> Sized:
-    together = max(load.burst, load.rate * max(board.commit_ms, board.paced_interval_ms) / 1000, 1.0)
-    commits_s = load.rate / together
-    leaf, pages = pages_of(row_bytes(load, together))
+@final
+@dataclass(frozen=True, slots=True)
+class Costs:
+    """Per second, while every message is written."""
+
+    commits: float
+    used: float
+    written: float
+
+
+def typical_compression(payload: float) -> float:
+    """Return a cautious ratio for JSON or Sparkplug sensor data."""
+    return 6.0 if payload >= LARGE_PAYLOAD else 3.0
+
+
+def costs(load: Load, interval_ms: float) -> Costs:
+    interval_ms = QOS0_DELAY_MS if load.sparkplug else interval_ms
+    commits = load.rate / max(load.burst, load.rate * interval_ms / 1000, 1.0)
+    leaf, pages = pages_of(row_bytes(load, load.rate / commits))
     used = leaf + pages * PAGE
-    written = written_bytes(leaf, pages) + DRAINED * used
+    written = written_bytes(leaf, pages) + PAGE  # frames are not aligned, so each sync repeats a page
+    return Costs(commits, commits * used, commits * (written + DRAINED * used))
+
+
+def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
+    """Estimate for an outage that starts with this wear ``allowance`` in bytes; None = that of a new disk."""
+    fast, paced = costs(load, board.commit_ms), costs(load, max(board.commit_ms, board.paced_interval_ms))
+    earned = earned_per_s(board)
     quiet = (STAMP_PAGES * FRAME + JOURNAL) / STAMP_S
-    away = commits_s * written + quiet
-    online = quiet + ids_bytes_s(load) if load.prompt else away
-    away_share = min(1.0, load.away_days / 365)
-    year = YEAR_S * (away * away_share + online * (1 - away_share))
-    disk = commits_s * used * load.outage_s
+    deferred = load.prompt and not (load.sparkplug and load.collectors > 1)
+    idle = quiet + ids_bytes_s(load)
+
+    def lasting(away_share: float) -> float:
+        """Return the long-run write rate: pacing holds it down to what is earned, as far as it can."""
+        share = away_share if deferred else 1.0
+        least, most = (share * (one.written + quiet) + (1 - share) * idle for one in (paced, fast))
+        return min(most, max(least, earned))
+
+    online = lasting(0)
+    if allowance is None:
+        allowance = board.lifetime_bytes * STARTING_SHARE if online < earned else 0
+    unpaced_s = load.outage_s if fast == paced else min(load.outage_s, allowance / max(fast.written - earned, 1))
+    unpaced = unpaced_s / load.outage_s
+    together = load.rate / (unpaced * fast.commits + (1 - unpaced) * paced.commits)
+    used_s = unpaced * fast.used + (1 - unpaced) * paced.used
+    written_s = unpaced * fast.written + (1 - unpaced) * paced.written
+    year = YEAR_S * lasting(min(1.0, load.away_days / 365))
+    disk = used_s * load.outage_s
     budget = disk * ROOM + 4 * MIB
     spare = load.drain - load.rate
     flash = year * board.amplification
     return Sized(
         messages=math.ceil(load.rate * load.outage_s),
         per_commit=together,
-        disk_per_message=used / together,
+        disk_per_message=used_s / load.rate,
         disk=disk,
-        written_per_message=written / together,
-        written_s_away=away,
+        written_per_message=written_s / load.rate,
+        written_s_away=written_s + quiet,
         written_s_online=online,
         flash_year=flash,
-        flash_year_away=YEAR_S * away * board.amplification,
+        flash_year_away=YEAR_S * lasting(1) * board.amplification,
         flash_year_online=YEAR_S * online * board.amplification,
         years=board.endurance_bytes / flash,
         ram=ram_bytes(load, together),
         drain_s=load.rate * load.outage_s / spare if spare > 0 else None,
-        longest_s=(board.disk_bytes / ROOM) / (commits_s * used) if commits_s else math.inf,
+        longest_s=(board.disk_bytes / ROOM) / used_s,
+        default_quota=quota_for(board.disk_bytes),
+        default_s=quota_for(board.disk_bytes) / used_s,
+        unpaced_s=unpaced_s,
         settings={
             "store.max_bytes": f"{max(64, math.ceil(budget / MIB))}MiB",
             "mqtt.max_waiting_bytes": f"{board.ram_bytes // 8 // MIB}MiB",
@@ -121,9 +174,17 @@ def size(load: Load, board: Board) -> Sized:
 
 
 def row_bytes(load: Load, together: float) -> float:
-    """Return the row size of a segment with ``together`` messages."""
+    """Return the row size of a commit with ``together`` messages."""
+    records = together * record_bytes(load)
+    if records >= PACKED_MIN:
+        packed = PACKED_FIXED + records / load.compression
+        records = min(records, packed * (1 + PARITY) if together >= 2 else packed)
+    return ROW + TARGET * load.collectors + records
+
+
+def record_bytes(load: Load) -> float:
     lengths = (1 if load.payload >= 128 else 0) + (1 if load.payload >= 16_384 else 0)
-    return ROW + TARGET * load.collectors + together * (RECORD + lengths + load.topic + load.payload)
+    return RECORD + lengths + load.topic + load.payload
 
 
 def pages_of(row: float) -> tuple[float, int]:
@@ -158,8 +219,10 @@ def ids_bytes_s(load: Load) -> float:
 
 def ram_bytes(load: Load, together: float) -> float:
     """Return the process's RAM use at the end of the outage and during the drain."""
-    bytes_s = load.rate * (row_bytes(load, together) / together)
-    segments = load.outage_s / min(SEGMENT_S, SEGMENT_BYTES / bytes_s) if bytes_s else 0
+    bytes_s = load.rate * (record_bytes(load) + ROW / together)
+    smallest = load.outage_s / min(SEGMENT_S, SEGMENT_BYTES / bytes_s) if bytes_s else 0
+    growing = min(smallest, SCALE_SEGMENTS * SCALE_MAX**2 / 2)
+    segments = min(growing, math.sqrt(2 * SCALE_SEGMENTS * growing)) + (smallest - growing) / SCALE_MAX
     queues = 0.5 + 0.5 * load.collectors  # a segment is there once, its entries for each
     return (
         BASE_RAM

@@ -54,8 +54,7 @@ class Sensors:
         """Named, timestamped floats in about 1,260 bytes; the first message is a birth."""
         metrics = []
         for at, name in enumerate(_NAMES):
-            if at % 3 == 0:  # a PLC reads its inputs in groups
-                stamp = spb_bytes.number(3, utc_ms - self._chance.randrange(100))
+            stamp = spb_bytes.number(3, utc_ms - self._chance.randrange(1000))  # each has changed at its own time
             metrics.append(name + stamp + _FLOAT + struct.pack("<f", self.read(at)))
         if count == 0:
             metrics.append(spb_bytes.metric("bdSeq", 0))

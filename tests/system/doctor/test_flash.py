@@ -1,4 +1,4 @@
-"""What a Raspberry Pi's settings write to its card, counted at a block device with a file system of its own.
+"""What a Raspberry Pi's settings write to its card with the wear allowance spent, counted at a block device.
 
 1,000 messages of 200 bytes a second: nothing but the clock while the collector is there; while it is away no more than
 four times the payload, its return counted in. ``forebay size`` says both within a fifth. No times: where the machine
@@ -52,7 +52,7 @@ class Publisher:
         while self.count < first + wanted:
             due = first + min(int((time.monotonic() - began) * RATE) + 1, wanted)
             packets = [
-                mqtt.publish(TOPIC, b"x" * PAYLOAD, 1, False, False, number % 60_000 + 1, 4)
+                mqtt.publish(TOPIC, os.urandom(PAYLOAD), 1, False, False, number % 60_000 + 1, 4)
                 for number in range(self.count, due)
             ]
             self._wire.sock.sendall(b"".join(packets))
@@ -117,7 +117,7 @@ def disk(tmp_path: Path) -> Iterator[CountedDisk]:
 
 @pytest.fixture
 def broker(disk: CountedDisk, tmp_path: Path) -> Iterator[Broker]:
-    made = Broker(disk.folder / "data", {"board": BOARD, "sys_interval": 0})
+    made = Broker(disk.folder / "data", {"board": BOARD, "sys_interval": 0, "store.wear_allowance": 0})
     made.log_file = tmp_path / "log"
     with made:
         with Wire.connect(made.port, "historian", clean=False) as wire:
@@ -134,7 +134,7 @@ def store(broker: Broker) -> dict[str, Any]:
 def predicted(count: int, seconds: float) -> tuple[float, float]:
     """Bytes a message away, bytes a second online."""
     load = Load(rate=count / seconds, payload=PAYLOAD, topic=len(TOPIC), drain=5 * RATE)
-    sized = size(load, board(BOARD))
+    sized = size(load, board(BOARD), allowance=0)
     return sized.written_per_message, sized.written_s_online
 
 

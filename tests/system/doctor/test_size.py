@@ -1,5 +1,6 @@
 """The model of ``forebay size`` against a real broker: bytes on disk, bytes written, RAM. No times."""
 
+import os
 import threading
 import time
 from collections.abc import Iterator
@@ -33,15 +34,17 @@ def settled(broker: Broker) -> dict[str, Any]:
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    with Broker(tmp_path / "data", {"sys_interval": 0, "store.format": "compatible"}) as started:
+    with Broker(tmp_path / "data", {"sys_interval": 0}) as started:
         with Wire.connect(started.port, "s", clean=False) as wire:
             wire.subscribe("t/#", qos=1)
         yield started
 
 
-@pytest.mark.parametrize(("together", "payload", "groups"), [(1, 64, 1000), (1, 1000, 900), (20, 200, 500)])
+@pytest.mark.parametrize(
+    ("together", "payload", "groups", "compression"), [(1, 64, 1000, 1), (1, 1000, 900, 1), (20, 1200, 500, 6)]
+)
 def test_disk_and_bytes_written_while_the_collector_is_away(
-    broker: Broker, together: int, payload: int, groups: int
+    broker: Broker, together: int, payload: int, groups: int, compression: int
 ) -> None:
     before = settled(broker)
     with Wire.connect(broker.port, "p") as publisher:
@@ -50,13 +53,13 @@ def test_disk_and_bytes_written_while_the_collector_is_away(
             data = b""
             for _ in range(together):
                 pid = pid % 60_000 + 1
-                data += mqtt.publish(TOPIC, b"x" * payload, 1, False, False, pid, 4)
+                data += mqtt.publish(TOPIC, os.urandom(payload // compression).ljust(payload), 1, False, False, pid, 4)
             publisher.send(data)
             for _ in range(together):
                 publisher.expect(mqtt.PUBACK)
     after = settled(broker)
     commits = after["commits"] - before["commits"]
-    load = Load(rate=1, payload=payload, topic=len(TOPIC))
+    load = Load(rate=1, payload=payload, topic=len(TOPIC), compression=compression)
     leaf, pages = pages_of(row_bytes(load, together * groups / commits))
     assert after["used_bytes"] - before["used_bytes"] == pytest.approx(commits * (leaf + pages * PAGE), rel=NEAR)
     wanted = commits * written_bytes(leaf, pages)

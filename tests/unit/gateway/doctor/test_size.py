@@ -4,6 +4,9 @@ import dataclasses
 
 import pytest
 
+from gateway.core.base.limits import Limits
+from gateway.core.log import segments
+from gateway.doctor import size as model
 from gateway.doctor.size import (
     FRAME,
     JOURNAL,
@@ -15,6 +18,7 @@ from gateway.doctor.size import (
     ram_bytes,
     row_bytes,
     size,
+    typical_compression,
     written_bytes,
 )
 from gateway.settings.table import TABLE
@@ -60,7 +64,7 @@ def test_more_together_is_written_cheaper() -> None:
 def test_online_and_prompt_hardly_more_than_the_clock_is_written() -> None:
     prompt, late = size(LOAD, BOARD), size(dataclasses.replace(LOAD, prompt=False), BOARD)
     assert prompt.written_s_online < 3000
-    assert late.written_s_online == late.written_s_away > 100_000
+    assert late.written_s_online == pytest.approx(late.written_s_away)
     assert prompt.years > 10 * late.years
 
 
@@ -73,12 +77,34 @@ def test_packet_ids_cost_less_the_more_of_them_are_used() -> None:
     assert a_message(100_000) == pytest.approx((FRAME + JOURNAL) / 8192)
 
 
-def test_what_comes_within_the_commit_interval_is_together() -> None:
-    load = Load(rate=1000, payload=200)
-    pi = size(load, board("pi-4"))
-    assert pi.per_commit == 100
-    assert pi.written_per_message < 4 * 200
-    assert size(load, board("x86")).per_commit == 10
+def test_commits_are_paced_once_the_allowance_is_spent() -> None:
+    load, pi = Load(rate=1000, payload=200, outage_s=3600), board("pi-4")
+    fresh, spent = size(load, pi), size(load, pi, allowance=0)
+    assert (fresh.per_commit, fresh.unpaced_s) == (20, 3600)
+    assert (spent.per_commit, spent.unpaced_s) == (100, 0)
+    assert spent.written_per_message < 4 * 200 < fresh.written_per_message
+    long = size(dataclasses.replace(load, outage_s=86_400), pi)
+    assert long.unpaced_s * fresh.written_s_away == pytest.approx(37.5e9, rel=0.02)
+
+
+def test_bursts_leave_the_card_ten_years_but_a_steady_load_may_not() -> None:
+    assert size(Load(rate=50, payload=200, away_days=15), board("pi-4")).years == pytest.approx(10, rel=0.02)
+    assert size(Load(rate=50, payload=200, prompt=False), board("pi-4")).years < 2
+
+
+def test_sparkplug_as_it_was_measured() -> None:
+    load = Load(rate=500, payload=1259, outage_s=86_400, sparkplug=True, compression=typical_compression(1259))
+    sized = size(load, board("pi-4"))
+    assert sized.disk_per_message == pytest.approx(230, rel=0.1)
+    assert sized.written_per_message == pytest.approx(1110, rel=0.1)
+    assert sized.written_s_online < 100 * load.rate
+    assert sized.fits and sized.ram < 100e6
+    assert size(dataclasses.replace(load, collectors=2), board("pi-4")).written_s_online > 1000 * load.rate
+
+
+def test_the_model_has_the_brokers_figures() -> None:
+    assert Limits().qos0_delay_ms == model.QOS0_DELAY_MS
+    assert (model.SCALE_SEGMENTS, model.SCALE_MAX) == (segments.SCALE_SEGMENTS, segments.SCALE_MAX)
 
 
 def test_the_budget_holds_the_outage_and_grows_with_it() -> None:
