@@ -52,10 +52,10 @@ docs: .venv/.dev .venv/.installed  ## regenerate docs/reference/settings.md and 
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
 
 lock:  ## update the pinned dependencies (needs uv)
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --group build pyproject.toml -o requirements/run.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --extra image --group build -c requirements/run.txt pyproject.toml -o requirements/builder.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --extra nats --extra kafka --extra image --group build --group dev pyproject.toml -o requirements/dev.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra cert --extra nats --extra kafka --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group build pyproject.toml -o requirements/run.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group build -c requirements/run.txt pyproject.toml -o requirements/builder.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra image --group build --group dev pyproject.toml -o requirements/dev.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
 

@@ -13,6 +13,7 @@ from tests.harness import modules_to_compile
 
 EXPECT = os.environ.get("FOREBAY_EXPECT", "")
 SEED = os.environ.get("FOREBAY_SEED")
+os.environ["XDG_STATE_HOME"] = os.devnull  # so that commands find no other test's broker, or the developer's
 
 # A busy machine is no finding.
 settings.register_profile(

@@ -24,7 +24,16 @@ from typing import Final, NamedTuple
 ROOT: Final = Path(__file__).resolve().parents[1]
 WORK: Final = ROOT / "build" / "deb"
 PREFIX: Final = Path("opt/forebay")
-PARTS: Final = ("gateway", "sparkplug", "firmware_profiles", "systemd", "pyproject.toml", "README.md", "LICENSE")
+PARTS: Final = (
+    "gateway",
+    "sparkplug",
+    "firmware_profiles",
+    "systemd",
+    "pyproject.toml",
+    "README.md",
+    "LICENSE",
+    "tools/build_hook.py",
+)
 PINS: Final = ROOT / "requirements" / "deb.txt"
 BUILD_PINS: Final = ROOT / "requirements" / "builder.txt"
 FLAGS: Final = ROOT / "tools" / "cflags"

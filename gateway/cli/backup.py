@@ -47,6 +47,8 @@ def backup(
         from gateway.appliance import backups  # it needs Linux
 
         settings = settings_from(config, data_dir)
+        if settings.sources.config is None:
+            typer.echo("forebay: no settings file was found, so the backup has none; name it with --config", err=True)
         with bar("database") as told:
             manifest = backups.create(
                 settings,
@@ -96,7 +98,7 @@ def restore_backup(
 
     folder = None if data_dir is None else Path(data_dir)  # None: the one that it came from
     if data_only and folder is None:
-        folder = settings_from(config, None).data_dir
+        folder = settings_from(config, None, running=False).data_dir
     for line in restore(file, folder, stamp(), replace, not data_only):
         typer.echo(shown(line))
 

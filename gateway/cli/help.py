@@ -3,7 +3,7 @@
 from typing import Final
 
 GROUPS: Final = {
-    "Run and configure": ("run", "config", "service", "web"),
+    "Run and configure": ("init", "run", "config", "service", "web"),
     "Remote gateways": ("login", "logout", "gateways"),
     "Monitor and troubleshoot": ("status", "doctor", "sessions", "queue", "safe-mode", "logs", "support-bundle"),
     "Publish and subscribe": ("pub", "sub", "collect", "consume"),
@@ -13,6 +13,7 @@ GROUPS: Final = {
     "Appliance": ("image", "update", "network", "time", "reboot", "restart", "board", "appliance"),
 }
 EXAMPLES: Final = {
+    "init": "--user plc1 --host gateway.example",
     "run": "-c forebay.toml --listen 0.0.0.0:1883",
     "login": "line-4.local --setup-code ABCD-EFGH-JKMN",
     "config set": "store.max_bytes=4GiB -c forebay.toml",
@@ -24,7 +25,7 @@ EXAMPLES: Final = {
     "sub": "'line/#' --id historian --persistent",
     "collect": "'line/#' --into line.db",
     "consume": "presses:app",
-    "collector add": "telegraf historian -t 'line/#' -c forebay.toml",
+    "collector add": "telegraf historian -t 'line/#' -t 'spBv1.0/#' --decoded",
     "uplink add": "cloud mqtts://broker.example --out 'line/#' -c forebay.toml",
     "sparkplug simulate": "--nodes 3 --duration 60",
     "sparkplug watch": "Simulation/node-1",

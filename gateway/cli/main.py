@@ -1,6 +1,7 @@
 """The ``forebay`` command. Exit codes are listed in ``manual.py``."""
 
 import functools
+import importlib.util
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -28,7 +29,9 @@ app = typer.Typer(
 
 def _version(wanted: bool) -> None:
     if wanted:
-        typer.echo(f"forebay {__version__}")
+        core = importlib.util.find_spec("gateway.core.router")
+        kind = "interpreted" if core is None or str(core.origin).endswith(".py") else "compiled"
+        typer.echo(f"forebay {__version__} ({kind})")
         raise typer.Exit
 
 
@@ -36,7 +39,7 @@ def _version(wanted: bool) -> None:
 def _options(
     ctx: typer.Context,
     version: Annotated[
-        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and build type.")
     ] = False,
     gateway: Annotated[
         str,

@@ -21,7 +21,7 @@ def run(
 
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
-    settings = settings_from(config, data_dir, listen, sets, tell=False)
+    settings = settings_from(config, data_dir, listen, sets, tell=False, running=False)
     if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
         create(settings.data_dir / DATABASE)
     sources = settings.sources

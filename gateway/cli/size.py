@@ -11,7 +11,7 @@ from rich.progress import Progress, TimeRemainingColumn
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.target import Target, gateway_at, is_remote
+from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import stdout
 from gateway.cli.config.edit import print_outcome
 from gateway.cli.doctor import OutageOption, seconds_of
@@ -100,8 +100,6 @@ def size_command(
     else:
         _print(load, where, sized)
     if do_write:
-        if config is None and not is_remote():
-            raise UsageError("--write: expected --config FILE or FOREBAY_CONFIG")
         print_outcome(gateway.call(configuration.change, dict(sized.settings)), err=as_json)
     if not sized.fits:
         raise typer.Exit(1)

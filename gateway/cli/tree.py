@@ -15,7 +15,7 @@ from gateway.manage.errors import UsageError
 
 # Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
 SOURCES: Final = {
-    "run": "run:run", "config": "config.commands", "service": "service", "web": "web:web",
+    "init": "init:init", "run": "run:run", "config": "config.commands", "service": "service", "web": "web:web",
     "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
     "status": "status:status", "doctor": "doctor:doctor", "sessions": "sessions", "queue": "queue",
     "safe-mode": "safe_mode", "logs": "logs:logs", "audit": "logs:audit", "support-bundle": "logs:support_bundle",
@@ -28,7 +28,7 @@ SOURCES: Final = {
     "image": "image.commands", "update": "update", "board": "board:board_command", "appliance": "appliance",
     "network": "network", "time": "machine", "reboot": "machine:reboot", "restart": "machine:restart",
 }  # fmt: skip
-LINUX_ONLY: Final = ("run", "web", "service", "appliance", "image", "consume")
+LINUX_ONLY: Final = ("init", "run", "web", "service", "appliance", "image", "consume")
 _PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}
 
 

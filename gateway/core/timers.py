@@ -17,6 +17,7 @@ from gateway.core.outbound import drain_stats, flush_policy, retained_delivery, 
 from gateway.core.pressure import full_store, memory_limit, read_errors, write_errors
 from gateway.core.session import wills
 from gateway.core.session.lifecycle import disconnect, session_due
+from gateway.core.session.subscribe import release_queue
 from gateway.core.sparkplug.births import prune
 from gateway.core.uplink import handshake
 from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT
@@ -108,6 +109,9 @@ def held_up(c: Client) -> bool:
 
 
 def check_clients(core: Core, now: i64) -> None:
+    for c in [c for c in core.clients if c.subscribe_by and now >= c.subscribe_by]:
+        if c.session is not None:
+            release_queue(core, c, c.session, now)
     late: i64 = core.limits.connect_timeout_ms
     silent = [
         c

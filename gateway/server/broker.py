@@ -30,6 +30,7 @@ from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
 from gateway.net.tls import TlsError
 from gateway.server.access_control import AccessControl
+from gateway.server.announcement import announced
 from gateway.server.certificate_watch import CertificateWatch
 from gateway.server.control_api import Commands
 from gateway.server.format_gate import FormatGate
@@ -164,7 +165,8 @@ class Broker:
         self._systemd.beat(self._store.call)
         self._page.configure(self._settings)
         self._certificates.start()
-        await self._stopping.wait()
+        with announced(self._settings.control_socket):
+            await self._stopping.wait()
         self._certificates.stop()
         await self._drain()
         await self._page.stop()

@@ -11,6 +11,7 @@ from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes
 from gateway.server.access_control import AccessControl
+from gateway.server.announcement import sources_of
 from gateway.server.status import Reporter
 from gateway.settings.table import Settings, as_toml
 from gateway.uplink.late import LazyUplinks
@@ -66,6 +67,8 @@ class Commands:
             return self._report(command, now)
         if name == "settings":
             return dict(line.split(" = ", 1) for line in as_toml(self.settings))
+        if name == "sources":
+            return sources_of(self.settings)
         if name == "reload":
             return self._reload()
         if name == "reload_users":

@@ -21,6 +21,7 @@ class Sources:
     config: Path | None = None
     sets: tuple[str, ...] = ()
     options: tuple[tuple[str, object], ...] = ()  # (dotted name, TOML value) of --listen, --data-dir
+    folder: Path | None = None  # where relative paths start, if not in the working directory
 
 
 def read(path: Path) -> dict[str, Any]:

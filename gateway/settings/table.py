@@ -406,6 +406,9 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
             raise SettingsError(f"{where}: {name}{error}") from None
         except ValueError:
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
+    for entry in TABLE.values():
+        if sources.folder is not None and isinstance(path := getattr(settings, entry.field), Path):
+            setattr(settings, entry.field, sources.folder / path)
     settings.on_board = board
     settings.fixed_commit_interval = any(name == "store.commit_interval_ms" for _, name, _ in given)
     if all(name != "store.max_bytes" for _, name, _ in given):

@@ -11,12 +11,19 @@ from typing import Annotated, TextIO
 import typer
 
 from gateway.cli.common import completion
+from gateway.cli.common.discovery import discover
 from gateway.manage.errors import UsageError as UsageError
 from gateway.settings.table import Settings, Sources, load
 
 ConfigOption = Annotated[
     Path | None,
-    typer.Option("--config", "-c", envvar="FOREBAY_CONFIG", help="Settings file, TOML.", show_default=False),
+    typer.Option(
+        "--config",
+        "-c",
+        envvar="FOREBAY_CONFIG",
+        help="Settings file, TOML.",
+        show_default=False,
+    ),
 ]
 DataDirOption = Annotated[
     str | None, typer.Option("--data-dir", help="Folder of the database and the control socket.", show_default=False)
@@ -61,14 +68,20 @@ def _first_line(stdin: TextIO) -> bytes:
 
 
 def sources_from(
-    config: Path | None, data_dir: str | None, listen: list[str] | None = None, sets: Sequence[str] | None = None
+    config: Path | None,
+    data_dir: str | None,
+    listen: list[str] | None = None,
+    sets: Sequence[str] | None = None,
+    running: bool = True,
 ) -> Sources:
-    options: list[tuple[str, object]] = []
+    """Apply the options to the settings file, which is looked for if none is given."""
+    base = discover(data_dir, running) if config is None else Sources(config)
+    options = list(base.options)
     if listen:
         options.append(("listen", listen))
-    if data_dir is not None:
+    if data_dir is not None and base.folder is None:
         options.append(("data_dir", data_dir))
-    return Sources(config, tuple(sets or ()), tuple(options))
+    return Sources(base.config, (*base.sets, *(sets or ())), tuple(options), base.folder)
 
 
 def settings_from(
@@ -77,9 +90,10 @@ def settings_from(
     listen: list[str] | None = None,
     sets: list[str] | None = None,
     tell: bool = True,
+    running: bool = True,
 ) -> Settings:
-    """Load the settings selected by the options. Raises SettingsError."""
-    settings = load(sources_from(config, data_dir, listen, sets))
+    """Load the settings selected by the options; ``running`` allows those of a running broker. Raises SettingsError."""
+    settings = load(sources_from(config, data_dir, listen, sets, running))
     for note in settings.notes if tell else ():
         typer.echo(f"forebay: {note}", err=True)
     return settings

@@ -14,6 +14,7 @@ from gateway.cli.common.terminal import print_error
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operation import Operation
+from gateway.settings.table import Settings
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -57,7 +58,10 @@ def gateway_at(
     remote = _chosen.get()
     if remote is None:
         caller = Caller(f"the local user {_local_user()}", ADMIN)
-        return Local(Gateway(sources_from(config, data_dir, listen, sets), caller, print_error))
+        sources = sources_from(config, data_dir, listen, sets)
+        # A broker that was found stays reachable, even if its file has become invalid.
+        running = None if sources.folder is None else Settings(data_dir=Path(str(dict(sources.options)["data_dir"])))
+        return Local(Gateway(sources, caller, print_error, running))
     if sets or listen:
         raise UsageError("--set and --listen change the settings of this machine: not allowed for a remote gateway")
     return remote

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common import completion
+from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import print_error
@@ -36,6 +37,8 @@ def check(
     as_json: JsonOption = False,
 ) -> None:
     """Validate the settings, or the card file of a flashed gateway. Exit code 2 if they are invalid."""
+    if config is None and not is_remote() and FILE.is_file() and card_check.is_card(FILE):
+        config = FILE
     if config is not None and not is_remote() and card_check.is_card(config):
         problems = card_check.problems(config)
         for line in problems:

@@ -13,11 +13,12 @@ from gateway.cli.common.options import (
     UsageError,
     read_password,
 )
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.cli.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
 from gateway.manage.operations import users
+from gateway.settings.sources import Sources
 
 app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
 
@@ -43,6 +44,10 @@ def add(
     if password is None:
         raise UsageError("no terminal to ask for a password: expected --password-file or FOREBAY_PASSWORD")
     result = gateway.call(users.add, name, password.decode(errors="surrogateescape"), role)
+    if isinstance(gateway, Local) and gateway.gateway.sources == Sources():
+        print_error(
+            f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"
+        )
     say(as_json, f"{name}: {'added' if result['added'] else 'password changed'}", **result)
 
 

@@ -406,7 +406,8 @@ class Client:
         self.more: bool = False  # the batch is full: continue after the write
         self.quick: i64 = 0  # 4 or 5: frames of this version may be appended as they are
         self.window: i64 = 0
-        self.full_window: i64 = 0  # while large inflight messages narrow ``window``, else 0
+        self.full_window: i64 = 0  # while large inflight messages narrow ``window`` or it is held shut, else 0
+        self.subscribe_by: i64 = 0  # its queue is held back until its first SUBACK or this time, 0 = it is not
         self.max_packet: i64 = 0  # the client's Maximum Packet Size, 0 = none
         self.simple: bool = True  # PUBLISHes need no size check, alias or topic mapping
         self.mark: bytes = b""  # our origin properties, if the peer is another gateway's uplink

@@ -31,7 +31,7 @@ from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, r
 from gateway.core.routing.authorize import connect_refusal
 from gateway.core.routing.route_cache import is_closed
 from gateway.core.session import engine_reader, probe, stored_state
-from gateway.core.session.subscribe import leave, withdraw_from
+from gateway.core.session.subscribe import hold_queue, leave, withdraw_from
 from gateway.core.session.wills import connection_ended, session_ended, store_will
 from gateway.core.sparkplug.ingest import connection_ended as nodes_left
 from gateway.mqtt.decode import check_topic_name
@@ -352,6 +352,8 @@ def send_connack(core: Core, c: Client, data: bytes, now: i64) -> None:
         note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
         core.log_lines.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
     core.send(c, data)
+    if s.incomplete:
+        hold_queue(c, now)
     stored_state.connected(core, s, now)
     resume_session(core, c, s, now)
 

@@ -14,7 +14,8 @@ from gateway.core.model.broker_state import RETAINED, Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.session import Backlog, Client, Group, Session
 from gateway.core.outbound.retained_delivery import PENDING, add, pending_flag
-from gateway.core.outbound.shared_subscriptions import pump_group, regroup
+from gateway.core.outbound.scheduler import pump
+from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, regroup
 from gateway.core.session.engine_reader import filters_changed
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError, ProtocolError
@@ -28,6 +29,7 @@ from gateway.mqtt.reasons import (
 )
 
 TOLD_MAX: Final = 10  # filters listed in one log line
+SUBSCRIBE_MS: Final = 3000  # how long a queue is held back for a client that does not subscribe
 
 
 def check_request(c: Client, filters: list[str]) -> None:
@@ -62,7 +64,7 @@ def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> N
         begin(core, s, b, [sub for filter, sub in s.subscriptions.items() if filter not in core.groups])
     if s.durable:
         core.send_after_commit(c, suback)
-        if s.fresh:
+        if s.fresh or c.subscribe_by:
             core.wait(RETAINED, None, s, 0, b"")
     else:
         core.send(c, suback)
@@ -244,7 +246,25 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
         core.alarms.append(f"{s.client_id}: subscription removed by the ACL: {told}{more}")
 
 
+def hold_queue(c: Client, now: i64) -> None:
+    """Let a client that was told Session Present 0 subscribe first: Telegraf hangs if messages precede its SUBACK."""
+    c.subscribe_by = now + SUBSCRIBE_MS
+    c.full_window = c.window
+    c.window = 0
+
+
+def release_queue(core: Core, c: Client, s: Session, now: i64) -> None:
+    c.subscribe_by = 0
+    c.window = c.full_window
+    c.full_window = 0
+    pump(core, s, now)
+    pump_groups(core, s, now)
+
+
 def send_retained(core: Core, s: Session, now: i64) -> None:
+    c = s.client
+    if c is not None and c.subscribe_by:
+        release_queue(core, c, s, now)
     fresh = s.fresh
     s.fresh = []
     add(core, s, fresh, now)

@@ -24,7 +24,7 @@ from tests.signed import bundle, needs_rauc
 from tests.wire import Wire
 
 LOCAL_BY_NATURE = {
-    "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
+    "init", "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
     "config import", "profile check", "sparkplug decode", "login", "logout", "gateways",
 }  # fmt: skip
 AS_ADMIN = "--user admin --password-file password"

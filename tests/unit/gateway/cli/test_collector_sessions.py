@@ -56,6 +56,8 @@ def test_messages_wait_for_the_first_connection(forebay: Forebay, broker: Broker
     Wire.connect(broker.port, pattern, 4, code=5, clean=False).close()
     with Wire.connect(broker.port, client_id, 4, **login) as wire:
         assert not wire.connack["present"], "so that it subscribes"
+        wire.send(mqtt.subscribe([("line/#", 1)], 1))
+        wire.expect(mqtt.SUBACK)
         assert receive(wire, 20) == list(range(20))
     broker.sigterm()
     broker.start()
@@ -71,7 +73,7 @@ def test_a_collector_added_while_the_broker_is_stopped(forebay: Forebay, broker:
     login = add(forebay, broker, "other", "hist")
     broker.start()
     publish(broker, range(5))
-    with Wire.connect(broker.port, "hist", 5, **login) as wire:
+    with Wire.connect(broker.port, "hist", 5, timeout=60, **login) as wire:  # it does not even subscribe
         assert receive(wire, 5) == list(range(5))
 
 
@@ -94,6 +96,7 @@ def test_the_window_is_that_of_one_collector(forebay: Forebay, broker: Broker) -
         publish(broker, range(start, start + 100))
     for window, login in windows.items():
         with Wire.connect(broker.port, login["username"], 4, **login) as wire:
+            wire.subscribe("line/#", qos=1)
             for _ in range(window):
                 wire.expect(mqtt.PUBLISH)
             wire.ping()

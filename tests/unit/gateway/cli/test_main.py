@@ -12,6 +12,7 @@ from typer.main import get_command
 import gateway
 from gateway import __version__
 from gateway.cli.main import app
+from gateway.server.status import compiled
 from tests.command import Forebay, commands
 from tests.harness import REPO
 
@@ -32,7 +33,8 @@ WITHOUT_JSON = {
 
 
 def test_version(forebay: Forebay) -> None:
-    assert forebay("--version") == (0, f"forebay {__version__}\n", "")
+    kind = "compiled" if compiled() else "interpreted"
+    assert forebay("--version") == (0, f"forebay {__version__} ({kind})\n", "")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,70 @@
+"""Find the settings for a command that was given no ``--config``. The order is in docs/reference/cli.md."""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from gateway.cli.common.terminal import print_error
+from gateway.manage import control
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.server import announcement
+from gateway.settings.sources import Sources
+
+FILE: Final = Path("forebay.toml")
+_DATA: Final = Path("var")
+_SOCKET: Final = "control.sock"
+_TIMEOUT_S: Final = 2.0
+
+
+def local_file() -> Path | None:
+    """Return ./forebay.toml, unless another user has put it there."""
+    if not os.path.isfile(FILE):
+        return None
+    if hasattr(os, "getuid") and FILE.stat().st_uid not in (0, os.getuid(), int(os.environ.get("SUDO_UID") or 0)):
+        print_error(f"ignoring {FILE.absolute()}, which belongs to another user; use --config to read it")
+        return None
+    return FILE
+
+
+def discover(data_dir: str | None, running: bool = True) -> Sources:
+    """Return the settings of the gateway that is meant, and name their file on stderr.
+
+    Without ``running``, only the working directory counts. Raises UsageError if several gateways could be meant.
+    """
+    file = local_file()
+    found = _running(data_dir or os.environ.get("FOREBAY_DATA_DIR"), file) if running else None
+    if found is not None and (found.config is not None or file is None):
+        if found.config is not None:
+            print_error(f"using {found.config}, the settings of the running gateway")
+        return found
+    if file is not None:
+        print_error(f"using {file.absolute()}")
+    return Sources(file)
+
+
+def _running(data_dir: str | None, file: Path | None) -> Sources | None:
+    if data_dir is not None:
+        return _ask(Path(data_dir, _SOCKET))
+    if file is None and _DATA.is_dir():
+        return _ask(_DATA / _SOCKET)
+    sockets = [_DATA / _SOCKET, *announcement.control_sockets()]
+    found = {str(one.options[-1][1]): one for one in map(_ask, sockets) if one is not None}  # by data folder
+    if file is not None:
+        return next((one for one in found.values() if one.config == file.absolute()), None)
+    if len(found) > 1:
+        raise UsageError(f"several gateways are running: expected --config FILE or --data-dir {' or '.join(found)}")
+    for folder, one in found.items():
+        if one.config is None:
+            print_error(f"using the running gateway in {folder}, which has no settings file")
+        return one
+    return None
+
+
+def _ask(socket: Path) -> Sources | None:
+    try:
+        told = control.ask(socket, {"cmd": "sources"}, _TIMEOUT_S)
+    except (NoBrokerError, RefusedError):  # not running, or an older version
+        return None
+    config = told["config"] if told["config"] and os.access(told["config"], os.R_OK) else None
+    options = tuple((name, value) for name, value in told["options"])
+    return Sources(config and Path(config), tuple(told["sets"]), options, Path(told["folder"]))

@@ -1,0 +1,110 @@
+"""``forebay init``: make this machine a gateway that the network can reach."""
+
+import json
+import secrets
+import socket
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+
+from gateway.auth import renewal
+from gateway.auth.passwords import check_user
+from gateway.cli.common.discovery import FILE
+from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
+from gateway.cli.common.target import Local, gateway_at
+from gateway.cli.status import JsonOption
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.operations import certificates, users
+from gateway.manage.operations import config as configuration
+from gateway.system.addresses import addresses
+
+SERVER_NAME: Final = "gateway"
+
+
+def init(
+    user: Annotated[str, typer.Option(metavar="NAME", help="The first user, for a device to log in with.")] = "plc",
+    password_file: PasswordFileOption = None,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Option("--host", help="Another name or address for the certificate; may be repeated."),
+    ] = None,
+    bind: Annotated[str, typer.Option(metavar="ADDRESS", help="The address to listen on.")] = "0.0.0.0",
+    port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port without TLS.")] = 1883,
+    tls_port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port with TLS.")] = 8883,
+    tls_only: Annotated[bool, typer.Option("--tls-only", help="Offer the port without TLS on loopback only.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Set up network listeners, TLS and the first user, in ./forebay.toml by default.
+
+    The password is generated, unless --password-file or FOREBAY_PASSWORD gives one.
+    """
+    if port == tls_port:
+        raise UsageError("--port and --tls-port: expected different ports")
+    given = read_password(password_file, "")
+    password = secrets.token_urlsafe(18) if given is None else given.decode(errors="surrogateescape")
+    check_user(user, password.encode(errors="surrogateescape"))
+    where = f"[{bind}]" if ":" in bind else bind
+    listeners = {"listen": [f"{'127.0.0.1' if tls_only else where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
+    path = (config or FILE).absolute()
+    is_new = not path.exists()
+    if is_new:
+        path.write_text("# Forebay settings. forebay config show lists all of them.\n")
+    try:
+        told = _set_up(path, data_dir, listeners, user, password, hosts or [])
+    except BaseException:
+        if is_new:
+            path.unlink()
+        raise
+    told["password"] = password if given is None else None
+    typer.echo(json.dumps(told, indent=2, ensure_ascii=False) if as_json else _summary(told, config))
+
+
+def _set_up(
+    path: Path, data_dir: str | None, listeners: dict[str, list[str]], user: str, password: str, hosts: list[str]
+) -> dict[str, Any]:
+    """Open the listeners last, when there is a user to keep anonymous clients out."""
+    local = gateway_at(path, data_dir)
+    assert isinstance(local, Local)
+    settings = local.gateway.settings
+    if settings.tls_cert is not None:
+        raise RefusedError(f"{path}: is already set up with tls.cert; use forebay config set and forebay user add")
+    if any(row["user"] == user for row in local.call(users.list_)):
+        raise RefusedError(f"the user {user} already exists: choose another name with --user")
+    changes: dict[str, Any] = {"data_dir": str(settings.data_dir.absolute()), "listen": listeners["listen"]}
+    local.call(configuration.change, changes, True)  # a bad address fails before anything is written
+    folder = settings.data_dir.absolute() / "ca"
+    if not (folder / "ca.crt").exists():
+        local.call(certificates.create_ca, f"Forebay {socket.gethostname()}"[:64])
+    if any(one["name"] == SERVER_NAME and not one["revoked"] for one in local.call(certificates.list_)):
+        issued = local.call(certificates.renew, SERVER_NAME)
+    else:
+        names = renewal.machine_names(socket.gethostname(), [*(one.ip for one in addresses()), *hosts])
+        issued = local.call(certificates.issue, SERVER_NAME, True, names)
+    local.call(users.add, user, password)
+    files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
+    saved = local.call(configuration.change, changes | files | listeners)
+    return {
+        "file": str(path), "data_dir": changes["data_dir"], "listen": listeners["listen"],
+        "listen_tls": listeners["listeners.tls"], "ca": str(folder / "ca.crt"), "user": user,
+        "running": saved["running"],
+    }  # fmt: skip
+
+
+def _summary(told: dict[str, Any], config: Path | None) -> str:
+    option = "" if config is None else f" --config {config}"
+    password = f", password {told['password']} (shown only once)" if told["password"] else ""
+    start = "Restart the gateway to open the listeners" if told["running"] else f"Start it: forebay run{option}"
+    lines = [
+        f"Settings  {told['file']}",
+        f"Data      {told['data_dir']}",
+        f"MQTT      {told['listen'][0]}, and with TLS {told['listen_tls'][0]}",
+        f"CA        {told['ca']} (copy it to the clients that use TLS)",
+        f"User      {told['user']}{password}",
+        "",
+        f"Add a collector: forebay collector add telegraf historian --topic '#'{option}",
+        start,
+    ]
+    return "\n".join(lines)
