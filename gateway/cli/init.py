@@ -96,7 +96,8 @@ def _set_up(
 def _summary(told: dict[str, Any], config: Path | None) -> str:
     option = "" if config is None else f" --config {config}"
     password = f", password {told['password']} (shown only once)" if told["password"] else ""
-    start = "Restart the gateway to open the listeners" if told["running"] else f"Start it: forebay run{option}"
+    restart = "Restart the gateway to open the listeners; for a service: forebay service install"
+    start = restart if told["running"] else f"Start it: forebay run{option}"
     lines = [
         f"Settings  {told['file']}",
         f"Data      {told['data_dir']}",

@@ -4,9 +4,11 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, final
 
+from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import split_share
+from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor.products import Product, is_generated, product_of, stem
 from gateway.doctor.snapshot import Ask, Client, Route, Session, Snapshot
 from gateway.settings.collector import CollectorRule
@@ -20,7 +22,9 @@ SUCCESSORS_MAX: Final = 20  # sessions with the same filters that are looked at
 
 @final
 class Case:
-    def __init__(self, snapshot: Snapshot, ask: Ask) -> None:
+    """With ``bystanders``, the subscribers that are no collectors take their place."""
+
+    def __init__(self, snapshot: Snapshot, ask: Ask, bystanders: bool = False) -> None:
         self.snapshot, self.ask, self.gateway = snapshot, ask, snapshot.gateway
         self.clients = snapshot.clients
         self._rules: dict[str, CollectorRule | None] = {}
@@ -37,13 +41,21 @@ class Case:
         for route in snapshot.routes:
             self._note_sparkplug(route)
         self.sessions = {**snapshot.sessions, **{session.client_id: session for session in self._ended()}}
-        self.collectors = [session for session in self.sessions.values() if self._collects(session)]
+        chosen = self._stands_by if bystanders else self._collects
+        self.collectors = [session for session in self.sessions.values() if chosen(session)]
         self.names = {session.client_id for session in self.collectors}
         # not among a route's targets: ended sessions, and the primary host, which the replay serves
         self._unrouted = [
             session
             for session in self.collectors
             if session.client_id not in snapshot.sessions or self.is_direct_host(session.client_id)
+        ]
+        prefix = snapshot.decoded["prefix"] if snapshot.decoded else ""
+        self._decoded_readers = [
+            (session.client_id, source, qos)
+            for session in (self.collectors if prefix else ())
+            for name, qos in session.subscriptions.items()
+            for source in sources_of(prefix, split_share(name)[1])
         ]
         self._in_use: dict[frozenset[str], list[Session]] = {}  # by their filters
         for session in self.collectors:
@@ -76,6 +88,12 @@ class Case:
         """Return the clients that publish to a collector, except interactive tools."""
         names = dict.fromkeys(route.publisher for route, targets in self.routes if targets)
         return [self.clients[name] for name in names if not self.product(name).tool]
+
+    def expiry_of(self, route: Route) -> int | None:
+        """Return the message expiry that the publisher sets on this topic, if any."""
+        if route.expiry_s is None:
+            return self.clients[route.publisher].message_expiry_s
+        return route.expiry_s if route.expiry_s >= 0 else None
 
     def rule(self, client_id: str) -> CollectorRule | None:
         """The row of the settings that declares this collector."""
@@ -144,11 +162,18 @@ class Case:
                 )
 
     def _collects(self, session: Session) -> bool:
-        """Identify collectors: the declared ones if any, else subscribers other than devices awaiting commands."""
+        """Identify collectors: uplinks, declared ones, and other subscribers except devices that await commands.
+
+        Once collectors are declared, an undeclared subscriber counts only if its session is persistent.
+        """
         if self.rule(session.client_id) is not None or (session.application and session.subscriptions):
             return True
-        if self.gateway.collectors:
-            return any(self.rule(member) is not None for member in session.members)
+        if any(self.rule(member) is not None for member in session.members):
+            return True
+        if session.client_id.startswith(SESSION_PREFIX):
+            return bool(session.subscriptions)
+        if self.gateway.collectors and (not session.persistent or session.client_id.startswith(STREAM_PREFIX)):
+            return False
         client = self.clients.get(session.client_id)
         if self.product(session.client_id).tool or (session.client_id in self.edge_nodes and not session.persistent):
             return False
@@ -159,6 +184,12 @@ class Case:
         wild = any("#" in name or "+" in name for name in data)
         return wild or client is None or not client.publishes
 
+    def _stands_by(self, session: Session) -> bool:
+        name = session.client_id
+        if self._collects(session) or name.startswith(STREAM_PREFIX) or self.product(name).tool:
+            return False
+        return session.persistent or name not in self.edge_nodes
+
     def _collectors_of(self, route: Route) -> dict[str, int]:
         found = {name: qos for name, qos in route.targets.items() if name in self.names and name != route.publisher}
         for session in self._unrouted:
@@ -167,6 +198,11 @@ class Case:
             granted = [qos for name, qos in session.subscriptions.items() if filter_matches(name, route.topic)]
             if granted:
                 found[session.client_id] = max(granted)
+        decoded = self.snapshot.decoded
+        if decoded and decoded["session"] in route.targets:
+            for name, source, qos in self._decoded_readers:
+                if filter_matches(source, route.topic):
+                    found[name] = max(qos, found.get(name, 0))
         return found
 
 

@@ -1,20 +1,24 @@
 """Check that each collector's session survives an outage and is resumed afterwards."""
 
+import dataclasses
 import shlex
 from collections.abc import Iterator
 from typing import Any, Final
 
 from gateway.core.base.topics import check_filter, matches, split_share
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.case import REFUSED, Case, replayed, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
     COLLECTOR,
     COLLECTOR_AWAY,
+    COLLECTOR_KILLED,
     ERROR,
     GATEWAY,
     GATEWAY_KILLED,
     NETWORK,
+    NOTE,
     WARNING,
     Finding,
 )
@@ -28,7 +32,7 @@ UNLIMITED_S: Final = 0xFFFFFFFF
 
 
 def check(case: Case) -> Iterator[Finding]:
-    """Check each collector, then look for declared collectors that are missing."""
+    """Check each collector's session and connection."""
     for session in case.collectors:
         if session.kind == "group":
             yield from _group(case, session)
@@ -37,7 +41,6 @@ def check(case: Case) -> Iterator[Finding]:
     for client in case.clients.values():
         yield from _duplicate_id(case, client)
         yield from _timeouts(case, client)
-    yield from _expected(case)
     for client_id, user in case.snapshot.revoked.items():
         reassign = shlex.join(["forebay", "sessions", "reassign", *_word(client_id), "USER"])
         yield Finding(
@@ -65,16 +68,54 @@ def _session(case: Case, session: Session, client: Client | None) -> Iterator[Fi
             yield _ends(case, session, client)
     else:
         yield from _persistent(case, session, client)
-    low = [name for name in plain if session.subscriptions[name] == 0 and not name.startswith("$")]
+    yield from _qos0(case, session, plain)
+    yield from _acknowledgements(case, session)
+    if session.persistent:
+        yield from _catching_up(case, session)
+
+
+def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Finding]:
+    low = [name for name in filters if session.subscriptions[name] == 0 and not name.startswith("$")]
     if low and not case.gateway.upgrade_qos and not (case.gateway.store_qos0 and session.persistent):
         yield Finding(
             "subscription_qos0", ERROR,
             f"{session.client_id} subscribes to {_some(low)} at QoS 0",
             "delivery uses the lower of publish and subscription QoS, and QoS 0 is not queued for offline clients",
-            case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id),
-            collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
+            *_higher_qos(case, session), collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
         )  # fmt: skip
-    yield from _acknowledgements(case, session)
+
+
+def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
+    """Check the drain rate: too high for a product that buffers in memory, or too low for the traffic."""
+    name, product = session.client_id, case.product(session.client_id)
+    row = (
+        "the uplink's max_rate"
+        if name.startswith(SESSION_PREFIX)
+        else f"drain_rate in the [[client_type]] row of {name}"
+    )
+    if product.acknowledges_early:
+        yield Finding(
+            "collector_acknowledges_early", WARNING if not session.drain_rate else NOTE,
+            f"{product.title} ({name}) acknowledges messages before it has stored them",
+            "a crash loses what it holds in memory"
+            + ("" if session.drain_rate else "; while it catches up, that can be most of the backlog"),
+            f"{row}, below the rate at which it stores", GATEWAY, "this gateway", collector=name,
+            loses=(COLLECTOR_KILLED,), only_while="the collector does not crash",
+        )  # fmt: skip
+    if session.drain_rate and session.rate is not None and session.rate >= session.drain_rate:
+        yield Finding(
+            "drain_slow", ERROR, f"{name} cannot catch up after an outage",
+            f"{session.rate:.3g} messages/s arrive, and its queue drains at {session.drain_rate}, so it grows until a "
+            "limit drops messages",
+            f"{row}, well above {session.rate:.3g}", GATEWAY, "this gateway", collector=name, loses=(COLLECTOR_AWAY,),
+        )  # fmt: skip
+
+
+def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
+    """Return the setting, and the role and machine that have it."""
+    if session.client_id.startswith(SESSION_PREFIX):
+        return "qos = 1 in the uplink's rule", GATEWAY, "this gateway"
+    return case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id)
 
 
 def _ends(case: Case, session: Session, client: Client) -> Finding:
@@ -164,6 +205,8 @@ def _is_orphan(case: Case, session: Session) -> bool:
     """Check whether an offline session was replaced by an active one with the same filters."""
     if session.connected or not session.subscriptions or case.rule(session.client_id) is not None:
         return False
+    if session.client_id.startswith(SESSION_PREFIX):
+        return False
     return case.has_successor(session)
 
 
@@ -243,8 +286,14 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
             f"{session.client_id} has filled its inflight window of {session.window}, with {session.queued} more "
             "messages queued",
             "it acknowledges in batches that are larger than the window",
-            "mqtt.max_inflight = 1000", GATEWAY, "this gateway", collector=session.client_id,
+            _wider_window(session), GATEWAY, "this gateway", collector=session.client_id,
         )  # fmt: skip
+
+
+def _wider_window(session: Session) -> str:
+    if session.application:
+        return f"max_inflight = 1000 in the [[client_type]] row of {session.client_id}"
+    return "mqtt.max_inflight = 1000"
 
 
 def _group(case: Case, session: Session) -> Iterator[Finding]:
@@ -256,6 +305,12 @@ def _group(case: Case, session: Session) -> Iterator[Finding]:
             "clean session = false for a member, with a fixed client id", COLLECTOR, members,
             collector=session.client_id, loses=(COLLECTOR_AWAY, GATEWAY_KILLED),
         )  # fmt: skip
+        return
+    # The queue ends with the last session, so one member that resumes is enough.
+    keepers = [one for name in session.members if (one := case.sessions.get(name)) is not None and one.persistent]
+    faults = [[f for f in _persistent(case, one, case.clients.get(one.client_id)) if f.loses] for one in keepers]
+    if faults and all(faults):
+        yield from (dataclasses.replace(finding, collector=session.client_id) for finding in faults[0])
 
 
 def _duplicate_id(case: Case, client: Client) -> Iterator[Finding]:
@@ -288,7 +343,7 @@ def _side(case: Case, client: Client) -> dict[str, Any]:
     return {_role(case, client): client.client_id}
 
 
-def _expected(case: Case) -> Iterator[Finding]:
+def check_declared(case: Case) -> Iterator[Finding]:
     """Check the collectors declared in the settings."""
     for rule in case.gateway.collectors:
         mine = [session for session in case.collectors if case.rule(session.client_id) is rule]
@@ -302,7 +357,9 @@ def _expected(case: Case) -> Iterator[Finding]:
         for session in mine:
             held = [split_share(name)[1] for name in session.subscriptions]
             missing = [name for name in rule.topics if not _covered(split_share(name)[1], held)]
-            if missing and session.subscriptions:
+            client = case.clients.get(session.client_id)
+            refused = client is not None and any(code >= REFUSED for code in client.asked.values())
+            if missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
                 yield Finding(
                     "subscription_missing", ERROR, f"{session.client_id} is not subscribed to {_some(missing)}",
                     "the settings declare these topics for it, but only subscribed topics are queued",

@@ -26,23 +26,42 @@ WORST: Final = (NO, ONLY_WHILE, YES)
 
 def examine(snapshot: Snapshot, ask: Ask) -> Report:
     case = Case(snapshot, ask)
-    findings = ranked(
-        [*collectors.check(case), *publishers.check(case), *limits.check(case), *sparkplug_flows.check(case)]
-    )
-    flows = sorted(_flows(case, findings), key=lambda flow: WORST.index(flow.buffered))
+    findings = _findings(case)
+    # Subscribers such as dashboards need no buffering: their flows get a verdict, but raise no findings.
+    others = Case(snapshot, ask, bystanders=True)
+    flows = sorted(_flows(case, findings), key=_rank)
+    if any(targets for _, targets in others.routes):
+        flows += sorted(_flows(others, _findings(others, declared=False)), key=_rank)
     left_out = max(0, len(flows) - FLOWS_MAX)
     return Report(ask.outage_s, flows[:FLOWS_MAX], findings, left_out, snapshot.routes_left_out, len(snapshot.routes))
 
 
+def _findings(case: Case, declared: bool = True) -> list[Finding]:
+    found = [*collectors.check(case), *publishers.check(case), *limits.check(case), *sparkplug_flows.check(case)]
+    return ranked([*found, *(collectors.check_declared(case) if declared else ())])
+
+
+def _rank(flow: Flow) -> int:
+    return WORST.index(flow.buffered)
+
+
 def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
     """Group topics with the same publisher, collector and QoS into flows."""
-    together: dict[tuple[str, str, tuple[int, ...], int, bool], list[Route]] = {}
+    together: dict[tuple[str, str, tuple[int, ...], int, bool, int | None], list[Route]] = {}
     for route, targets in case.routes:
         for collector, qos in targets.items():
-            together.setdefault((route.publisher, collector, route.qos, qos, route.sparkplug), []).append(route)
+            key = (route.publisher, collector, route.qos, qos, route.sparkplug, case.expiry_of(route))
+            together.setdefault(key, []).append(route)
     known = Index(findings)
-    for (publisher, collector, published, subscribed, sparkplug), routes in together.items():
-        touching = [f for f in known.between(publisher, collector) if _applies_to(f, published)]
+    for (publisher, collector, published, subscribed, sparkplug, expiry_s), routes in together.items():
+        unaffected = {
+            "publish_qos0": 0 not in published,
+            "subscription_qos0": subscribed > 0,
+            "publisher_message_expiry": expiry_s is None or expiry_s >= case.ask.outage_s,
+            "message_expiry": expiry_s is not None,  # the setting is only a default
+            "device_ttl": expiry_s is not None,  # likewise
+        }
+        touching = [f for f in known.between(publisher, collector) if not unaffected.get(f.code)]
         troubles = [f for f in touching if f.severity != NOTE or f.loses]
         raised = (sparkplug and case.gateway.bridge) or case.gateway.upgrade_qos
         lowest = min(published)
@@ -71,11 +90,6 @@ class Index:
         ways = ((publisher, collector), (publisher, ""), ("", collector), ("", ""))
         found = [finding for way in ways for finding in self._by.get(way, ())]
         return sorted(found, key=lambda finding: self._order[finding])
-
-
-def _applies_to(finding: Finding, published: tuple[int, ...]) -> bool:
-    """A client may publish some topics at QoS 0 and others not."""
-    return finding.code != "publish_qos0" or 0 in published
 
 
 def _verdict(troubles: Iterable[Finding]) -> tuple[str, str]:

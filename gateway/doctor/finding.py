@@ -21,6 +21,7 @@ NETWORK: Final = "network"
 ALWAYS: Final = "always"
 COLLECTOR_AWAY: Final = "collector_away"  # published while the collector is offline
 AWAY_TOO_LONG: Final = "collector_away_too_long"  # the same, beyond a limit below the outage to plan for
+COLLECTOR_KILLED: Final = "collector_killed"  # acknowledged by the collector, but not yet stored
 GATEWAY_DOWN: Final = "gateway_down"  # produced while the publisher cannot reach the gateway
 GATEWAY_KILLED: Final = "gateway_killed"  # accepted before the gateway was killed
 POWER_CUT: Final = "power_cut"

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor import certificates, engines, pacing, progress, replays, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
@@ -144,11 +145,14 @@ def _expiry(case: Case) -> Iterator[Finding]:
 def _queue(case: Case, session: Session) -> Iterator[Finding]:
     """The limits of one persistent queue against the measured rate."""
     gateway, common = case.gateway, _common(session)
-    if not session.persistent:
+    if not session.persistent or session.kind == "group" or session.client_id.startswith(STREAM_PREFIX):
         return
     outage, rate = case.ask.outage_s, session.rate or 0.0
-    if session.application:
+    is_uplink = session.client_id.startswith(SESSION_PREFIX)
+    if session.application or is_uplink:
         row = f"in the [[client_type]] row of {session.client_id}, or application_log"
+        if is_uplink:
+            row = f"in the [[uplink]] row of {session.client_id.removeprefix(SESSION_PREFIX)}"
         if session.max_age_s is not None and session.max_age_s < outage:
             yield _queue_limit(
                 "retention_age", f"unread messages of {session.client_id} are deleted after {span(session.max_age_s)}",
@@ -164,7 +168,7 @@ def _queue(case: Case, session: Session) -> Iterator[Finding]:
                 )  # fmt: skip
         return
     prefix = "mqtt.persistent-session.device.persisted-messages"
-    if 0 < gateway.device_ttl_s < outage:
+    if 0 < gateway.device_ttl_s < outage and not gateway.message_expiry_s:  # an expiry takes its place
         yield _queue_limit(
             "device_ttl", f"messages for {session.client_id} are dropped after {span(gateway.device_ttl_s)}",
             f'{prefix}.ttl = "{setting_span(outage)}"', gateway.device_ttl_s, common,

@@ -33,6 +33,7 @@ class Product:
     ids: str = ""  # client ids that it generates
     random: str = ""  # of these, those that are new at each start
     offline: str = BY_SESSION
+    acknowledges_early: bool = False  # before it has stored a message
     tool: bool = False  # interactive, needs no buffering
 
     def word(self, about: str) -> str:
@@ -83,6 +84,7 @@ PRODUCTS: Final = (
             CLEAN: "custom namespace: Clean Session unticked, with a Client ID",
             CLIENT_ID: "custom namespace: Client ID",
         },
+        acknowledges_early=True,
     ),
     Product(
         "node-red",
@@ -98,6 +100,7 @@ PRODUCTS: Final = (
         ids=r"(?i)(nodered|node-red).*",
         random=r"nodered_?[0-9a-f]{16}",
         offline=DROPS,
+        acknowledges_early=True,
     ),
     Product(
         "redpanda",
@@ -110,6 +113,7 @@ PRODUCTS: Final = (
             TOPICS: "topics: [...]",
         },
         ids=r"(?i)(redpanda|benthos).*",
+        acknowledges_early=True,
     ),
     Product(
         "mqtt.js",

@@ -102,17 +102,18 @@ def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Itera
     """Check what happens to messages produced while the publisher is offline."""
     product, machine = case.product(client.client_id), case.machine(client.client_id)
     common: dict[str, Any] = {"publisher": client.client_id}
-    if all(route.qos == (0,) for route in routes):
-        return  # it has nothing to keep
-    if client.message_expiry_s is not None and client.message_expiry_s < case.ask.outage_s:
+    expiry_s = min((found for found in map(case.expiry_of, routes) if found is not None), default=None)
+    if expiry_s is not None and expiry_s < case.ask.outage_s:
         yield Finding(
             "publisher_message_expiry", ERROR,
-            f"messages of {client.client_id} expire after {span(client.message_expiry_s)}",
+            f"messages of {client.client_id} expire after {span(expiry_s)}",
             "messages queued for longer are dropped, as the publisher requested",
             f"message expiry interval = {case.ask.outage_s} (s) or more, or none", PUBLISHER, machine,
             loses=(AWAY_TOO_LONG,),
-            only_while=f"the collector is offline for less than {span(client.message_expiry_s)}", **common,
+            only_while=f"the collector is offline for less than {span(expiry_s)}", **common,
         )  # fmt: skip
+    if all(route.qos == (0,) for route in routes):
+        return  # it has nothing to keep
     if product.offline == DROPS:
         yield Finding(
             "publisher_drops_offline", WARNING if client.keep_alive_s else NOTE,

@@ -75,6 +75,7 @@ class Session:
     rate: float | None = None  # messages/s
     max_bytes: int | None = None
     max_age_s: int | None = None
+    drain_rate: int = 0  # messages/s; 0 = unlimited
     drops: Mapping[str, int] = field(default_factory=dict)
 
 
@@ -89,6 +90,7 @@ class Route:
     targets: Mapping[str, int]  # subscriber -> subscription QoS
     sparkplug: bool = False
     closed: bool = False
+    expiry_s: int | None = None  # the shortest message expiry; -1 = it has none, None = not reported
 
 
 @final
@@ -172,6 +174,7 @@ def routes_of(rows: Iterable[dict[str, Any]]) -> tuple[Route, ...]:
             targets={target["client_id"]: target["qos"] for target in row["targets"]},
             sparkplug=row["sparkplug"],
             closed=row["closed"],
+            expiry_s=row.get("expiry_s"),
         )
         for row in rows
     )

@@ -53,6 +53,7 @@ class ClientHistory:
         self.topics: dict[str, int] | None = None  # published, with the bits of their QoS
         self.topics_more: bool = False  # ``topics`` is truncated
         self.message_expiry_s: int = -1  # the shortest seen
+        self.expiries: dict[str, int] | None = None  # likewise, of each topic that had one
         self.largest: int = 0  # frame size in bytes
 
     def came(self, p: Connect, peer: str, assigned: bool, matched: i64, now: i64) -> None:
@@ -118,8 +119,13 @@ class ClientHistory:
             return
         topics[topic] = bits | AT_QOS[p.qos]
         self.largest = max(self.largest, len(p.frame))
-        if p.expiry >= 0 and (self.message_expiry_s < 0 or p.expiry < self.message_expiry_s):
-            self.message_expiry_s = p.expiry
+        if p.expiry >= 0:
+            expiry: int = p.expiry
+            expiries = self.expiries or {}
+            self.expiries = expiries
+            expiries[topic] = min(expiry, expiries.get(topic, expiry))
+            if self.message_expiry_s < 0 or expiry < self.message_expiry_s:
+                self.message_expiry_s = expiry
 
 
 def names_each(known: dict[str, ClientHistory]) -> int:

@@ -97,6 +97,7 @@ def keeper_row(core: Core, s: Session, now: i64) -> Row:
         "application": of_session(core, s) is not None,
         "expiry_s": None if s.expiry_s == NEVER else s.expiry_s,
         "granted_s": s.min_expiry_s,
+        "drain_rate": s.drain_rate,
         "subscriptions": {filter: sub.qos for filter, sub in s.subscriptions.items()},
         "members": [],
         "unacked_ms": unacked,
@@ -179,6 +180,7 @@ def flow_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> Row:
         "qos": [qos for qos in (0, 1, 2) if bits >> qos & 1],
         "sparkplug": route.source is not None,
         "closed": route.closed,
+        "expiry_s": seen.expiries.get(topic, -1) if seen.expiries is not None else -1,
         "targets": [target_row(t) for t in targets_of(core, route)],
     }
 

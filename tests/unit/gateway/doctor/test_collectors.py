@@ -1,5 +1,6 @@
 """Sessions that do not outlive an outage, or are somebody else's."""
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -49,6 +50,35 @@ def test_a_session_that_does_not_keep(
     assert (found.code, found.setting, found.severity) == (code, setting, "error")
     assert loses in found.loses
     assert found.machine in ("this gateway", f"{found.collector} at 10.0.0.2")
+
+
+def test_a_product_that_acknowledges_early_is_buffered_only_while_it_runs() -> None:
+    for drain_rate, severity in ((0, "warning"), (100, "note")):
+        found = report(scene(collector={"client_id": "node-red-line"}, session={"drain_rate": drain_rate}))
+        assert [(f.code, f.severity) for f in found.findings] == [("collector_acknowledges_early", severity)]
+        assert [(flow.buffered, flow.loses) for flow in found.flows] == [("only_while", ("collector_killed",))]
+
+
+def test_a_drain_rate_below_the_traffic_never_catches_up() -> None:
+    roomy = {"store_max": 1 << 39}
+    assert codes(scene(session={"drain_rate": 100, "rate": 150.0}, gateway=roomy)) == ["drain_slow"]
+    assert codes(scene(session={"drain_rate": 100, "rate": 50.0}, gateway=roomy)) == []
+
+
+def test_a_declared_collector_without_any_subscription() -> None:
+    declared = {"collectors": (CollectorRule("h", HISTORIAN, "other", ("line/#",)),)}
+    found = codes(
+        scene(collector={"asked": {}}, session={"subscriptions": {}}, route={"targets": {}}, gateway=declared)
+    )
+    assert "subscription_missing" in found
+
+
+def test_a_reader_of_decoded_topics_is_the_end_of_a_sparkplug_flow() -> None:
+    route = {"topic": "spBv1.0/g/NDATA/e", "sparkplug": True, "targets": {"$sparkplug/decoded": 1}}
+    decoded = {"prefix": "uns", "session": "$sparkplug/decoded", "error": None, "dead_letters": 0, "dropped": 0}
+    for topic, collectors in (("uns/g/#", [HISTORIAN]), ("uns/other/#", [])):
+        plant = scene(collector={"asked": {topic: 1}}, session={"subscriptions": {topic: 1}}, route=route)
+        assert [flow.collector for flow in report(dataclasses.replace(plant, decoded=decoded)).flows] == collectors
 
 
 def test_the_gateway_caps_what_the_collector_asks_for() -> None:
