@@ -10,14 +10,15 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
 
 from gateway.util.files import locked, replace
 
 if TYPE_CHECKING:
     from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec
 
+KeyType = Literal["ec", "rsa"]
+RSA_BITS: Final = 2048  # the size that every embedded TLS stack supports
 DAYS: Final = 825  # default validity
 AUTHORITY_DAYS: Final = 7305
 RENEWALS_KEPT: Final = 50
@@ -62,13 +63,13 @@ class Authority:
             raise CertificateError("the system clock is not set: certificates would not be valid")
         self._now = datetime.datetime.fromtimestamp(now_ms // 1000, datetime.UTC)
 
-    def create(self, name: str, days: int = AUTHORITY_DAYS) -> None:
+    def create(self, name: str, days: int = AUTHORITY_DAYS, key_type: KeyType = "ec") -> None:
         """Create the CA's key and certificate. Raises CertificateError if they exist."""
-        x509, ec = _cryptography()
+        x509 = _x509()
         with self._changing():
             if self._key.exists() or self.certificate.exists():
                 raise CertificateError(f"{self.folder}: already contains a certificate authority")
-            key = ec.generate_private_key(ec.SECP256R1())
+            key = _generate(key_type)
             subject = _subject(name)
             end = self._now + datetime.timedelta(days=days)
             made = self._builder(subject, subject, key.public_key(), key.public_key(), end)
@@ -80,13 +81,22 @@ class Authority:
             self._revoke([])
 
     def issue(
-        self, name: str, *, server: bool = False, hosts: Sequence[str] = (), days: int = DAYS
+        self,
+        name: str,
+        *,
+        server: bool = False,
+        hosts: Sequence[str] = (),
+        days: int = DAYS,
+        key_type: KeyType | None = None,
     ) -> tuple[Path, Path]:
-        """Issue a key and certificate and return their paths. Raises CertificateError if the name has a valid one."""
+        """Issue a key, by default of the CA's type, and a certificate, and return their paths.
+
+        Raises CertificateError if the name has a valid certificate.
+        """
         with self._changing():
             if any(one.name == name and self._is_valid(one) for one in self.issued()):
                 raise CertificateError(f"{name}: has a valid certificate; renew or revoke it")
-            return self._issue(name, server, tuple(hosts), days)
+            return self._issue(name, server, tuple(hosts), days, key_type=key_type)
 
     def renew(self, name: str, days: int = DAYS) -> tuple[Path, Path]:
         """Reissue the name's latest certificate with a new key. The old one stays valid until it expires."""
@@ -94,11 +104,19 @@ class Authority:
             last = [one for one in self.issued() if one.name == name]
             if not last:
                 raise CertificateError(f"{name}: was never issued a certificate")
-            return self._issue(name, last[-1].server, last[-1].hosts, days)
+            return self._issue(name, last[-1].server, last[-1].hosts, days, key_type=self._key_type_of(name))
+
+    def _key_type_of(self, name: str) -> KeyType | None:
+        x509 = _x509()
+        try:
+            old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
+        except (OSError, ValueError):
+            return None
+        return _type_of(old.public_key())
 
     def recertify(self, name: str, hosts: Sequence[str], days: int) -> None:
         """Reissue a server certificate for its existing key. Only one file changes, so a power cut is harmless."""
-        x509, _ = _cryptography()
+        x509 = _x509()
         with self._changing():
             try:
                 old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
@@ -135,20 +153,27 @@ class Authority:
         return not one.revoked and one.expires > self._now.timestamp()
 
     def _issue(
-        self, name: str, server: bool, hosts: tuple[str, ...], days: int, public_key: Any = None
+        self,
+        name: str,
+        server: bool,
+        hosts: tuple[str, ...],
+        days: int,
+        public_key: Any = None,
+        key_type: KeyType | None = None,
     ) -> tuple[Path, Path]:
         if not _NAME.fullmatch(name):
             raise SubjectError(f"{name!r}: expected a name of 1 to 64 letters, digits and . _ @ -")
-        x509, ec = _cryptography()
+        x509 = _x509()
         from cryptography.x509.oid import ExtendedKeyUsageOID
 
         own, certificate = self._load(x509)
         end = min(self._now + datetime.timedelta(days=days), certificate.not_valid_after_utc)
-        key = None if public_key else ec.generate_private_key(ec.SECP256R1())
+        key = None if public_key else _generate(key_type or _type_of(own.public_key()))
         public_key = public_key if key is None else key.public_key()
         made = self._builder(certificate.subject, _subject(name), own.public_key(), public_key, end)
         made = made.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        made = made.add_extension(_usage(x509, digital_signature=True), critical=True)
+        usage = _usage(x509, digital_signature=True, key_encipherment=_type_of(public_key) == "rsa")
+        made = made.add_extension(usage, critical=True)
         use = ExtendedKeyUsageOID.SERVER_AUTH if server else ExtendedKeyUsageOID.CLIENT_AUTH
         made = made.add_extension(x509.ExtendedKeyUsage([use]), critical=False)
         names = [_alternative(x509, host) for host in (hosts or (name,))]
@@ -171,7 +196,7 @@ class Authority:
         self._write(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
         return files
 
-    def _load(self, x509: Any) -> "tuple[ec.EllipticCurvePrivateKey, x509.Certificate]":
+    def _load(self, x509: Any) -> "tuple[Any, x509.Certificate]":
         from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
         try:
@@ -185,7 +210,7 @@ class Authority:
             raise CertificateError(f"{self._key} or {self.certificate}: cannot be used: {error}") from None
 
     def _builder(self, issuer: Any, subject: Any, signer: Any, public_key: Any, end: datetime.datetime) -> Any:
-        x509, _ = _cryptography()
+        x509 = _x509()
         made = x509.CertificateBuilder().issuer_name(issuer).subject_name(subject).public_key(public_key)
         made = made.serial_number(x509.random_serial_number())
         made = made.not_valid_before(self._now - _SKEW).not_valid_after(end)
@@ -194,7 +219,7 @@ class Authority:
 
     def _revoke(self, rows: Sequence[Issued]) -> None:
         """Write the CRL. It is valid for as long as the CA, because clients do not fetch updates."""
-        x509, _ = _cryptography()
+        x509 = _x509()
         from cryptography.hazmat.primitives import hashes
         from cryptography.hazmat.primitives.serialization import Encoding
 
@@ -226,18 +251,29 @@ class Authority:
             raise CertificateError(f"{self.folder}: cannot be written: {error.strerror}") from None
 
 
-def _cryptography() -> tuple[Any, Any]:
-    """Import x509 and ec. Raises CertificateError if the package is missing."""
+def _x509() -> Any:
+    """Import the module. Raises CertificateError if the package is missing."""
     try:
         from cryptography import x509
-        from cryptography.hazmat.primitives.asymmetric import ec
     except ImportError:
         raise CertificateError('the package cryptography is missing: pip install "forebay[cert]"') from None
-    return x509, ec
+    return x509
+
+
+def _generate(key_type: KeyType) -> Any:
+    from cryptography.hazmat.primitives.asymmetric import ec, rsa
+
+    return rsa.generate_private_key(65537, RSA_BITS) if key_type == "rsa" else ec.generate_private_key(ec.SECP256R1())
+
+
+def _type_of(public_key: Any) -> KeyType:
+    from cryptography.hazmat.primitives.asymmetric import rsa
+
+    return "rsa" if isinstance(public_key, rsa.RSAPublicKey) else "ec"
 
 
 def _subject(name: str) -> Any:
-    x509, _ = _cryptography()
+    x509 = _x509()
     try:
         return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     except ValueError:

@@ -3,10 +3,10 @@
 ``verify`` takes tens of milliseconds and 19 MiB: call it off the event loop.
 """
 
+import contextlib
 import hashlib
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import final
 
@@ -15,6 +15,7 @@ from argon2.exceptions import InvalidHashError
 
 from gateway.auth.hash_worker import MOSQUITTO_HASH, matches
 from gateway.util.files import locked, replace
+from gateway.util.text import TextError, decode, without_mark
 
 MEMORY_KIB = 19 * 1024
 NAME_CHARS_MAX = 1024
@@ -133,14 +134,19 @@ def is_hash(hashed: str) -> bool:
 
 def _lines(path: Path) -> list[str]:
     try:
-        return path.read_bytes().decode("utf-8-sig", errors="surrogateescape").splitlines()
+        data = path.read_bytes()
     except FileNotFoundError:
         return []
     except OSError as error:
         raise AuthError(f"{path}: cannot be read: {error.strerror}") from None
+    content = without_mark(data).decode(errors="surrogateescape")  # a damaged byte must cost only its own line
+    with contextlib.suppress(TextError):
+        text = decode(data)
+        content = content if text.is_guessed else text.content
+    return [line.rstrip() for line in content.splitlines()]
 
 
-@contextmanager
+@contextlib.contextmanager
 def _changing(path: Path) -> Iterator[None]:
     """Lock the file for a change. Raises AuthError if it cannot be written."""
     try:

@@ -4,7 +4,6 @@ They share one TOML file next to the password file, which ``forebay user`` and `
 """
 
 import ipaddress
-import tomllib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,7 +13,9 @@ from gateway.core.base.acl import ANONYMOUS, OPERATOR, READ, WRITE, Acl, Rule
 from gateway.core.base.name_patterns import matches
 from gateway.settings.kinds import quoted
 from gateway.settings.rule_kinds import AclRules
+from gateway.util import typed_toml
 from gateway.util.files import locked, replace
+from gateway.util.text import TextError
 
 HEALTH_ID: Final = "forebay-health"  # client ID prefix of the health check
 HEALTH_TOPIC: Final = "$forebay/health"
@@ -136,13 +137,13 @@ class Access:
 
     def _read(self) -> dict[str, Any]:
         try:
-            return tomllib.loads(self.path.read_bytes().decode("utf-8-sig"))
+            return typed_toml.load(self.path.read_bytes())
         except FileNotFoundError:
             return {}
         except OSError as error:
             raise AccessError(f"{self.path}: cannot be read: {error.strerror}") from None
-        except (ValueError, RecursionError) as error:  # not UTF-8, not TOML
-            raise AccessError(f"{self.path}: not valid TOML: {error}") from None
+        except TextError as error:
+            raise AccessError(f"{self.path}: {error}") from None
 
     def _good(
         self, name: str, rows: list[Any], read: Callable[[object], Any], allowed: str, damage: list[str]

@@ -9,14 +9,15 @@ import datetime
 import functools
 import json
 import re
-import tomllib
 from collections.abc import Iterable
 from fnmatch import translate
 from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.settings.kinds import quoted
+from gateway.util import typed_toml
 from gateway.util.json_schema import check
+from gateway.util.text import TextError
 
 DEVICES: Final = Path(__file__).resolve().parents[2] / "firmware_profiles" / "devices"
 FILE_BYTES_MAX: Final = 1 << 20
@@ -201,13 +202,11 @@ def read(path: Path) -> Profile:
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             raise ProfileError([f"{path}: too large for a profile ({FILE_BYTES_MAX} bytes at most)"])
-        values = tomllib.loads(data.decode("utf-8-sig"))
+        values = typed_toml.load(data)
     except OSError as e:
         raise ProfileError([f"{path}: cannot be read: {e.strerror or e}"]) from None
-    except UnicodeDecodeError as e:
-        raise ProfileError([f"{path}: not UTF-8 at byte {e.start}: expected a TOML file"]) from None
-    except (ValueError, RecursionError) as e:  # ValueError: not TOML, or a number with thousands of digits
-        raise ProfileError([f"{path}: {' '.join(str(e).split())}: expected a TOML file"]) from None
+    except TextError as e:
+        raise ProfileError([f"{path}: {e}"]) from None
     evidence = values.get("evidence")
     if isinstance(evidence, dict) and type(evidence.get("date")) is datetime.date:
         evidence["date"] = evidence["date"].isoformat()

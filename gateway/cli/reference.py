@@ -20,6 +20,10 @@ Times: a number means seconds; `"500ms"`, `"30s"`, `"5m"`, `"2h"`, `"7d"` work t
 `"64KiB"`, `"512MiB"`, `"1GiB"` work too. In the environment and with `--set`, lists are separated by commas. An invalid
 value or unknown key gives exit code 2 and an error that names the source, key, value and allowed values.
 
+Keys are lower case. Units and keywords may have any case, as in `"1.5 GB"`, `"7 days"` or `"INFO"`. The file may be
+UTF-8 or UTF-16, with any line ends and with curly quotes; Windows-1252 works if all values are ASCII. Commands that
+edit it save it as UTF-8.
+
 | Key | Default | Allowed | Environment | Description |
 |---|---|---|---|---|
 """

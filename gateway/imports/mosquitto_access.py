@@ -31,7 +31,7 @@ class Listener:
         self.given: dict[str, Line] = {}
 
     def word(self, key: str) -> str:
-        return self.given[key].word if key in self.given else ""
+        return self.given[key].word.lower() if key in self.given else ""
 
     def is_on(self, key: str) -> bool:
         return key in self.given and flag(self.given[key])

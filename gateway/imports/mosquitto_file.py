@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gateway.imports.table import ImportFileError
+from gateway.util.text import TextError, decode, require_utf8
 
 ACCESSES = ("read", "write", "readwrite", "deny")
 
@@ -26,7 +27,7 @@ class Line(NamedTuple):
     @property
     def word(self) -> str:
         """The first word. mosquitto ignores the rest after a flag, a number or a keyword, such as a comment."""
-        return self.value.partition(" ")[0]
+        return (self.value.split() or [""])[0]
 
     @property
     def words(self) -> list[str]:
@@ -52,8 +53,8 @@ def read(text: str, folder: Path, name: str = "", depth: int = 0) -> list[Line]:
         stripped = raw.strip()
         if not stripped or stripped.startswith("#"):
             continue
-        key, _, value = stripped.partition(" ")
-        line = Line(f"{name + ' ' if name else ''}line {count}", key, value.strip())
+        key, value = _split(stripped)
+        line = Line(f"{name + ' ' if name else ''}line {count}", key, value)
         if not key.replace("_", "").replace("-", "").replace(".", "").isalnum():
             raise ImportFileError(f"{line.where}: {key[:40]}: expected a setting of mosquitto.conf")
         if key == "include_dir":
@@ -64,6 +65,12 @@ def read(text: str, folder: Path, name: str = "", depth: int = 0) -> list[Line]:
         else:
             lines.append(line)
     return lines
+
+
+def _split(line: str) -> tuple[str, str]:
+    """Split a line that is not empty into its keyword, in lower case, and its value."""
+    key, *value = line.split(maxsplit=1)
+    return key.lower(), "".join(value)
 
 
 def included(line: Line, folder: Path) -> list[Path]:
@@ -83,9 +90,9 @@ def located(folder: Path, name: str) -> Path:
 
 def flag(line: Line) -> bool:
     """Raises ImportFileError."""
-    if line.word not in ("true", "false", "1", "0"):
+    if line.word.lower() not in ("true", "false", "1", "0"):
         raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected true or false")
-    return line.word in ("true", "1")
+    return line.word.lower() in ("true", "1")
 
 
 def number(line: Line) -> int:
@@ -98,11 +105,11 @@ def number(line: Line) -> int:
 def text_of(file: Path, line: Line) -> str:
     """Raises ImportFileError."""
     try:
-        return file.read_bytes().decode("utf-8-sig")
+        return require_utf8(decode(file.read_bytes()))
     except OSError as error:
         raise ImportFileError(f"{line.where}: {line.key}: {file}: cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        raise ImportFileError(f"{line.where}: {line.key}: {file}: not UTF-8 at byte {error.start}") from None
+    except TextError as error:
+        raise ImportFileError(f"{line.where}: {line.key}: {file}: {error}") from None
     except ValueError:
         raise ImportFileError(f"{line.where}: {line.key}: expected a file name") from None
 
@@ -116,15 +123,14 @@ def read_acl(text: str, name: str) -> list[AclLine]:
         if not stripped or stripped.startswith("#"):
             continue
         where = f"{name} line {count}"
-        key, _, value = stripped.partition(" ")
-        value = value.strip()
+        key, value = _split(stripped)
         if key == "user" and value:
             user = value
         elif key in ("topic", "pattern") and value:
             first, _, rest = value.partition(" ")
-            if rest and first not in ACCESSES:
+            if rest and first.lower() not in ACCESSES:
                 raise ImportFileError(f"{where}: {key} {first[:40]}: expected read, write, readwrite or deny")
-            access, topic = (first, rest.strip()) if rest else ("readwrite", value)
+            access, topic = (first.lower(), rest.strip()) if rest else ("readwrite", value)
             rules.append(AclLine(where, None if key == "pattern" else user, key == "pattern", access, topic))
         else:
             raise ImportFileError(f"{where}: {stripped[:40]}: expected user NAME, topic or pattern")

@@ -1,6 +1,5 @@
 """Certificates, keys and other files that the card names. They are copied, since the broker cannot read the card."""
 
-import ssl
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
@@ -13,6 +12,7 @@ from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
 from gateway.util.files import locked, replace
+from gateway.util.pem import PemError, normalized
 from gateway.util.text import TextError, decode
 
 FOLDER: Final = "certs"  # in the data folder
@@ -22,7 +22,7 @@ _FILE_KEYS: Final = {
     *(name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath) and name not in _NOT_INPUTS),
     *(name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)),
 }
-_DER_START: Final = b"\x30\x82"
+_DER_STARTS: Final = (b"\x30\x80", b"\x30\x81", b"\x30\x82", b"\x30\x83", b"\x30\x77\x02")  # the last: an EC key
 
 
 class CardFile(NamedTuple):
@@ -77,8 +77,11 @@ def _read(folder: Path, name: str) -> CardFile:
         return CardFile(name, None, f"cannot be read: {error.strerror}")
     if len(data) > BYTES_MAX:
         return CardFile(name, None, f"expected {BYTES_MAX} bytes at most")
-    if data.startswith(_DER_START):
-        return CardFile(name, ssl.DER_cert_to_PEM_cert(data).encode())
+    try:
+        if data.startswith(_DER_STARTS):
+            return CardFile(name, normalized(data).encode())
+    except PemError as error:
+        return CardFile(name, None, str(error))
     try:
         text = decode(data)
     except TextError as error:
@@ -123,4 +126,4 @@ def _check_tls(contents: Mapping[str, bytes]) -> None:
                 elif key.endswith("cert") and (partner := key.removesuffix("cert") + "key") in contents:
                     client_context(folder / key, folder / key, folder / partner)
         except TlsError as error:
-            raise CardError(f"{str(error).replace(f'{name}/', '')}; expected PEM files") from None
+            raise CardError(str(error).replace(f"{name}/", "")) from None

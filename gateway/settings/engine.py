@@ -99,19 +99,19 @@ class EngineSettings(ApplicationSettings):
         "application_log.engine_ca",
         FilePath(),
         "",
-        "CA certificates (PEM) used to verify the engine's servers; empty = system CAs.",
+        "CA certificates used to verify the engine's servers; empty = system CAs.",
     )
     application_log_engine_cert: Path | None = setting(
         "application_log.engine_cert",
         FilePath(),
         "",
-        "Client certificate (PEM) presented to the engine.",
+        "Client certificate presented to the engine.",
     )
     application_log_engine_key: Path | None = setting(
         "application_log.engine_key",
         FilePath(),
         "",
-        "Private key (PEM) of application_log.engine_cert.",
+        "Private key of application_log.engine_cert.",
     )
     application_log_nats_servers: list[str] = setting(
         "application_log.nats.servers",

@@ -33,7 +33,7 @@ def shown(value: object) -> str:
 
 def discreet(text: str) -> str:
     """Mask passwords and URL credentials."""
-    return re.sub(r"(://)[^/@\s]*@", r"\1***@", re.sub(r"(password\b).*", r"\1 ***", text))
+    return re.sub(r"(://)[^/@\s]*@", r"\1***@", re.sub(r"(?i)(password\b).*", r"\1 ***", text))
 
 
 @final

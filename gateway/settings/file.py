@@ -16,7 +16,9 @@ from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.util import typed_toml
 from gateway.util.files import copy_owner, stage
+from gateway.util.text import TextError
 
 HISTORY_MAX: Final = 20
 
@@ -59,13 +61,13 @@ def changed_lines(before: str, after: str, path: Path) -> list[str]:
 
 
 def read(path: Path) -> str:
-    """The text of the file, empty when there is none. Raises SettingsError."""
+    """Return the file's text with an editor's quirks repaired; empty if there is none. Raises SettingsError."""
     try:
-        return path.read_text(encoding="utf-8-sig") if path.exists() else ""
+        return typed_toml.repaired(path.read_bytes()) if path.exists() else ""
     except OSError as error:
         raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        raise SettingsError(f"{path}: not UTF-8 at byte {error.start}: expected a TOML file") from None
+    except TextError as error:
+        raise SettingsError(f"{path}: {error}") from None
 
 
 def check(path: Path, text: str) -> Settings:

@@ -17,6 +17,7 @@ from gateway.util.hostname import is_host
 
 _SIZES = {"": 1, "b": 1, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}
 _SIZES |= {"kb": 10**3, "mb": 10**6, "gb": 10**9, "tb": 10**12}
+_SIZES |= {"byte": 1, "bytes": 1}
 _DURATIONS_MS = {"": 1000, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _UNIT_NAMES = {"s": "sec second", "m": "min minute", "h": "hr hour", "d": "day", "w": "week"}
 _DURATIONS_MS |= {
@@ -41,6 +42,10 @@ class EntryError(ValueError):
     def __init__(self, key: str, value: object) -> None:
         super().__init__(key)
         self.key, self.value = key, value
+
+
+class AmbiguousError(ValueError):
+    """A value can be read in two ways; the text says which, and how to write it."""
 
 
 def one_of(words: Iterable[str]) -> str:
@@ -86,7 +91,11 @@ def _or_words(text: str, words: dict[str, int]) -> str:
 
 
 def _quantity(text: str, units: dict[str, int]) -> float:
-    match = _QUANTITY.fullmatch(text.strip())
+    if re.match(r"\s*\d+,\d{3}(?!\d)", text):
+        raise AmbiguousError(
+            "the comma may be a decimal point or separate thousands: write it without, or with a point"
+        )
+    match = _QUANTITY.fullmatch(text.strip().replace(",", "."))
     if match is None or match[2].lower() not in units:
         raise ValueError
     return float(match[1]) * units[match[2].lower()]
@@ -102,8 +111,10 @@ class Integer:
         self.allowed = _or_words(f"an integer{_range(low, high)}", self.words)
 
     def parse(self, value: object) -> int:
-        if isinstance(value, str) and value in self.words:
-            return self.words[value]
+        if isinstance(value, str):
+            if value.lower() in self.words:
+                return self.words[value.lower()]
+            value = self.from_text(value.strip())
         if not isinstance(value, int) or isinstance(value, bool) or not _within(value, self.low, self.high):
             raise ValueError
         return value
@@ -229,9 +240,10 @@ class Boolean:
     }
 
     def parse(self, value: object) -> bool:
-        if not isinstance(value, bool):
+        found = self._WORDS.get(value.strip().lower()) if isinstance(value, str) else value
+        if not isinstance(found, bool):
             raise ValueError
-        return value
+        return found
 
     def from_text(self, text: str) -> object:
         return self._WORDS.get(text.lower(), text)
@@ -274,6 +286,10 @@ class FilePath:
     def parse(self, value: object) -> Path | None:
         if not isinstance(value, str) or "\0" in value or (self.required and not value):
             raise ValueError
+        if re.search(r"[\b\t\n\f\r]", value) and not os.path.lexists(value):
+            raise AmbiguousError(
+                "a backslash starts an escape such as \\n or \\t here: put the path in 'single quotes'"
+            )
         try:
             return _own_copy(Path(value).expanduser()) if value else None
         except RuntimeError:  # ~name of an unknown user

@@ -36,14 +36,14 @@ class AclRules:
             raise ValueError
         allow = "allow" in row
         access, topic = row["allow" if allow else "deny"], row.get("topic")
-        if not isinstance(access, str) or access not in ACCESS or not isinstance(topic, str):
+        if not isinstance(access, str) or access.lower() not in ACCESS or not isinstance(topic, str):
             raise ValueError
         if not check_filter(topic, 0) or topic.startswith("$share/"):
             raise ValueError
         who = {name: row.get(name, "") for name in _WHO}
         if row.keys() - {"allow", "deny", "topic", *_WHO} or not all(isinstance(name, str) for name in who.values()):
             raise ValueError
-        return Rule(allow, ACCESS[access], topic, **who)
+        return Rule(allow, ACCESS[access.lower()], topic, **who)
 
     def from_text(self, text: str) -> object:
         rows: list[object] = []

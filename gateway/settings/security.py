@@ -58,10 +58,10 @@ class SecuritySettings(BoardSettings):
         "tls.client_ca",
         FilePath(),
         "",
-        "CA certificates (PEM) used to verify clients. When set, TLS listeners request a client certificate.",
+        "CA certificates used to verify clients. When set, TLS listeners request a client certificate.",
     )
     tls_crl: Path | None = setting(
-        "tls.crl", FilePath(), "", "Certificate revocation lists of tls.client_ca, PEM; empty = no revocation check."
+        "tls.crl", FilePath(), "", "Certificate revocation lists of tls.client_ca; empty = no revocation check."
     )
     tls_certificate_user: str = setting(
         "tls.certificate_user",

@@ -1,12 +1,11 @@
 """Where settings come from, and the settings file as TOML."""
 
 import dataclasses
-import re
-import tomllib
 from pathlib import Path
 from typing import Any, final
 
-from gateway.settings.entry import discreet
+from gateway.util import typed_toml
+from gateway.util.text import TextError
 
 
 class SettingsError(Exception):
@@ -35,19 +34,6 @@ def read(path: Path) -> dict[str, Any]:
 def parse(data: bytes, where: str) -> dict[str, Any]:
     """Parse TOML; ``where`` names the source in errors. Raises SettingsError."""
     try:
-        text = data.decode("utf-8-sig")  # editors of Windows begin with a mark
-    except UnicodeDecodeError as error:
-        raise SettingsError(f"{where}: not UTF-8 at byte {error.start}: expected a TOML file") from None
-    try:
-        return tomllib.loads(text)
-    except RecursionError:
-        raise SettingsError(f"{where}: not valid TOML: nested too deeply") from None
-    except tomllib.TOMLDecodeError as error:
-        message = str(error)
-        at = re.search(r"\(at line (\d+),", message)
-        lines = text.splitlines()
-        number = int(at[1]) if at else len(lines)
-        line = lines[number - 1].strip() if 0 < number <= len(lines) else "end of file"
-        raise SettingsError(f"{where}: line {number}: {discreet(line)[:80]}: not valid TOML: {message}") from None
-    except ValueError:  # int() has a limit of its own
-        raise SettingsError(f"{where}: not valid TOML: a number with thousands of digits") from None
+        return typed_toml.load(data)
+    except TextError as error:
+        raise SettingsError(f"{where}: {error}") from None

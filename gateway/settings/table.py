@@ -35,6 +35,7 @@ from gateway.settings.entry import PREFIX, Entry, RowError, setting, shown
 from gateway.settings.kinds import (
     Address,
     Addresses,
+    AmbiguousError,
     Boolean,
     Choice,
     Duration,
@@ -82,8 +83,12 @@ class Settings(CollectorSettings):
     listeners_tls: list[Address] = setting(
         "listeners.tls", Addresses(8883), [], "TLS listeners; they need tls.cert and tls.key."
     )
-    tls_cert: Path | None = setting("tls.cert", FilePath(), "", "Certificate chain of the TLS listeners, PEM.")
-    tls_key: Path | None = setting("tls.key", FilePath(), "", "Private key of tls.cert, PEM, without a passphrase.")
+    tls_cert: Path | None = setting(
+        "tls.cert", FilePath(), "", "Certificate chain of the TLS listeners: PEM, DER, PKCS#7 or PKCS#12."
+    )
+    tls_key: Path | None = setting(
+        "tls.key", FilePath(), "", "Private key of tls.cert, without a passphrase. It may be the same file."
+    )
     tls_min_version: str = setting("tls.min_version", Choice("1.2", "1.3"), "1.2", "Oldest TLS version accepted.")
     data_dir: Path = setting(
         "data_dir", FilePath(required=True), "var", "Folder of the database, the password file and the control socket."
@@ -402,6 +407,8 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
         except EntryError as error:
             wrong = f"{name}.{quoted(error.key)} = {shown(error.value)}"
             raise SettingsError(f"{where}: {wrong}: expected {entry.kind.allowed}") from None
+        except AmbiguousError as error:
+            raise SettingsError(f"{where}: {name} = {shown(value)}: {error}") from None
         except RowError as error:
             raise SettingsError(f"{where}: {name}{error}") from None
         except ValueError:
@@ -462,7 +469,7 @@ def _known(name: str, value: object, where: str) -> Entry:
     groups = {known.partition(".")[0]: known for known in TABLE if "." in known}
     if name in groups:
         raise SettingsError(f"{where}: {name} = {shown(value)}: expected a table with keys such as {groups[name]}")
-    near = difflib.get_close_matches(name, TABLE, 1, 0.5) or [k for k in TABLE if k.endswith("." + name)]
+    near = difflib.get_close_matches(name.lower(), TABLE, 1, 0.5) or [k for k in TABLE if k.endswith("." + name)]
     hint = f"did you mean {near[0]}?" if near else "forebay config show lists the settings"
     said = "***" if re.search(r"passw|secret|token", name.lower()) else shown(value)  # meant for another place
     raise SettingsError(f"{where}: {name} = {said}: unknown key; {hint}")

@@ -117,9 +117,9 @@ FIELDS: Final[dict[str, Field]] = {
     "password_file": Field(
         "password_file", FilePath(), "", "File with the password in its first line, read at each connection."
     ),
-    "ca": Field("ca", FilePath(), "", "CA certificates (PEM) used to verify the broker; empty = system CAs."),
-    "cert": Field("cert", FilePath(), "", "Certificate chain of this gateway, PEM, read at each connection."),
-    "key": Field("key", FilePath(), "", "Private key of cert, PEM, without a passphrase."),
+    "ca": Field("ca", FilePath(), "", "CA certificates used to verify the broker; empty = system CAs."),
+    "cert": Field("cert", FilePath(), "", "Certificate chain of this gateway, read at each connection."),
+    "key": Field("key", FilePath(), "", "Private key of cert, without a passphrase."),
     "server_name": Field(
         "server_name",
         Text("a host name"),

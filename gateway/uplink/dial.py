@@ -14,6 +14,7 @@ from gateway.net.tls import TlsError, client_context
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.util.text import first_line
 
 STEP_TIMEOUT_S: Final = 10.0
 
@@ -209,7 +210,7 @@ def read_password(file: Path) -> bytes:
         data = file.read_bytes()
     except OSError as e:
         raise DialError("password", f"{file}: {e.strerror}", True) from None
-    return data.removeprefix(b"\xef\xbb\xbf").split(b"\n", 1)[0].rstrip(b"\r")
+    return first_line(data)
 
 
 def _tune(sock: socket.socket, keep_alive_s: int) -> None:

@@ -5,6 +5,7 @@ import re
 from typing import Final, NamedTuple
 
 ANSI: Final = "cp1252"
+NOT_UTF8: Final = "has non-ASCII characters, but the file is not UTF-8: save it with the encoding UTF-8"
 _MARKS: Final = (
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -62,6 +63,28 @@ def decode(data: bytes) -> Text:
         raise TextError("the file is not text (it contains NUL bytes): save it as plain text in UTF-8")
     newline = _NEWLINE.search(content)
     return Text(_NEWLINE.sub("\n", content), encoding, mark, newline[0] if newline else "\n")
+
+
+def without_mark(data: bytes) -> bytes:
+    """Return text with a byte order mark as UTF-8 without one. Other bytes may be a secret, and stay as they are."""
+    for mark, encoding in _MARKS:
+        if data.startswith(mark):
+            rest = data[len(mark) :]
+            return rest if encoding == "utf-8" else rest.decode(encoding, "ignore").encode()
+    return data
+
+
+def first_line(data: bytes) -> bytes:
+    """Return the password in a file."""
+    return without_mark(data).split(b"\n", 1)[0].rstrip(b"\r")
+
+
+def require_utf8(text: Text) -> str:
+    """Return the content, unless a line other than a comment depends on a guessed encoding. Raises TextError."""
+    for number, line in enumerate(text.content.split("\n") if text.is_guessed else (), 1):
+        if not re.split(r"(?:^|\s)(?:#|//)\s", line, maxsplit=1)[0].isascii() and not line.lstrip().startswith("#"):
+            raise TextError(f"line {number} {NOT_UTF8}")
+    return text.content
 
 
 def _unmarked_encoding(data: bytes) -> str:

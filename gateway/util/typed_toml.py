@@ -4,11 +4,13 @@ Valid TOML keeps its meaning. Elsewhere these are repaired: curly quotes, no-bre
 ``False``, and backslashes that are not escapes. Errors never quote a value, since it may be a password.
 """
 
+import contextlib
 import re
 import tomllib
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from gateway.util.text import Text, TextError, decode
+from gateway.util.text import NOT_UTF8, Text, TextError, decode
 
 _DOUBLE: Final = '"\u201c\u201d\u201e\u201f\u00ab\u00bb\u2033'
 _SINGLE: Final = "'\u2018\u2019\u201a\u201b\u2039\u203a\u2032"
@@ -45,8 +47,44 @@ def parse(data: bytes) -> Document:
     source = decode(data)
     doubts: dict[str, str] = {}
     toml = _repair(source, doubts)
+    return Document(_table(toml), toml, source, doubts)
+
+
+def load(data: bytes) -> dict[str, Any]:
+    """Return a file's tables. Raises TextError, also for a value that may not be what was meant."""
+    return _table(repaired(data))
+
+
+def repaired(data: bytes) -> str:
+    """Return the text as ``load`` reads it, for editing; it need not be valid. Raises TextError."""
+    with contextlib.suppress(ValueError, RecursionError):
+        tomllib.loads(valid := data.decode("utf-8-sig"))
+        return valid.replace("\r\n", "\n")
+    if data.endswith(bytes(4)):  # read as it is, it would silently lack its last settings or rules
+        raise TextError("the file is damaged: it ends with NUL bytes, as after a power cut")
+    source, doubts = decode(data), dict[str, str]()
+    toml = _repair(source, doubts)
+    for doubt in _doubtful(_table(toml) if doubts else {}, "", doubts):
+        raise TextError(doubt)
+    return toml.encode(errors="replace").decode()
+
+
+def _doubtful(value: object, where: str, doubts: dict[str, str]) -> Iterator[str]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            name = f"{where}.{key}" if where else key
+            yield from _doubtful(key, name, doubts)
+            yield from _doubtful(inner, name, doubts)
+    elif isinstance(value, list):
+        for inner in value:
+            yield from _doubtful(inner, where, doubts)
+    elif isinstance(value, str) and value in doubts:
+        yield f"{where}: {doubts[value]}"
+
+
+def _table(toml: str) -> dict[str, Any]:
     try:
-        return Document(tomllib.loads(toml), toml, source, doubts)
+        return tomllib.loads(toml)
     except tomllib.TOMLDecodeError as error:
         raise TextError(_explain(toml, str(error))) from None
     except RecursionError:
@@ -83,7 +121,7 @@ def _note_doubt(token: str, kind: str, guessed: bool, doubts: dict[str, str]) ->
     except ValueError:
         return  # reported with its line later
     if guessed and not value.isascii():
-        doubts[value] = "has non-ASCII characters, but the file is not UTF-8: save it with the encoding UTF-8"
+        doubts[value] = NOT_UTF8
     elif (_AUTOCORRECTED if kind == "mistyped" else _JOINED_ITEMS).search(value):
         doubts[value] = "contains curly quotes or dashes: turn off the editor's smart quotes and type it again"
     elif kind == "string" and "\\" in token and re.search(r"[\0-\x1f]", value):

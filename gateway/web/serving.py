@@ -13,6 +13,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from gateway.net.listeners import ListenError, address_text, bind, is_loopback
 from gateway.net.tls import TlsError, server_context
+from gateway.net.tls_files import load_identity
 from gateway.settings.table import Settings
 from gateway.util.log import Log
 
@@ -127,7 +128,7 @@ class Serving:
             seen = now
             try:
                 self._load_context()  # validate it before replacing the one in use
-                context.load_cert_chain(cert, key)
+                load_identity(context, cert, key)
                 self._log.info(f"certificate {cert} reloaded")
             except (TlsError, OSError) as error:
                 self._log.error(f"{error}; keeping the previous certificate")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.imports import mosquitto
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.harness import gateway_root
@@ -95,3 +96,12 @@ def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) 
         put(old.connect("publisher"), "alarm", b"rollback")
     with Gateway(gateway_root(), folder) as again:
         drain(again, [b"rollback"])
+
+
+def test_the_release_does_not_start_with_imported_rules_that_it_would_ignore(released: Path, tmp_path: Path) -> None:
+    folder = configure(tmp_path / "site")
+    (folder / "acl").write_text("topic deny secret\npattern read #\n")  # it has no role for anonymous clients
+    imported = mosquitto.convert("acl_file acl\n", folder)
+    (folder / "imported.toml").write_text("\n".join(imported.toml()))
+    with pytest.raises(AssertionError, match="unknown key"):
+        Gateway(released, folder).cli("config check -c imported.toml")

@@ -11,6 +11,7 @@ import typer
 from gateway.cli.common.options import UsageError, read_password
 from gateway.cli.common.terminal import print_error
 from gateway.client import Client, LostError, RefusedError
+from gateway.net.tls import TlsError, trusting
 from gateway.util.hostname import is_host
 
 
@@ -45,9 +46,9 @@ def tls_with(ca: Path | None) -> ssl.SSLContext | None:
     if ca is None:
         return None
     try:
-        return ssl.create_default_context(cafile=str(ca))
-    except OSError as error:
-        raise UsageError(f"{ca}: cannot be used as a CA: {error.strerror or error}") from None
+        return trusting(ca)
+    except TlsError as error:
+        raise UsageError(f"{ca}: cannot be used as a CA: {str(error).partition(f'{ca}: ')[2] or error}") from None
 
 
 def run_client(work: Coroutine[object, object, None]) -> None:

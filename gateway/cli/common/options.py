@@ -1,6 +1,5 @@
 """Options shared by several commands."""
 
-import codecs
 import functools
 import os
 import sys
@@ -14,6 +13,7 @@ from gateway.cli.common import completion
 from gateway.cli.common.discovery import discover
 from gateway.manage.errors import UsageError as UsageError
 from gateway.settings.table import Settings, Sources, load
+from gateway.util.text import first_line
 
 ConfigOption = Annotated[
     Path | None,
@@ -53,7 +53,7 @@ def read_password(file: Path | None, prompt: str, twice: bool = False) -> bytes 
             data = _first_line(sys.stdin) if str(file) == "-" else file.read_bytes()
         except OSError as error:
             raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-        return data.removeprefix(codecs.BOM_UTF8).split(b"\n", 1)[0].rstrip(b"\r")
+        return first_line(data)
     if "FOREBAY_PASSWORD" in os.environ:
         return os.fsencode(os.environ["FOREBAY_PASSWORD"])
     if prompt and sys.stdin.isatty():

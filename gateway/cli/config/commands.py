@@ -15,6 +15,7 @@ from gateway.cli.config import edit
 from gateway.cli.config.import_broker import import_settings
 from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import config as operations
+from gateway.manage.tls_check import day
 from gateway.provisioning import card_check
 from gateway.settings.table import TABLE, as_toml
 
@@ -36,7 +37,7 @@ def check(
     sets: SetOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Validate the settings, or the card file of a flashed gateway. Exit code 2 if they are invalid."""
+    """Validate the settings and their certificates, or the card file of a flashed gateway. Exit code 2 if invalid."""
     if config is None and not is_remote() and FILE.is_file() and card_check.is_card(FILE):
         config = FILE
     if config is not None and not is_remote() and card_check.is_card(config):
@@ -49,7 +50,10 @@ def check(
         return
     checked = gateway_at(config, data_dir, sets, listen).call(operations.check)
     source = checked["file"] or "no settings file, using defaults and overrides"
-    say(as_json, f"Configuration is valid: {source}", **checked)
+    for warning in checked.get("warnings", ()):
+        print_error(warning)
+    ends = [f"{one['name']}: valid until {day(one['not_after'])}" for one in checked.get("certificates", ())]
+    say(as_json, "\n".join([f"Configuration is valid: {source}", *ends]), **checked)
 
 
 @app.command()

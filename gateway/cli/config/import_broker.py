@@ -11,6 +11,7 @@ from gateway.cli.common.options import UsageError
 from gateway.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.imports.convert import Imported, convert
 from gateway.imports.table import ImportFileError
+from gateway.util.text import TextError, decode, require_utf8
 
 
 class Broker(enum.StrEnum):
@@ -29,7 +30,7 @@ def import_settings(
 ) -> None:
     """Convert another broker's configuration. Harmless differences are reported on stderr.
 
-    Exit code 2 if the result would grant access, drop encryption or lose a bridge that mosquitto had.
+    Exit code 2 if the result would grant access, drop encryption or lose a bridge that the original had.
     """
     imported = _read(broker, file)
     for remark in imported.remarks:
@@ -59,13 +60,11 @@ def import_settings(
 def _read(broker: Broker, file: Path) -> Imported:
     """Read and convert the file. Raises UsageError."""
     try:
-        text = file.read_bytes().decode("utf-8-sig")
+        text = require_utf8(decode(file.read_bytes()))
     except OSError as error:
         raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        raise UsageError(
-            f"{file}: not UTF-8 at byte {error.start}: expected a settings file of {broker.value}"
-        ) from None
+    except TextError as error:
+        raise UsageError(f"{file}: {error}") from None
     try:
         if broker is Broker.TBMQ:
             return convert(tbmq.TBMQ, environment.read(text))

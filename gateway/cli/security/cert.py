@@ -1,21 +1,23 @@
 """``forebay cert``: a private certificate authority."""
 
+import io
 import json
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, BinaryIO
 
 import typer
 from rich.table import Table
 
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
-from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.options import ConfigOption, DataDirOption, read_password
 from gateway.cli.common.target import Local, Target, gateway_at, is_remote
 from gateway.cli.common.terminal import json_text, stdout
 from gateway.cli.common.transfer import create, open_upload, require_new
 from gateway.cli.status import JsonOption, say
 from gateway.manage.errors import UsageError
 from gateway.manage.operations import certificates
+from gateway.util import pem
 
 app = typer.Typer(
     help="Manage the certificate authority (CA), its TLS certificates, and uploaded certificate files.",
@@ -24,6 +26,10 @@ app = typer.Typer(
 
 FolderOption = Annotated[Path | None, typer.Option("--dir", help="CA folder (default: ca in the data folder).")]
 DaysOption = Annotated[int, typer.Option("--days", min=1, max=36525, help="Validity in days.")]
+RsaOption = Annotated[
+    bool,
+    typer.Option("--rsa", help="Use an RSA key, for devices without elliptic curves. An RSA CA issues only RSA keys."),
+]
 OutOption = Annotated[
     Path | None,
     typer.Option("--out", metavar="FOLDER", help="Copy certificate and key here (default if remote: this folder)."),
@@ -47,9 +53,10 @@ def init(
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
+    rsa: RsaOption = False,
 ) -> None:
     """Create the CA's key, certificate and an empty revocation list."""
-    made = _gateway(folder, config, data_dir).call(certificates.create_ca, name, days)
+    made = _gateway(folder, config, data_dir).call(certificates.create_ca, name, days, rsa)
     say(as_json, f'tls.client_ca = "{made["certificate"]}"\ntls.crl = "{made["revocations"]}"', **made)
 
 
@@ -83,10 +90,11 @@ def issue(
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
+    rsa: RsaOption = False,
 ) -> None:
     """Issue a certificate. A client that presents it authenticates as the user NAME."""
     gateway, copies = _gateway(folder, config, data_dir), _copies(name, out, not server)
-    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days), copies, as_json)
+    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies, as_json)
 
 
 @app.command()
@@ -122,16 +130,29 @@ def download(
 
 @app.command()
 def upload(
-    file: Annotated[Path, typer.Argument(help="PEM file: certificates, a private key or revocation lists.")],
+    file: Annotated[Path, typer.Argument(help="Certificates, a private key or CRLs: PEM, DER, PKCS#7 or PKCS#12.")],
     name: Annotated[str, typer.Option("--name", help="File name on the gateway (default: the same).")] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
+    passphrase_file: Annotated[
+        Path | None, typer.Option("--passphrase-file", help="File with the passphrase of the key or PFX; - = stdin.")
+    ] = None,
 ) -> None:
-    """Copy a file to the gateway, replacing one of the same name, and print its path for use in settings."""
-    with open_upload(file) as source:
+    """Copy a file to the gateway as PEM, replacing one of the same name, and print its path for use in settings."""
+    with open_upload(file) if passphrase_file is None else _decrypted(file, passphrase_file) as source:
         stored = gateway_at(config, data_dir).call(certificates.upload, name or file.name, source)
     say(as_json, stored["path"], **stored)
+
+
+def _decrypted(file: Path, passphrase_file: Path) -> BinaryIO:
+    """Decrypt on this machine, so that the passphrase is never sent or logged."""
+    with open_upload(file) as source:
+        data = source.read(pem.BYTES_MAX + 1)
+    try:
+        return io.BytesIO(pem.normalized(data, read_password(passphrase_file, "")).encode())
+    except pem.PemError as error:
+        raise UsageError(f"{file}: {error}") from None
 
 
 @app.command()

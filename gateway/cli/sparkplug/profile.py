@@ -14,6 +14,7 @@ from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import say, stdout
 from gateway.cli.status import JsonOption
 from gateway.manage.operations import profiles as operations
+from gateway.util import typed_toml
 
 app = typer.Typer(help="Look up, add and validate Sparkplug device profiles.", no_args_is_help=True)
 
@@ -57,7 +58,7 @@ def add(
     """Store a custom profile on the gateway, replacing one of the same name. It applies immediately."""
     if faults := _faults(file):
         raise UsageError("; ".join(faults))
-    stored = gateway_at(config, data_dir).call(operations.add, file.stem, file.read_text(encoding="utf-8-sig"))
+    stored = gateway_at(config, data_dir).call(operations.add, file.stem, typed_toml.repaired(file.read_bytes()))
     say(as_json, f"{stored['name']}: added", **stored)
 
 

@@ -11,6 +11,9 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.engine.base.protocol import EngineRefused
+from gateway.net.tls import TlsError, trusting
+from gateway.net.tls_files import load_identity
+from gateway.util.text import decode, without_mark
 
 _SEED_BYTES: Final = 32
 _PREFIX_BYTES: Final = 2
@@ -43,18 +46,17 @@ class Files:
     def __call__(self) -> Login:
         """Raises EngineRefused."""
         with _named("nats.creds", self.creds) as creds:
-            token, sign = ("", None) if creds is None else _credentials(creds.read_text())
+            token, sign = ("", None) if creds is None else _credentials(decode(creds.read_bytes()).content)
         with _named("engine_password_file", self.password) as file:
-            password = "" if file is None else file.read_text().strip()
+            password = "" if file is None else without_mark(file.read_bytes()).decode().strip()
         return Login(self.user, password, self._tls() if self.tls else None, token, sign)
 
     def _tls(self) -> ssl.SSLContext:
         with _named("engine_ca", self.ca) as ca:
-            context = ssl.create_default_context(cafile=None if ca is None else str(ca))
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, which rejects many private CAs
+            context = trusting(ca)
         with _named("engine_cert", self.cert) as cert:
             if cert is not None:
-                context.load_cert_chain(cert, self.key)
+                load_identity(context, cert, self.key)
         return context
 
 
@@ -65,7 +67,7 @@ def _named(key: str, path: Path | None) -> Iterator[Path | None]:
         yield path
     except UnicodeDecodeError as e:
         raise EngineRefused(f'application_log.{key} = "{path}": not UTF-8 at byte {e.start}') from None
-    except (OSError, ValueError, ImportError) as e:  # ssl.SSLError is an OSError
+    except (OSError, ValueError, ImportError, TlsError) as e:
         raise EngineRefused(f'application_log.{key} = "{path}": {getattr(e, "strerror", None) or e}') from e
 
 

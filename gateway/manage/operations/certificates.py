@@ -34,12 +34,14 @@ def ca(gateway: Gateway) -> dict[str, Any]:
 
 
 @operation("POST", "/ca", ADMIN)
-def create_ca(gateway: Gateway, name: str = "Forebay plant authority", days: Days = AUTHORITY_DAYS) -> dict[str, Any]:
+def create_ca(
+    gateway: Gateway, name: str = "Forebay plant authority", days: Days = AUTHORITY_DAYS, rsa: bool = False
+) -> dict[str, Any]:
     """Create the CA's key, certificate and an empty revocation list."""
     if not 0 < len(name.encode()) <= 64:
         raise UsageError(f"--name {name}: expected 1 to 64 characters")
     authority = _authority(gateway)
-    authority.create(name, days)
+    authority.create(name, days, "rsa" if rsa else "ec")
     return {"certificate": str(authority.certificate), "revocations": str(authority.revocations)}
 
 
@@ -51,10 +53,17 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 
 @operation("POST", "/certificates", ADMIN)
 def issue(
-    gateway: Gateway, name: str, server: bool = False, hosts: list[str] | None = None, days: Days = DAYS
+    gateway: Gateway,
+    name: str,
+    server: bool = False,
+    hosts: list[str] | None = None,
+    days: Days = DAYS,
+    rsa: bool = False,
 ) -> dict[str, Any]:
     """Issue a certificate and return its paths on the gateway. A client that presents it is the user `name`."""
-    certificate, key = _authority(gateway).issue(name, server=server, hosts=hosts or (), days=days)
+    certificate, key = _authority(gateway).issue(
+        name, server=server, hosts=hosts or (), days=days, key_type="rsa" if rsa else None
+    )
     return {"certificate": str(certificate), "key": str(key), "server": server}
 
 
@@ -84,7 +93,7 @@ def download(gateway: Gateway, name: str) -> dict[str, Any]:
 
 @operation("PUT", "/uploads", ADMIN, upload_bytes_max=UPLOAD_BYTES_MAX)
 def upload(gateway: Gateway, name: str, upload: BinaryIO) -> dict[str, Any]:
-    """Store a PEM file with certificates, a key or revocation lists, and return its path for use in settings."""
+    """Store certificates, a key or revocation lists as PEM, and return its path for use in settings."""
     path = _upload_path(gateway, name)
     data = upload.read(UPLOAD_BYTES_MAX + 1)
     if len(data) > UPLOAD_BYTES_MAX:

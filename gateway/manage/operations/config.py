@@ -8,9 +8,11 @@ from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.settings_edit import save
+from gateway.manage.tls_check import TlsCheck
 from gateway.settings import file
 from gateway.settings.entry import Entry
 from gateway.settings.table import TABLE, as_toml
+from gateway.system.clock import read_clocks
 
 
 @operation("GET", "/settings", READ_ONLY, control="settings")
@@ -31,9 +33,13 @@ def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict
 
 @operation("GET", "/settings/check", READ_ONLY)
 def check(gateway: Gateway) -> dict[str, Any]:
-    """Validate the settings file."""
+    """Validate the settings file, and load the certificates that it names."""
     path = gateway.settings.sources.config
-    return {"file": None if path is None else str(path), "sound": True}
+    tls = TlsCheck(gateway.settings, read_clocks().wall_ms // 1000)
+    found = {"certificates": tls.certificates, "warnings": tls.warnings}
+    return {"file": None if path is None else str(path), "sound": True} | {
+        key: one for key, one in found.items() if one
+    }
 
 
 @operation("GET", "/settings/diff", READ_ONLY)

@@ -16,6 +16,7 @@ from gateway.bridge.verdict import name_of
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.util import typed_toml
 from gateway.util.files import locked, replace
 from gateway.util.json_schema import check
 
@@ -39,7 +40,7 @@ def show(gateway: Gateway, name: str) -> dict[str, Any]:
     profile = found[name]
     assert profile.path is not None
     values = json.loads(json.dumps(dataclasses.asdict(profile), default=str))
-    return {"profile": values, "text": profile.path.read_text(encoding="utf-8-sig")}
+    return {"profile": values, "text": typed_toml.repaired(profile.path.read_bytes())}
 
 
 @operation("POST", "/profile", OPERATOR)
@@ -56,7 +57,7 @@ def add(gateway: Gateway, name: str, text: str) -> dict[str, Any]:
     with locked(path):
         if not path.exists() and len(list(path.parent.iterdir())) >= CUSTOM_MAX:
             raise RefusedError(f"{path.parent}: has {CUSTOM_MAX} profiles; remove one first")
-        replace(path, text.encode())
+        replace(path, typed_toml.repaired(text.encode()).encode())
     return {"name": name, "path": str(path)}
 
 

@@ -101,7 +101,7 @@ def test_a_role_that_is_no_text_gives_no_rights(access: Access) -> None:
     assert not rights.may_write("a")
 
 
-@pytest.mark.parametrize("data", [b"rules = [", b"\xff\xfe", b"a = " + b"[" * 5000])
+@pytest.mark.parametrize("data", [b"rules = [", b"\xff\xfea", bytes(512), b"a = " + b"[" * 5000])
 def test_a_file_that_is_no_toml_is_one_line_and_changes_nothing(access: Access, data: bytes) -> None:
     with access.change():
         access.roles["anna"] = "device"

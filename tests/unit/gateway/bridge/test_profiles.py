@@ -131,10 +131,10 @@ def test_a_fault_names_file_key_and_what_is_expected(
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (b"name = ", "expected a TOML file"),
-        (b"\xff\xfe", "not UTF-8 at byte 0"),
-        (b"a = " + b"[" * 100_000, "expected a TOML file"),
-        (b"a = " + b"9" * 5000, "expected a TOML file"),
+        (b"name = ", "not valid TOML"),
+        (b"\xff\xfea", "damaged UTF-16"),
+        (b"a = " + b"[" * 100_000, "not valid TOML"),
+        (b"a = " + b"9" * 5000, "not valid TOML"),
         (b"#" * (profiles.FILE_BYTES_MAX + 1), "too large"),
     ],
 )

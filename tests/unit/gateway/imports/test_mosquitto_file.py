@@ -24,7 +24,7 @@ def test_a_folder_is_not_included_from_an_included_file(tmp_path: Path) -> None:
     with pytest.raises(ImportFileError, match=r"a\.conf line 1: include_dir: expected in the first file only"):
         read("include_dir d\n", tmp_path)
     (tmp_path / "d" / "a.conf").write_bytes(b"\xff")
-    with pytest.raises(ImportFileError, match="not UTF-8 at byte 0"):
+    with pytest.raises(ImportFileError, match="line 1 has non-ASCII characters"):
         read("include_dir d\n", tmp_path)
 
 

@@ -136,7 +136,7 @@ async def test_bad_files_are_told_once_and_those_of_before_stay(rig: Rig) -> Non
     for _ in range(3):
         rig.look()
     assert rig.contexts() == before
-    assert rig.text.getvalue().count("ERROR TLS certificate") == 1
+    assert rig.text.getvalue().count("ERROR TLS ") == 1
     assert "continues with the previous files" in rig.text.getvalue()
     os.unlink(rig.folder / "key.pem")
     rig.look()

@@ -109,8 +109,8 @@ def test_the_history_has_an_end(file: Path) -> None:
 
 
 def test_a_file_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
-    (tmp_path / "bad").write_bytes(b"\xff")
-    with pytest.raises(SettingsError, match="not UTF-8 at byte 0"):
+    (tmp_path / "bad").write_bytes(b"\xff\xfea")
+    with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
         planned(tmp_path / "bad", {"durability": "os"})
     with pytest.raises(SettingsError, match="cannot be read"):
         read(tmp_path)

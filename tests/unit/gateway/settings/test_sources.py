@@ -17,8 +17,8 @@ def test_a_file_is_its_tables(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (b"password = \"s3cret\"\nnothing\n", "line 2: nothing: not valid TOML"),
-        (b"\xff", "not UTF-8 at byte 0"),
+        (b"password = \"s3cret\"\nnothing\n", "line 2: not valid TOML"),
+        (b"a = 1\n" + bytes(99), "ends with NUL bytes"),
         (b"a = " + b"[" * 5000, "not valid TOML"),
         (b"a = " + b"9" * 5000, "a number with thousands of digits"),
     ],

@@ -96,9 +96,9 @@ def test_limits_carry_the_values_in_their_units(tmp_path: Path) -> None:
         ("listen = []", "listen = []: expected at least one"),
         ("data_dir = ''", 'forebay.toml: data_dir = "": expected a path'),
         ('listeners.tls = ["h:1"]', 'tls.cert = "": expected a PEM file'),
-        ("x = 1\nx = 2", "forebay.toml: line 2: x = 2: not valid TOML: "),
-        ("mqtt.upgrade_qos = maybe", "forebay.toml: line 1: mqtt.upgrade_qos = maybe: not valid TOML: "),
-        ("[mqtt", "forebay.toml: line 1: [mqtt: not valid TOML: "),
+        ("x = 1\nx = 2", "forebay.toml: line 2: x: not valid TOML: "),
+        ("mqtt.upgrade_qos = maybe", "forebay.toml: line 1: mqtt.upgrade_qos: not valid TOML: "),
+        ("[mqtt", "forebay.toml: line 1: not valid TOML: "),
         ('log.level = "' + "x" * 500 + '"', 'forebay.toml: log.level = "xxx'),
     ],
 )
@@ -126,8 +126,8 @@ def test_files_that_cannot_be_read(tmp_path: Path) -> None:
         with pytest.raises(SettingsError, match=f"{path}: cannot be read: {expected}"):
             load(Sources(path), {})
     binary = tmp_path / "binary"
-    binary.write_bytes(b"\xff\xfe")
-    with pytest.raises(SettingsError, match="not UTF-8 at byte 0"):
+    binary.write_bytes(b"\xff\xfea")
+    with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
         load(Sources(binary), {})
 
 

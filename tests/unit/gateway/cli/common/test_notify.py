@@ -21,7 +21,7 @@ def test_a_running_broker_takes_changes_over(tmp_path: Path) -> None:
         Wire.connect(broker.port, "bad", version=5, code=0x8A).close()
         access.write_text("bans = [")
         with pytest.raises(
-            RefusedError, match=r"access\.toml: not valid TOML: .*; the running configuration is unchanged"
+            RefusedError, match=r"access\.toml: line 1: .*not valid TOML: .*; the running configuration is unchanged"
         ):
             tell_broker(settings)
         Wire.connect(broker.port, "bad", version=5, code=0x8A).close()

@@ -172,7 +172,7 @@ def test_files_that_cannot_be_read_or_written(forebay: Forebay, tmp_path: Path) 
     assert forebay("config", "import", "emqx", "latin") == (
         2,
         "",
-        "forebay: latin: not UTF-8 at byte 4: expected a settings file of emqx\n",
+        "forebay: latin: line 1 has non-ASCII characters, but the file is not UTF-8: save it with the encoding UTF-8\n",
     )
     (tmp_path / "e.conf").write_text("mqtt.max_inflight = 64")
     (tmp_path / "f.toml").write_text("mine")

@@ -33,7 +33,7 @@ def test_tls(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("key", ["password", "creds", "ca", "cert"])
-@pytest.mark.parametrize("content", [None, b"\xff\xfe", b"nonsense"])
+@pytest.mark.parametrize("content", [None, b"\xfc\xfe", b"nonsense"])
 def test_what_cannot_be_used_is_one_line(tmp_path: Path, key: str, content: bytes | None) -> None:
     path = tmp_path / "file"
     if content is not None:
