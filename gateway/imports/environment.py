@@ -12,6 +12,7 @@ from gateway.settings.kinds import quoted
 _DEPTH: Final = 30
 _MOST: Final = 20_000
 _LINE: Final = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*=\s*(.*)")
+_NO_BREAK: Final = re.compile(r"^[ \u00a0]*[\w.-]+:[ \u00a0]*", re.MULTILINE)  # YAML that was pasted from a web page
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9_]+")
 _SPRING: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_.-]*)(?::(.*))?\}", re.DOTALL)
 _SHELL: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*(?::?-(.*))?\}|\$[A-Za-z_][A-Za-z0-9_]*", re.DOTALL)
@@ -19,6 +20,7 @@ _SHELL: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*(?::?-(.*))?\}|\$[A-Za-z_
 
 def read(text: str) -> list[Given]:
     """The settings in ``text``, by environment variable where they have one. Raises ImportFileError."""
+    text = _NO_BREAK.sub(lambda match: match[0].replace("\u00a0", " "), text)
     for line in text.splitlines():
         if line.strip() and not line.lstrip().startswith("#"):
             return list(_lines(text) if _LINE.fullmatch(line.strip()) else _documents(text))

@@ -138,6 +138,7 @@ class Ratio:
         self.allowed = f"a number{_range(low, high)}"
 
     def parse(self, value: object) -> int:
+        value = self.from_text(value.strip()) if isinstance(value, str) else value
         if not isinstance(value, int | float) or isinstance(value, bool) or not _within(value, self.low, self.high):
             raise ValueError
         return round(value * 100)

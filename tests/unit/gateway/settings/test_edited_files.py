@@ -6,7 +6,7 @@ import pytest
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
-from gateway.imports import mosquitto
+from gateway.imports import environment, mosquitto
 from gateway.imports.table import ImportFileError
 from gateway.settings import file
 from gateway.settings.table import SettingsError, Sources, load
@@ -73,3 +73,8 @@ def test_a_rule_is_never_imported_with_a_guessed_encoding(tmp_path: Path) -> Non
     save(tmp_path / "acl", "topic deny Süd/#\n", "cp1252", "\n")
     with pytest.raises(ImportFileError, match="line 2 has non-ASCII characters"):
         mosquitto.convert("acl_file acl\n", tmp_path)
+
+
+def test_yaml_that_was_pasted_from_a_web_page() -> None:
+    (given,) = environment.read("mqtt:\n\u00a0\u00a0buffered-msg-count:\u00a020\n")
+    assert (given.name, given.text) == ("mqtt.buffered-msg-count", "20")

@@ -79,7 +79,7 @@ def test_takes(kind: Kind, value: object, parsed: object) -> None:
         (Ratio(1, 10), 0.9),
         (Ratio(1, 10), True),
         (Ratio(1, 10), float("nan")),
-        (Ratio(1, 10), "1.5"),
+        (Ratio(1, 10), "much"),
         (Size(100), 99),
         (Size(), "x"),
         (Size(), "5 parsecs"),
