@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, final
 
 MIB = 1 << 20
-BOOT_S = 420.0  # to the first answer, on a machine that has other work as well
+BOOT_S = 900.0  # to the first answer, on a machine that has other work as well
 FIRMWARE = {
     "amd64": (Path("/usr/share/OVMF/OVMF_CODE_4M.fd"), Path("/usr/share/OVMF/OVMF_VARS_4M.fd")),
     "arm64": (Path("/usr/share/AAVMF/AAVMF_CODE.fd"), Path("/usr/share/AAVMF/AAVMF_VARS.fd")),

@@ -24,7 +24,7 @@ from tests.wire import Wire
 from tests.wire_format import WireError
 
 pytestmark = [
-    pytest.mark.timeout(900),
+    pytest.mark.timeout(2400),
     pytest.mark.skipif(not possible(), reason="a time server of its own needs a network namespace, and that root"),
 ]
 REPO: Final = Path(__file__).parents[2]

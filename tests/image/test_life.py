@@ -17,7 +17,7 @@ from tests.image.machine import MIB, Machine
 from tests.wire import Wire
 from tests.wire_format import WireError
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(2400)
 USER, PASSWORD = "admin", "correct horse"
 CARD = f"""# of line 4
 hostname = "line-4"

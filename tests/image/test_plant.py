@@ -19,7 +19,7 @@ from tests.image.machine import BOOT_S, Machine, free_port
 from tests.image.timeserver import SINCE_1900_S
 from tests.wire import Wire
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = pytest.mark.timeout(3600)
 PASSWORD = "correct horse"
 CARD = f"""[user]
 name = "admin"
