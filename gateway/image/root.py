@@ -155,8 +155,11 @@ def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) 
         (root / name).mkdir(parents=True, exist_ok=True)
     copy_tree(overlay, root)
     copy_tree(plan.folder / "overlay", root)
-    _link(root / "etc/resolv.conf", "/run/systemd/resolve/stub-resolv.conf")
-    _link(root / "etc/mtab", "/proc/self/mounts")
+    for line in overlay.with_name("links.txt").read_text().splitlines():
+        if line and not line.startswith("#"):
+            name, target = line.split()
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            _link(root / name, target)
     (root / "etc/machine-id").touch()
     (root / "etc/hostname").write_text("forebay\n")
     (root / "usr/lib/clock-epoch").touch()  # systemd advances the clock to its mtime: the time of the build

@@ -9,19 +9,15 @@ from gateway.image.root import UNITS, copy_tree, finish, kernel_release
 TOP = Path(__file__).parents[4]
 
 
-def test_what_is_started_is_there() -> None:
+def test_what_is_started_is_there(tmp_path: Path) -> None:
     assert all((TOP / "systemd" / name).is_file() for name in UNITS if name.startswith("forebay-"))
-    links = list((TOP / "images/overlay/usr/lib/systemd/system").glob("*.wants/*"))
-    assert {"forebay-firewall.service", "forebay-firewall.path", "forebay-time.service"} <= {one.name for one in links}
-    assert all(link.is_file() for link in links)
-
-
-def test_a_board_without_a_radio_does_not_wait_for_one() -> None:
-    """The service of the radio comes with the device: in the start of the system, all would wait 90 s for it."""
-    overlay = TOP / "images/rpi/overlay/usr/lib/systemd/system"
-    link = overlay / "sys-subsystem-net-devices-wlan0.device.wants/wpa_supplicant@wlan0.service"
-    assert os.readlink(link) == "../wpa_supplicant@.service"
-    assert not [name for name in UNITS if name.startswith("wpa_")]
+    finish(read_plan(TOP / "images", "rpi"), tmp_path, TOP / "images/overlay", b"", "0xabc")
+    links = {link.name: link for link in (tmp_path / "usr/lib/systemd/system").glob("*.wants/*")}
+    # a board without a radio must not wait for one
+    assert links.pop("wpa_supplicant@wlan0.service").parent.name == "sys-subsystem-net-devices-wlan0.device.wants"
+    assert {"forebay-firewall.service", "forebay-firewall.path", "forebay-time.service"} <= links.keys()
+    assert all(link.is_file() for link in links.values())
+    assert not [path for path in (TOP / "images").rglob("*") if path.is_symlink()]
 
 
 def test_what_is_ours_goes_in_and_what_differs_goes_out(tmp_path: Path) -> None:
