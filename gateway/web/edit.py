@@ -11,6 +11,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from gateway.manage.operations import config
+from gateway.settings.bridge import AUTO, AutoBoolean
 from gateway.settings.entry import Entry, discreet
 from gateway.settings.file import check, planned, read
 from gateway.settings.kinds import Boolean, Choice
@@ -139,6 +140,8 @@ def words(entry: Entry) -> list[str]:
     kind = entry.kind
     if isinstance(kind, Choice):
         return [kind.show(word) for word in kind.words]
+    if isinstance(kind, AutoBoolean):
+        return [kind.show(value) for value in (AUTO, False, True)]
     return [kind.show(value) for value in (False, True)] if isinstance(kind, Boolean) else []
 
 

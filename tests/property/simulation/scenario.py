@@ -90,6 +90,7 @@ class Scenario:
             "client_types": choice([[], [ClientRule("collector", "", True, drain_rate=choice([0, 0, 50]))]]),
         }
         if self.has("sparkplug"):
+            # derived, so that the seeds of known findings keep their draws
             settings["bridge_elide"] = settings["error_hold_ms"] == 2000 and self.when_full == "block"
         if self.has("retention"):
             settings["client_types"] = [ClientRule("collector", "", True, max_bytes=3 * self.sizes[-1])]
