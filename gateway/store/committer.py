@@ -37,6 +37,8 @@ class Committer:
 
     def commit(self, connection: sqlite3.Connection, batch: Batch, deletes: bool) -> None:
         """Write all of the batch or nothing."""
+        if batch.retained and self._retained_bytes >= 4 * RETAINED_LOG_BYTES:
+            self.checkpoint_retained(connection)  # it keeps failing between commits, and the log must not grow for ever
         records = batch.records
         compressor = self._dictionaries.compressor(batch.segment_id, len(records)) if self.compresses else None
         segment = write_batch.segment_row(batch.segment_id, batch.segment_last, batch.targets, records, compressor)

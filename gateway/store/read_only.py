@@ -108,9 +108,6 @@ class ReadOnlyStore:
     def compresses(self) -> bool:
         return False
 
-    def written_bytes(self) -> int:
-        return 0
-
     def used_bytes(self) -> int:
         return 0
 

@@ -117,10 +117,6 @@ class Store:
         """Return whether the database has the compressed format. A batch that raises ``min_reader`` starts it."""
         return self._writer is not None and self._writer.compresses
 
-    def written_bytes(self) -> int:
-        """Return the bytes written since the start, in whole pages and with checkpoints. It may lag by 10 ms."""
-        return 0 if self._writer is None else self._writer.written_bytes()
-
     def call(self, answer: Callable[[], None]) -> None:
         """Queue a callback on the writer thread."""
         assert self._writer is not None

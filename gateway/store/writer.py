@@ -105,9 +105,6 @@ class Writer:
         self._wal_bytes_max = max(quota_bytes, _WAL_BYTES_LEAST)
         self._committer.retained_log_bytes_max = min(quota_bytes // 32, RETAINED_LOG_BYTES) or RETAINED_LOG_BYTES
 
-    def written_bytes(self) -> int:
-        return self._meter.last + self._commits * PAGE_BYTES  # each commit starts within a page of the file system
-
     def start(self) -> None:
         self._thread = threading.Thread(target=self._run, name="store-writer", daemon=True)
         self._thread.start()
@@ -347,7 +344,7 @@ class Writer:
         try:
             with reading():
                 self._committer.maintain(self._connection, idle)
-        except sqlite3.Error as error:
+        except Exception as error:  # the thread must go on committing
             self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
             self._upkeep_failed("maintenance", error)
 

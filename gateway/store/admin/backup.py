@@ -21,6 +21,7 @@ from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import reading, retrying
 from gateway.store.salvage.rebuild import beside
 from gateway.util.files import sync_folder
+from gateway.util.units import size
 
 _MANIFEST: Final = "manifest.json"
 _FORMAT: Final = 2
@@ -94,6 +95,7 @@ def take(
     copy, part = beside(target, ".database"), beside(target, ".part")
     try:
         with removed(copy, part):
+            _require_room(source, target)
             schema, min_reader = _copy(source, copy, progress)
             with copy.open("rb") as database:
                 sources = {DATABASE: _Source(database, 0o600, source.absolute())}
@@ -109,6 +111,18 @@ def take(
     except OSError as error:
         raise BackupError(f"{error.filename or target}: {error.strerror or error}") from error
     return manifest
+
+
+def _require_room(source: Path, target: Path) -> None:
+    """Refuse early: a backup that fills the store's own file system would pause its publishers."""
+    needed = 2 * source.stat().st_size  # the copy, and the archive made from it
+    disk = os.statvfs(source.parent)
+    shared = target.parent.is_dir() and source.stat().st_dev == target.parent.stat().st_dev
+    if shared and needed + needed // 8 > disk.f_bavail * disk.f_frsize:
+        raise BackupError(
+            f"{target}: the backup needs {size(needed + needed // 8)} beside the store, but only "
+            f"{size(disk.f_bavail * disk.f_frsize)} is left; write it to another disk, or let the queues drain"
+        )
 
 
 def check(file: Archive) -> Manifest:
@@ -187,9 +201,9 @@ def _read(file: Path, place: Path) -> _Source:
 
 def _member(source: _Source) -> Member:
     digest = hashlib.file_digest(source.content, "sha256").hexdigest()
-    size = source.content.seek(0, os.SEEK_END)
+    length = source.content.seek(0, os.SEEK_END)
     source.content.seek(0)
-    return Member(size, digest, str(source.place))
+    return Member(length, digest, str(source.place))
 
 
 def _write(part: Path, manifest: Manifest, sources: Mapping[str, _Source]) -> None:

@@ -92,6 +92,8 @@ def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
     target = connect(fresh, "fsync", 4 * 1024 * 1024)
     try:
         migrate(target, fresh)
+        # A write-ahead log would hold a second copy of everything. An unfinished file is discarded anyway.
+        target.execute("PRAGMA journal_mode = MEMORY").fetchall()
         target.execute("BEGIN")
         harvest = RowCopier(target)
         with _readable(path, bad, harvest) as source, reading():
@@ -100,7 +102,7 @@ def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
         harvest.record_losses()
         losses = harvest.losses()
         target.execute("COMMIT")
-        target.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        target.execute("PRAGMA journal_mode = WAL").fetchall()
     finally:
         target.close()
     aside = _aside_name(path)

@@ -175,3 +175,11 @@ def test_without_a_database_there_is_none(tmp_path: Path) -> None:
 def test_no_room_is_one_line(data: Path, tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="nowhere"):
         taken(data, tmp_path / "nowhere" / "backup")
+
+
+def test_it_does_not_fill_the_disk_of_the_store(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    free = 2 * (data / DATABASE).stat().st_size
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1, 1, 10 * free, free, free, 0, 0, 0, 0, 255)))
+    with pytest.raises(BackupError, match="write it to another disk"):
+        taken(data, tmp_path / "backup")
+    assert not list(tmp_path.glob("backup*"))
