@@ -1,9 +1,11 @@
 """Fixed seeds of the simulation. FOREBAY_SIMULATION_SEEDS=START:STOP selects others."""
 
 import os
+from contextlib import closing
 
 import pytest
 
+from tests.property.simulation.compressed_disk import CompressedDisk
 from tests.property.simulation.run import Simulation, seed_range
 
 SEEDS = seed_range(os.environ.get("FOREBAY_SIMULATION_SEEDS", "0:300"))
@@ -14,6 +16,14 @@ CHUNKS = [SEEDS[at : at + 50] for at in range(0, len(SEEDS), 50)]
 def test_acknowledged_messages_are_delivered_or_counted(seeds: range) -> None:
     for seed in seeds:
         Simulation(seed).run()
+
+
+@pytest.mark.parametrize("seeds", CHUNKS[::3], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
+def test_in_the_compressed_format(seeds: range) -> None:
+    for seed in seeds:
+        disk = CompressedDisk()
+        with closing(disk.index):
+            Simulation(seed, disk=disk).run()
 
 
 def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,13 +1,16 @@
 """Compression lengthens the buffer, and the quota still holds."""
 
 import os
+from contextlib import closing
 from pathlib import Path
 
+from gateway.core.base.store_batch import Batch
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.disks import MIB, collector, drain, leave_behind, number_of, session_drops, status, until
 from tests.system.test_pressure import forebay
-from tests.unit.gateway.store.plant import reading
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import compressing, query, reading, readings
 from tests.wire import Wire
 
 
@@ -38,6 +41,37 @@ def test_the_quota_and_fair_shares_count_stored_bytes(tmp_path: Path) -> None:
         broker.kill9()
         with collector(broker.start(), 1) as wire:
             assert [one for one in drain(broker, wire) if one != sent[-1]] == sent[:-20]
+
+
+def test_a_long_span_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path) -> None:
+    path = tmp_path / "data/forebay.db"
+    with closing(compressing(Opened(path, durability="os"))) as store:
+        last = Batch(0)
+        last.spans = [(1, 1100)]
+        for batch in (*map(readings, range(1, 1101)), last):
+            assert store.commit(batch) is None
+    assert query(path, "SELECT first, upto FROM span") == [(1, 1100)]
+    query(path, "UPDATE segment SET records = zeroblob(50) WHERE id = 700")
+    with Broker(path.parent) as broker, collector(broker, 1) as wire:
+        assert drain(broker, wire) == [reading(id) for id in range(1, 1101) if id != 700]
+        assert status(broker)["drops"] == {"damaged": 1}
+        until(lambda: not query(path, "SELECT 1 FROM span UNION SELECT 1 FROM segment"), "the log is empty")
+
+
+def test_the_broker_writes_spans_and_restarts_from_them(tmp_path: Path) -> None:
+    sent = [b"%08d" % number for number in range(1700)]
+    with Broker(tmp_path / "data", {"durability": "os"}) as broker:
+        leave_behind(broker)
+        with Wire.connect(broker.port, "plc") as plc:
+            for payload in sent:
+                plc.publish_done("t/1", payload + bytes(150))
+        until(lambda: query(broker.data_dir / "forebay.db", "SELECT 1 FROM span"), "a span")
+        before = status(broker)["queue"]
+        broker.kill9()
+        after = status(broker.start())["queue"]
+        assert (after["messages"], after["bytes"]) == (before["messages"], before["bytes"])
+        with collector(broker, 1) as wire:
+            assert [payload[:8] for payload in drain(broker, wire)] == sent
 
 
 def test_eviction_frees_what_it_aims_for(tmp_path: Path) -> None:

@@ -61,10 +61,10 @@ class Socket(asyncio.Transport):
 
 
 class Broker:
-    def __init__(self, scenario: Scenario, tracing: bool) -> None:
+    def __init__(self, scenario: Scenario, tracing: bool, disk: Disk | None = None) -> None:
         self.scenario = scenario
         self.tracing = tracing
-        self.disk = Disk()
+        self.disk = disk or Disk()
         self.now = START_MS
         self.sockets: list[Socket] = []
         self.peak_bytes = 0
@@ -81,7 +81,7 @@ class Broker:
         self.reads: deque[tuple[int, int, list[int]]] = deque()  # (requested at, token, segment ids)
         self.callbacks: list[Callable[[], None]] = []
         self.disk.store.numbers.clear()
-        snapshot = self.disk.store.snapshot()
+        snapshot = self.disk.snapshot()
         self.router = Router(self.scenario.limits(), snapshot, self.now, 1, utc_ms=self.now + UTC_OFFSET_MS)
         self.router.finish_load(self.disk.read(self.router.needed_segments()), self.now)
         self.router.uplinks.configure(self.scenario.uplinks, "simulation", 8, self.now)
@@ -176,7 +176,7 @@ class Broker:
         self.largest_commit_bytes = max(self.largest_commit_bytes, used - before)
         if self.tracing:
             self.trace(f"    commit {batch.number}: {used} bytes used,", _describe(batch))
-        self.router.on_committed(batch.number, self.now)
+        self.router.on_committed(batch.number, self.now, batch.stored)
         self.router.on_store_usage(used, self.now)
 
     def _tick(self) -> None:

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable
 
-from gateway.core.base.store_batch import PARTIAL, Batch, ReadRow
+from gateway.core.base.store_batch import PARTIAL, Batch, ReadRow, Snapshot
 from gateway.core.model.record_format import Reader, number, pack_message, read_message
 from tests.memory import DictStore, entries
 
@@ -26,6 +26,12 @@ class Disk:
         self.reads_fail = False
         self.unreadable: set[int] = set()
 
+    def records_bytes(self, id: int, records: bytes) -> int:
+        return len(records)
+
+    def snapshot(self) -> Snapshot:
+        return self.store.snapshot()
+
     def commit(self, batch: Batch) -> bool:
         if self.rejects == "all" or (self.rejects and (batch.segment_id or any(batch.retained.values()))):
             return False
@@ -35,7 +41,7 @@ class Disk:
             self.corrupt.pop(id, None)
             self.unreadable.discard(id)
         rows = len(store.segments) + len(store.sessions) + len(store.subscriptions)
-        size = sum([len(targets) + len(records) for _, targets, records in store.segments.values()])
+        size = sum([len(row[1]) + self.records_bytes(id, row[2]) for id, row in store.segments.items()])
         for table in (store.retained, store.delayed, store.wills, store.bridge, store.cursors):
             rows += len(table)
             size += sum(map(len, table.values()))

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from tests.property.simulation.broker import Broker
 from tests.property.simulation.clients import INFLIGHT_MAX, Client, RemoteBroker
+from tests.property.simulation.disk import Disk
 from tests.property.simulation.history import History, Message
 from tests.property.simulation.oracle import Oracle
 from tests.property.simulation.scenario import DEAD_LETTERS, GROUP, UPLINK, Role, Scenario
@@ -20,11 +21,11 @@ def seed_range(text: str) -> range:
 
 
 class Simulation:
-    def __init__(self, seed: int, tracing: bool = False) -> None:
+    def __init__(self, seed: int, tracing: bool = False, disk: Disk | None = None) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
         self.scenario = Scenario(self.rng)
-        self.broker = Broker(self.scenario, tracing)
+        self.broker = Broker(self.scenario, tracing, disk)
         self.disk = self.broker.disk
         self.history = History()
         self.oracle = Oracle(self.broker, self.history)

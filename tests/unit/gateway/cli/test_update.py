@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.journal import Version
-from gateway.appliance.slots import TRIAL
+from gateway.appliance.slots import SWITCHING, TRIAL
 from gateway.appliance.sources import write_index
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.command import Forebay, Result
@@ -77,7 +77,9 @@ def test_there_and_back(forebay: Forebay, root: Path, tmp_path: Path) -> None:
         assert update(forebay, root, "confirm").err == "done: healthy\n"
     assert not (root / TRIAL).exists()
     assert "1.3.0: confirmed: healthy" in update(forebay, root, "status").out
+    (root / SWITCHING).unlink()  # the reboot has emptied /run
     assert update(forebay, root, "rollback").out == "version 1.2.0 boots next\n"
+    assert (root / SWITCHING).exists(), "the store keeps its format until the reboot"
     found = json.loads(update(forebay, root, "status", "--json").out)
     assert (found["boots_next"], found["slot"], found["on_trial"]) == ("a", "b", False)
 

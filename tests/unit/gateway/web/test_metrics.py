@@ -45,6 +45,7 @@ def test_times_are_seconds_and_sizes_bytes() -> None:
     found = made()
     assert found["forebay_queue_oldest_seconds"] == 72.0
     assert found["forebay_store_used_bytes"] == 250_000
+    assert found["forebay_store_lasts_seconds"] == 97_200
     assert found["forebay_store_written_bytes_total"] == 800_000
     assert found["forebay_session_oldest_seconds{client_id=collector}"] == 5.6
     assert found["forebay_clock_synchronised"] == 1

@@ -57,6 +57,7 @@ def test_log_and_status_name_the_session_and_the_time_left():
     store = status(b)["store"]
     assert store["evict_from"] == ["laptop"]
     assert 40 <= store["full_in_s"] <= 48 and store["evict_in_s"] == store["full_in_s"] + 3
+    assert 35 <= store["lasts_s"] <= 55
     assert any("oldest messages of laptop will be evicted" in line for line in b.router.take_alarms())
 
 

@@ -78,6 +78,14 @@ def test_the_overview_counts_drops_by_reason_the_most_first() -> None:
     assert found["eta"] == "empty in 9.0 s"
 
 
+@pytest.mark.parametrize(
+    ("lasts_s", "text"), [(None, None), (90, "1 minute"), (5400, "1.5 hours"), (97_200, "27 hours")]
+)
+def test_how_long_the_buffer_lasts(lasts_s: int | None, text: str | None) -> None:
+    given = with_store(lasts_s=lasts_s)
+    assert status.overview(given, taken(given))["lasts"] == text
+
+
 def test_a_fuller_basin_is_drawn_fuller_and_one_that_holds_something_is_not_empty() -> None:
     def surface(used: int, messages: int) -> float:
         given = with_store(used_bytes=used)
