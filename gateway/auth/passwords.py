@@ -1,11 +1,12 @@
 """The password file: one ``name:$argon2id$...`` line per user. mosquitto's hashes are accepted too.
 
-``verify`` takes tens of milliseconds and 19 MiB: call it off the event loop.
+``verify`` can take tens of milliseconds and 19 MiB: call it off the event loop. A generated password has too much
+entropy to be guessed, so it is hashed at argon2id's lowest cost, which any version can verify.
 """
 
 import contextlib
 import hashlib
-import os
+import secrets
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import final
@@ -19,6 +20,9 @@ from gateway.util.text import TextError, decode, without_mark
 
 MEMORY_KIB = 19 * 1024
 NAME_CHARS_MAX = 1024
+GENERATED_BYTES = 18
+_SLOW = f"$argon2id$v=19$m={MEMORY_KIB},t=2,p=1$"
+_NOBODY = f"{_SLOW}{'A' * 22}${'A' * 43}"  # a salt and a digest of zeros
 
 
 class AuthError(Exception):
@@ -44,8 +48,18 @@ def is_name(name: str) -> bool:
     return 0 < len(name) <= NAME_CHARS_MAX and name.isprintable() and ":" not in name and name[0] != "#"
 
 
-def _hasher() -> PasswordHasher:
-    return PasswordHasher(time_cost=2, memory_cost=MEMORY_KIB, parallelism=1)
+class Generated(bytes):
+    """A password from ``generate``."""
+
+
+def generate() -> Generated:
+    return Generated(secrets.token_urlsafe(GENERATED_BYTES).replace("-", "x").encode())  # never taken for an option
+
+
+def _hash(password: bytes) -> str:
+    if isinstance(password, Generated):
+        return PasswordHasher(time_cost=1, memory_cost=8, parallelism=1).hash(bytes(password))
+    return PasswordHasher(time_cost=2, memory_cost=MEMORY_KIB, parallelism=1).hash(password)
 
 
 @final
@@ -57,9 +71,6 @@ class Passwords:
         self.path = path
         self._matches = matches
         self.damage: list[str] = []  # one message per invalid line
-        self._hasher = _hasher()
-        # Hash for unknown users too, so that timing does not reveal which users exist.
-        self._nobody = self._hasher.hash(os.urandom(16))
         self._hashes: dict[str, str] = {}
         self.reload()
 
@@ -88,9 +99,13 @@ class Passwords:
         return hashes, damage
 
     def verify(self, username: str, password: bytes) -> bool:
-        """Check the password. Blocks for one hash."""
-        hashed = self._hashes.get(username)
-        return self._matches(hashed or self._nobody, password) and hashed is not None
+        """Check the password. Every failure costs a slow hash, so that timing does not reveal which users exist."""
+        hashed = self._hashes.get(username, "")
+        if hashed and self._matches(hashed, password):
+            return True
+        if not hashed.startswith(_SLOW):
+            self._matches(_NOBODY, password)
+        return False
 
     def mark(self, username: str) -> str:
         """Return an opaque fingerprint that changes with the user's password; "" for an unknown user."""
@@ -104,7 +119,7 @@ class Passwords:
     def add(self, name: str, password: bytes) -> bool:
         """Add a user or change the password; True when the user is new. Raises AuthError."""
         check_user(name, password)
-        hashed = self._hasher.hash(password)
+        hashed = _hash(password)
         with _changing(self.path):
             kept = [line for line in _lines(self.path) if line.partition(":")[0] != name]
             self.reload()

@@ -5,7 +5,16 @@ from typing import Final
 GROUPS: Final = {
     "Run and configure": ("init", "run", "config", "service", "web"),
     "Remote gateways": ("login", "logout", "gateways"),
-    "Monitor and troubleshoot": ("status", "doctor", "sessions", "queue", "safe-mode", "logs", "support-bundle"),
+    "Monitor and troubleshoot": (
+        "status",
+        "doctor",
+        "alarms",
+        "sessions",
+        "queue",
+        "safe-mode",
+        "logs",
+        "support-bundle",
+    ),
     "Publish and subscribe": ("pub", "sub", "collect", "consume"),
     "Connect other systems": ("collector", "uplink", "sparkplug", "profile"),
     "Security": ("user", "acl", "cert", "token", "audit"),

@@ -1,7 +1,6 @@
 """``forebay init``: make this machine a gateway that the network can reach."""
 
 import json
-import secrets
 import socket
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -44,8 +43,8 @@ def init(
     if port == tls_port:
         raise UsageError("--port and --tls-port: expected different ports")
     given = read_password(password_file, "")
-    password = secrets.token_urlsafe(18) if given is None else given.decode(errors="surrogateescape")
-    check_user(user, password.encode(errors="surrogateescape"))
+    check_user(user, b"generated" if given is None else given)
+    password = "" if given is None else given.decode(errors="surrogateescape")
     where = f"[{bind}]" if ":" in bind else bind
     listeners = {"listen": [f"{'127.0.0.1' if tls_only else where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
     path = (config or FILE).absolute()
@@ -58,7 +57,6 @@ def init(
         if is_new:
             path.unlink()
         raise
-    told["password"] = password if given is None else None
     typer.echo(json.dumps(told, indent=2, ensure_ascii=False) if as_json else _summary(told, config))
 
 
@@ -83,13 +81,13 @@ def _set_up(
     else:
         names = renewal.machine_names(socket.gethostname(), [*(one.ip for one in addresses()), *hosts])
         issued = local.call(certificates.issue, SERVER_NAME, True, names)
-    local.call(users.add, user, password)
+    added = local.call(users.add, user, password, generate=not password)
     files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
     saved = local.call(configuration.change, changes | files | listeners)
     return {
         "file": str(path), "data_dir": changes["data_dir"], "listen": listeners["listen"],
         "listen_tls": listeners["listeners.tls"], "ca": str(folder / "ca.crt"), "user": user,
-        "running": saved["running"],
+        "password": added.get("password"), "running": saved["running"],
     }  # fmt: skip
 
 

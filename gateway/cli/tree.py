@@ -18,6 +18,7 @@ SOURCES: Final = {
     "init": "init:init", "run": "run:run", "config": "config.commands", "service": "service", "web": "web:web",
     "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
     "status": "status:status", "doctor": "doctor:doctor", "sessions": "sessions", "queue": "queue",
+    "alarms": "alarms:alarms",
     "safe-mode": "safe_mode", "logs": "logs:logs", "audit": "logs:audit", "support-bundle": "logs:support_bundle",
     "pub": "clients.pubsub:pub", "sub": "clients.pubsub:sub", "collect": "clients.collect:collect",
     "consume": "clients.consume:consume",

@@ -63,10 +63,7 @@ class HostPort:
         core = self._core
         route = Route(topic.encode(), topic, core.trie.generation)
         add_targets(core, route, False, True)
-        m = Message(route.topic, payload, 1, True)
-        fanout.store_retained(core, route, m)
-        fanout.deliver_own(core, route, m, None, now)
-        core.commit_lazily(now)
+        fanout.publish_retained(core, route, payload, now)
 
     def store_fails(self) -> bool:
         return self._core.health.error_since != 0

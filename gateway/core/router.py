@@ -28,6 +28,8 @@ from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.core.queue_edit import EDIT, QueueEditor
+from gateway.core.routing import fanout
+from gateway.core.routing.route_cache import route_of
 from gateway.core.session import declared, lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
@@ -503,6 +505,10 @@ class Router:
         self.engine.removed(client_id, now)
         self.streams.removed(client_id, now)
         return True
+
+    def publish_own(self, topic: str, payload: bytes, now: int) -> None:
+        """Publish a retained QoS 1 message of the gateway itself."""
+        fanout.publish_retained(self.core, route_of(self.core, topic), payload, now)
 
     def reassign(self, client_id: str, user: str, now: int) -> str:
         """Give a session to another user; return why that is impossible, "" when done."""

@@ -33,6 +33,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
         replays=tuple(told.get("replays", ())),
+        webhook=told.get("webhook"),
         decoded=told.get("decoded"),
         engine=told.get("engine", {}),
     )

@@ -49,6 +49,12 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _queue(case, session)
         yield from _drops(case, session)
     yield from _flush_and_clock(case)
+    webhook = case.snapshot.webhook
+    if webhook and webhook["error"]:
+        yield Finding(
+            "webhook_fails", WARNING, f"{webhook['pending']} alarm notices wait for the webhook", webhook["error"],
+            "alarms.webhook, then: forebay alarms --test", GATEWAY, HERE,
+        )  # fmt: skip
     yield from progress.check(case)
     yield from replays.check(case.snapshot.replays)
     yield from engines.check(case.snapshot.engine)

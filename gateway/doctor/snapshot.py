@@ -143,6 +143,7 @@ class Snapshot:
     store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
     replays: tuple[Mapping[str, Any], ...] = ()  # as in the status
+    webhook: Mapping[str, Any] | None = None  # as in forebay alarms
     decoded: Mapping[str, Any] | None = None  # as in the status
     engine: Mapping[str, Any] = field(default_factory=dict)  # of the log of the applications, where that is not here
 

@@ -30,6 +30,7 @@ def told(
         "certificates": status.get("certificates", []),
         "uplinks": status["uplinks"],
         "replays": status.get("replays", ()),
+        "webhook": status.get("alarms", {}).get("webhook"),
         "decoded": status.get("decoded"),
         "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),

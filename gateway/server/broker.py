@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway import __version__
+from gateway.alarms.service import Alarms
 from gateway.appliance.facts import volatile_reason
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
@@ -165,9 +166,11 @@ class Broker:
         self._systemd.beat(self._store.call)
         self._page.configure(self._settings)
         self._certificates.start()
+        self._alarms.start()
         with announced(self._settings.control_socket):
             await self._stopping.wait()
         self._certificates.stop()
+        await self._alarms.stop()
         await self._drain()
         await self._page.stop()
         control.close()
@@ -213,9 +216,10 @@ class Broker:
             settings.on_board, self._read_only, self.now(),
             self._replays.rows, self._decoding.view,
         )  # fmt: skip
+        self._alarms = Alarms(self._turn, self._log, lambda: self._settings, reporter.status)
         self._commands = Commands(
             self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
-            self._reload, self._reload_users, self._leave_safe_mode,
+            self._reload, self._reload_users, self._leave_safe_mode, self._alarms,
         )  # fmt: skip
         try:
             control = await ControlServer.start(settings.control_socket, self._commands.answer)

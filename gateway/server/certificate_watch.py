@@ -4,12 +4,10 @@ import asyncio
 import contextlib
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from gateway.appliance import facts
 from gateway.auth import renewal
@@ -17,12 +15,12 @@ from gateway.auth.certificates import read_chain
 from gateway.settings.table import Settings
 from gateway.system.addresses import addresses
 from gateway.util.log import Log
+from gateway.util.threads import in_thread
 
 CHECK_S: Final = 5.0  # short, because a DHCP address arrives after the start
 RETRY_S: Final = 3600.0
 _HOSTNAME: Final = Path("/etc/hostname")  # the sandbox keeps the kernel's host name as it was at the start
 _RENEW_S: Final = 300
-T = TypeVar("T")
 
 
 def own_names() -> list[str]:
@@ -63,7 +61,7 @@ class CertificateWatch:
             self._rows = []
             return
         folder, path = settings.data_dir / "ca", settings.tls_cert
-        names = await _in_thread(lambda: None if path is None else self._due(folder, path))
+        names = await in_thread(lambda: None if path is None else self._due(folder, path))
         if names is None:
             self._error = ""
         elif time.monotonic() >= self._retry_at:
@@ -73,7 +71,7 @@ class CertificateWatch:
                 self._log.error(f"the gateway's certificate cannot be renewed: {self._error}")
             else:
                 self._log.info("the gateway's certificate was renewed")
-        self._rows = await _in_thread(lambda: list(self._read(settings)))
+        self._rows = await in_thread(lambda: list(self._read(settings)))
 
     async def _run(self) -> None:
         while True:
@@ -103,21 +101,6 @@ def _configured(settings: Settings) -> Iterator[tuple[str, Path]]:
     for uplink in settings.uplink:
         if uplink.cert is not None:
             yield f"uplink.{uplink.name}.cert", uplink.cert
-
-
-async def _in_thread(work: Callable[[], T]) -> T:
-    """Like asyncio.to_thread, but a thread that hangs does not delay the broker's exit."""
-    future: Future[T] = Future()
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="certificates", daemon=True).start()
-    return await asyncio.wrap_future(future)
 
 
 async def _renew(folder: Path, path: str, names: list[str]) -> str:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast, final
 
+from gateway.alarms.service import Alarms
 from gateway.bridge.bridge import Bridge, BridgeError
 from gateway.core.session.purge import NO_QUEUE, PRESENT
 from gateway.net.admission import VOUCHED
@@ -28,7 +29,7 @@ class Commands:
     def __init__(
         self, turn: Turn, bridge: Bridge, uplinks: LazyUplinks, reporter: Reporter, access: AccessControl, log: Log,
         settings: Settings, reload: Callable[[], list[str]], reload_users: Callable[[], None],
-        leave_safe_mode: Callable[[], None],
+        leave_safe_mode: Callable[[], None], alarms: Alarms,
     ) -> None:  # fmt: skip
         self.settings = settings
         self._turn = turn
@@ -41,6 +42,7 @@ class Commands:
         self._reload = reload
         self._reload_users = reload_users
         self._leave_safe_mode = leave_safe_mode
+        self._alarms = alarms
         self._probes = Probes(turn)
 
     def close(self) -> None:
@@ -55,9 +57,10 @@ class Commands:
         if name == "mqtt":
             name = VOUCHED if command.get("vouched") else "control socket"
             return peer.become(cast(asyncio.Protocol, Connection(self._turn, name, True)))
-        lists = {
+        lists: dict[str, Callable[[int], Any]] = {
             "status": self._reporter.status, "sessions": self._router.sessions, "uplinks": self._reporter.uplinks,
-            "bans": self._access.bans,
+            "bans": self._access.bans, "sources": lambda _: sources_of(self.settings),
+            "alarms": lambda _: self._alarms.report(),
         }  # fmt: skip
         if isinstance(name, str) and name in lists:
             return lists[name](now)
@@ -67,8 +70,8 @@ class Commands:
             return self._report(command, now)
         if name == "settings":
             return dict(line.split(" = ", 1) for line in as_toml(self.settings))
-        if name == "sources":
-            return sources_of(self.settings)
+        if name == "alarm_test":
+            return self._alarms.test()
         if name == "reload":
             return self._reload()
         if name == "reload_users":
@@ -173,4 +176,5 @@ class Commands:
         from gateway.doctor.telling import told
 
         nodes = self._bridge.nodes() if self.settings.bridge_enabled else ()
-        return told(self._router.facts(now), self._reporter.status(now), self.settings, nodes)
+        status = self._reporter.status(now) | {"alarms": self._alarms.report()}
+        return told(self._router.facts(now), status, self.settings, nodes)

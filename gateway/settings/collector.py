@@ -9,8 +9,8 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import UNSET, Collector, Limits
 from gateway.core.base.topics import check_filter, split_share
+from gateway.settings.alarms import AlarmSettings
 from gateway.settings.entry import setting
-from gateway.settings.http import HttpSettings
 from gateway.settings.kinds import quoted
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
@@ -87,7 +87,7 @@ class Collectors:
 
 
 @dataclasses.dataclass(kw_only=True, slots=True)
-class CollectorSettings(HttpSettings):
+class CollectorSettings(AlarmSettings):
     collector: list[CollectorRule] = setting(
         "collector",
         Collectors(),

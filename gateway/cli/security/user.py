@@ -34,21 +34,27 @@ def add(
     name: NameArgument,
     password_file: PasswordFileOption = None,
     role: RoleOption = None,
+    generate: Annotated[
+        bool, typer.Option("--generate", help="Generate and print the password. Devices then log in much faster.")
+    ] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Add a user or change the password, which comes from --password-file, FOREBAY_PASSWORD or the terminal."""
     gateway = gateway_at(config, data_dir)
-    password = read_password(password_file, f"Password for {name}")
+    if generate and password_file is not None:
+        raise UsageError("expected either --password-file or --generate")
+    password = b"" if generate else read_password(password_file, f"Password for {name}")
     if password is None:
-        raise UsageError("no terminal to ask for a password: expected --password-file or FOREBAY_PASSWORD")
-    result = gateway.call(users.add, name, password.decode(errors="surrogateescape"), role)
+        raise UsageError("no terminal to ask for a password: expected --password-file, FOREBAY_PASSWORD or --generate")
+    result = gateway.call(users.add, name, password.decode(errors="surrogateescape"), role, generate)
     if isinstance(gateway, Local) and gateway.gateway.sources == Sources():
         print_error(
             f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"
         )
-    say(as_json, f"{name}: {'added' if result['added'] else 'password changed'}", **result)
+    password_text = f", password {result['password']} (shown only once)" if generate else ""
+    say(as_json, f"{name}: {'added' if result['added'] else 'password changed'}{password_text}", **result)
 
 
 @app.command()

@@ -127,6 +127,14 @@ def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i6
         deliver_all(core, route, m, s, False, now)
 
 
+def publish_retained(core: Core, route: Route, payload: bytes, now: i64) -> None:
+    """Retain and deliver a QoS 1 message of the gateway itself."""
+    m = Message(route.topic, payload, 1, True)
+    store_retained(core, route, m)
+    deliver_own(core, route, m, None, now)
+    core.commit_lazily(now)
+
+
 def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) -> None:
     """Deliver a message without a log offset: QoS 0, or to a non-persistent session."""
     o.matched += 1

@@ -1,11 +1,13 @@
 """Status, diagnosis and safe mode of the running broker."""
 
-from typing import Annotated, Any
+import time
+from typing import Annotated, Any, Final
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 
+WEBHOOK_WAIT_S: Final = 5
 Seconds = Annotated[int, Range(1, 315_360_000)]
 
 
@@ -28,6 +30,22 @@ def doctor(gateway: Gateway, outage_s: Seconds = 28_800) -> Any:
     from gateway.doctor.snapshot import Ask
 
     return report(gateway.ask("doctor"), Ask(outage_s=outage_s))
+
+
+@operation("GET", "/alarms", READ_ONLY)
+def alarms(gateway: Gateway) -> Any:
+    """Return the active alarms, and the state of the webhook if there is one."""
+    return gateway.ask("alarms")
+
+
+@operation("POST", "/alarms/test", OPERATOR)
+def test_alarm(gateway: Gateway) -> Any:
+    """Send a test notice, and return the alarms once the webhook has accepted it or a few seconds have passed."""
+    gateway.ask("alarm_test")
+    deadline = time.monotonic() + WEBHOOK_WAIT_S
+    while (found := gateway.ask("alarms"))["webhook"] and found["webhook"]["pending"] and time.monotonic() < deadline:
+        time.sleep(0.1)
+    return found
 
 
 @operation("POST", "/safe-mode/leave", OPERATOR)

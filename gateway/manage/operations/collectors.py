@@ -1,9 +1,8 @@
 """Collectors: subscribers that must not miss messages."""
 
-import secrets
 from typing import Annotated, Any
 
-from gateway.auth.passwords import AuthError, Passwords, check_user
+from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
@@ -72,10 +71,11 @@ def add(
     passwords = Passwords(settings.passwords)
     if name in passwords.names() or name in Access(settings.access_file).admins:
         raise AuthError(f'{settings.passwords}: user "{name}" already exists')
-    password = secrets.token_urlsafe(18)
-    check_user(name, password.encode())
+    secret = generate()
+    password = secret.decode()
+    check_user(name, secret)
     _allow(settings, wanted)  # first: a user without rules could do more
-    passwords.add(name, password.encode())
+    passwords.add(name, secret)
     try:
         saved = save(gateway, text)
     except BaseException:

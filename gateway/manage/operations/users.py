@@ -3,6 +3,7 @@
 from typing import Any
 
 from gateway.auth.passwords import Passwords, check_user
+from gateway.auth.passwords import generate as generated
 from gateway.auth.policy import ADMIN, Access, Ban, read_ban
 from gateway.auth.tokens import READ_ONLY
 from gateway.core.base.acl import ANONYMOUS, ROLES
@@ -20,15 +21,23 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 
 
 @operation("POST", "/users", ADMIN)
-def add(gateway: Gateway, name: str, password: str, role: str | None = None) -> dict[str, Any]:
-    """Add a user or change the password. Without `role` the role is unchanged; "none" removes it."""
-    passwords, secret = _passwords(gateway), password.encode(errors="surrogateescape")
+def add(
+    gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False
+) -> dict[str, Any]:
+    """Add a user or change the password. Without `role` the role is unchanged; "none" removes it.
+
+    With `generate`, the gateway creates the password and returns it once. Such a password is much cheaper to verify.
+    """
+    if generate and password:
+        raise UsageError("expected either a password or generate")
+    passwords = _passwords(gateway)
+    secret = generated() if generate else password.encode(errors="surrogateescape")
     check_user(name, secret)  # before anything is written
     if role is not None:
         _set_role(gateway, name, role)  # first: a user without the role could do more
     added = passwords.add(name, secret)
     gateway.reload_users()
-    return {"user": name, "added": added}
+    return {"user": name, "added": added} | ({"password": secret.decode()} if generate else {})
 
 
 @operation("DELETE", "/users", ADMIN)

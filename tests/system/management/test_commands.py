@@ -32,6 +32,7 @@ AS_ADMIN = "--user admin --password-file password"
 WALK = [
     ("status", "0", "listeners"),
     ("doctor", "014", "For an outage"),
+    ("alarms --test", "0", "webhook: none"),
     ("board", "0", "board"),
     ("size --rate 1 --write", "0", "saved and applied"),
     ("config set mqtt.max_inflight=77", "0", "saved and applied"),

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from argon2 import PasswordHasher, Type, extract_parameters
 
+from gateway.auth import passwords as passwords_module
 from gateway.auth.passwords import MEMORY_KIB, AuthError, Passwords
 
 
@@ -64,7 +65,7 @@ def test_hashes_are_argon2id_within_19_mib_and_salted(passwords: Passwords) -> N
 
 def test_an_unknown_user_costs_a_hash_too(passwords: Passwords) -> None:
     """The hash that a stranger is held against is as costly as a user's."""
-    assert extract_parameters(passwords._nobody).memory_cost == MEMORY_KIB
+    assert extract_parameters(passwords_module._NOBODY).memory_cost == MEMORY_KIB
     assert not passwords.verify("nobody", b"anything")
 
 
@@ -148,3 +149,25 @@ def test_a_failed_reload_keeps_the_users(passwords: Passwords) -> None:
     with pytest.raises(AuthError):
         passwords.reload()
     assert passwords.verify("anna", b"one")
+
+
+def test_only_a_generated_password_is_cheap_to_verify_and_only_when_it_is_right(tmp_path: Path) -> None:
+    costs: list[int] = []
+
+    def counting(hashed: str, password: bytes) -> bool:
+        costs.append(extract_parameters(hashed).memory_cost)
+        return passwords_module.matches(hashed, password)
+
+    passwords, secret = Passwords(tmp_path / "passwd", counting), passwords_module.generate()
+    passwords.add("device", secret)
+    passwords.add("person", bytes(secret))
+    for user, password, right, wanted in (
+        ("device", bytes(secret), True, [8]),
+        ("device", b"wrong", False, [8, MEMORY_KIB]),
+        ("person", bytes(secret), True, [MEMORY_KIB]),
+        ("person", b"wrong", False, [MEMORY_KIB]),
+        ("nobody", b"wrong", False, [MEMORY_KIB]),
+    ):
+        costs.clear()
+        assert (passwords.verify(user, password), costs) == (right, wanted), user
+    assert len(secret) == 24 and secret != passwords_module.generate()

@@ -1,0 +1,105 @@
+"""Decide from the gateway's status which alarms are active."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple, final
+
+from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
+from gateway.settings.alarms import AlarmSettings
+from gateway.util.units import size, span
+
+BUFFER: Final = "buffer_filling"
+DROPS: Final = "messages_dropped"
+COLLECTOR: Final = "collector_offline"
+UPLINK: Final = "uplink_offline"
+DISK: Final = "disk_error"
+CERTIFICATE: Final = "certificate_expiry"
+
+RECOVERED: Final = {
+    BUFFER: "the buffer of {subject} has room again",
+    DROPS: "no more messages are being dropped",
+    COLLECTOR: "the collector {subject} is no longer offline",
+    UPLINK: "the uplink {subject} is no longer offline",
+    DISK: "the disk works again",
+    CERTIFICATE: "the certificate {subject} no longer expires soon",
+}
+QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
+RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
+CERTIFICATE_S: Final = 30 * 86_400
+_EXPECTED_DROPS: Final = (ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END)
+
+
+class Key(NamedTuple):
+    alarm: str
+    subject: str
+
+
+class Observed(NamedTuple):
+    status: Mapping[str, Any]
+    collectors: Mapping[str, Mapping[str, Any] | None]  # the session of each declared one
+
+
+@final
+class Conditions:
+    """``active`` has the text of each alarm, and ``dropped`` the drops that are known; both outlive a restart."""
+
+    def __init__(self, active: dict[Key, str], dropped: dict[str, int] | None, now: int) -> None:
+        self.active = active
+        self.dropped = dropped
+        self._true_at = dict.fromkeys(active, now)
+        self._offline_since: dict[Key, int] = {}
+
+    def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
+        """Return what has changed: the alarm, whether it is active, and a text for a person."""
+        true = dict([*self._buffers(seen, settings), *self._faults(seen.status), *self._offline(seen, settings, now)])
+        changes = [(key, True, text) for key, text in true.items() if key not in self.active]
+        self.active |= true
+        self._true_at |= dict.fromkeys(true, now)
+        for key in [key for key in self.active if key not in true]:
+            if now - self._true_at[key] >= QUIET_MS.get(key.alarm, 0):
+                del self.active[key], self._true_at[key]
+                changes.append((key, False, RECOVERED[key.alarm].format(subject=key.subject)))
+        return changes
+
+    def _buffers(self, seen: Observed, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
+        store = seen.status["store"]
+        used = store["max_bytes"] if store["full"] or store["evicting"] else store["used_bytes"] - store["kept_bytes"]
+        levels = {"the store": (used, store["max_bytes"])}
+        for row in (*seen.status["uplinks"], *filter(None, seen.collectors.values())):
+            if row.get("max_bytes"):
+                levels[row["client_id"]] = (row["queue_bytes"], row["max_bytes"])
+        for subject, (used, most) in levels.items():
+            key = Key(BUFFER, subject)
+            percent = settings.alarms_buffer_percent * (RECOVERY_SHARE if key in self.active else 1)
+            if most and 100 * used >= percent * most:
+                yield key, f"the buffer of {subject} is {min(100 * used // most, 100)}% full ({size(most)})"
+
+    def _faults(self, status: Mapping[str, Any]) -> Iterator[tuple[Key, str]]:
+        known = self.dropped
+        self.dropped = {reason: count for reason, count in status["drops"].items() if reason not in _EXPECTED_DROPS}
+        new = {} if known is None else {why: count - known.get(why, 0) for why, count in self.dropped.items()}
+        if told := ", ".join(f"{count} {why}" for why, count in sorted(new.items()) if count > 0):
+            yield Key(DROPS, ""), f"messages were dropped: {told}"
+        store = status["store"]
+        if error := status["read_only"] or store["error"] or ("read errors" if store["read_errors"] else ""):
+            yield Key(DISK, ""), f"the disk is failing: {error}"
+        for row in status["certificates"]:
+            left = row["expires_in_s"]
+            if left < CERTIFICATE_S:
+                when = f"expires in {span(1000 * left)}" if left > 0 else "has expired"
+                yield Key(CERTIFICATE, row["name"]), f"the certificate {row['name']} {when}"
+
+    def _offline(self, seen: Observed, settings: AlarmSettings, now: int) -> Iterator[tuple[Key, str]]:
+        away = [Key(COLLECTOR, name) for name, row in seen.collectors.items() if row is None or not row["connected"]]
+        down = [
+            row["name"] for row in seen.status["uplinks"] if row["state"] not in ("connected", "forwarding", "paused")
+        ]
+        away += [Key(UPLINK, name) for name in down]
+        for row in seen.status["replays"]:
+            if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
+                away.append(Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"]))
+        self._offline_since = {key: self._offline_since.get(key, now) for key in away}
+        after_ms = 1000 * settings.alarms_offline_after
+        for key, since in self._offline_since.items() if after_ms else ():
+            if key in self.active or now - since >= after_ms:
+                kind = "collector" if key.alarm == COLLECTOR else "uplink"
+                yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"

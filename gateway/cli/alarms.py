@@ -1,0 +1,34 @@
+"""``forebay alarms``."""
+
+from typing import Annotated
+
+import typer
+
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import JsonOption, json_text, shown
+from gateway.manage.operations import broker
+
+
+def alarms(
+    test: Annotated[bool, typer.Option("--test", help="Send a test notice, and wait for the webhook.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List the active alarms. Exit code 1 if the webhook has not accepted every notice."""
+    found = gateway_at(config, data_dir).call(broker.test_alarm if test else broker.alarms)
+    webhook = found["webhook"]
+    if as_json:
+        typer.echo(json_text(found, indent=2))
+    else:
+        for line in [f"{row['alarm']}: {shown(row['text'])}" for row in found["active"]] or ["no active alarms"]:
+            typer.echo(line)
+        if webhook is None:
+            typer.echo("webhook: none; set alarms.webhook")
+        elif webhook["pending"]:
+            typer.echo(f"webhook: {webhook['pending']} notices wait: {shown(webhook['error'] or 'no response yet')}")
+        else:
+            typer.echo("webhook: all notices were accepted")
+    if webhook is not None and webhook["pending"]:
+        raise typer.Exit(1)

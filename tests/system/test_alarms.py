@@ -1,0 +1,117 @@
+"""Alarms of a running gateway, counted at a webhook on loopback and at an MQTT subscriber."""
+
+import base64
+import json
+import os
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+from tests import wire_format as mqtt
+from tests.command import Forebay
+from tests.harness import Broker, free_port
+from tests.system.disks import until
+from tests.unit.gateway.cli.conftest import forebay as forebay
+from tests.wire import Wire
+
+TOPIC = "$SYS/forebay/alarms"
+DIRECT = {"no_proxy": "127.0.0.1"}
+PATIENCE_S = 90.0
+
+
+@contextmanager
+def webhook(port: int, *first_statuses: int) -> Iterator[list[dict[str, Any]]]:
+    """Yield the notices that it has accepted, each with the header Authorization."""
+    accepted, statuses = [], list(first_statuses)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            notice = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            status = statuses.pop(0) if statuses else 204
+            if status == 204:
+                accepted.append(notice | {"login": self.headers["Authorization"]})
+            self.send_response(status)
+            self.send_header("Location", "/elsewhere")
+            self.end_headers()
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with HTTPServer(("127.0.0.1", port), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield accepted
+        finally:
+            server.shutdown()
+
+
+def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, forebay: Forebay) -> None:
+    """The webhook is unreachable at first, also across a crash of the gateway, and then fails once."""
+    port, count = free_port(), 40
+    settings = {
+        "store.max_bytes": "16MiB",
+        "alarms.buffer_percent": 20,
+        "alarms.webhook": f"http://127.0.0.1:{port}/in",
+    }
+    with Broker(tmp_path / "data", settings, env=DIRECT) as broker:
+        with Wire.connect(broker.port, "historian", clean=False) as reader:
+            reader.subscribe("line/#", qos=1)
+        with Wire.connect(broker.port, "watcher", timeout=PATIENCE_S, keepalive=0) as watcher:
+            watcher.subscribe(TOPIC, qos=0)
+            with Wire.connect(broker.port, "plc", timeout=PATIENCE_S) as plc:
+                for _ in range(count):
+                    plc.publish_done("line/a", os.urandom(100_000))
+            raised = json.loads(watcher.expect(mqtt.PUBLISH)["payload"])
+        until(lambda: "the alarm webhook fails" in broker.log(), "no attempt", PATIENCE_S)
+        until(lambda: raised["id"] in (broker.data_dir / "alarms.json").read_text(), "not saved", PATIENCE_S)
+        listed = forebay("alarms", "--data-dir", str(broker.data_dir))
+        assert (listed.code, "buffer_filling" in listed.out, "1 notices wait" in listed.out) == (1, True, True)
+        assert "webhook_fails" in forebay("doctor", "--data-dir", str(broker.data_dir)).out
+        broker.kill9()
+        broker.start()
+        with webhook(port, 302) as notices:
+            until(lambda: notices, "the alarm does not arrive", PATIENCE_S)
+            with Wire.connect(broker.port, "historian", clean=False, timeout=PATIENCE_S) as reader:
+                reader.take(count)
+                until(lambda: len(notices) > 1, "the recovery does not arrive", PATIENCE_S)
+            forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+            until(lambda: notices[-1]["state"] == "test", "the test notice does not arrive", PATIENCE_S)
+        with Wire.connect(broker.port, "late") as late:
+            late.subscribe(TOPIC, qos=0)
+            assert json.loads(late.expect(mqtt.PUBLISH, retain=True)["payload"])["active"] == []
+    assert [(one["alarm"], one["state"], len(one["active"])) for one in notices] == [
+        ("buffer_filling", "alarm", 1),
+        ("buffer_filling", "recovered", 0),
+        ("test", "test", 0),
+    ]
+    assert notices[0]["id"] == raised["id"]
+
+
+def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, forebay: Forebay) -> None:
+    port, file = free_port(), tmp_path / "url"
+    file.write_text(f"http://ann:s%40cret@127.0.0.1:{port}/hooks/t0ken\r\n", encoding="utf-16")
+    rules = [{"direction": "out", "filter": "a"}]
+    uplink = json.dumps([{"name": "up", "addresses": [f"mqtt://127.0.0.1:{free_port()}"], "rules": rules}])
+    settings = {
+        "alarms.webhook_file": file,
+        "alarms.offline_after": 1,
+        "collector": '[{ name = "h" }]',
+        "uplink": uplink,
+    }
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "alarms.json").write_text('{"active": 7')
+    with webhook(port, 500) as notices, Broker(tmp_path / "data", settings, env=DIRECT) as broker:
+        until(lambda: len(notices) == 2, "the alarms do not arrive", PATIENCE_S)
+        with Wire.connect(broker.port, "h", keepalive=0):
+            until(lambda: len(notices) == 3, "the recovery does not arrive", PATIENCE_S)
+        shown = broker.log() + forebay("config", "show", "--data-dir", str(broker.data_dir)).out
+    assert [(one["alarm"], one["subject"], one["state"]) for one in notices[:3]] == [
+        ("collector_offline", "h", "alarm"),
+        ("uplink_offline", "up", "alarm"),
+        ("collector_offline", "h", "recovered"),
+    ]
+    assert base64.b64decode(notices[0]["login"].removeprefix("Basic ")) == b"ann:s@cret"
+    assert "HTTP status 500" in shown and "t0ken" not in shown and "cret" not in shown
