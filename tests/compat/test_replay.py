@@ -11,7 +11,7 @@ from tests.wire_format import PUBLISH, Will
 
 
 def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_path: Path) -> None:
-    current = Broker(tmp_path / "data", {"primary_host.id": "scada"})
+    current = Broker(tmp_path / "data", {"primary_host.id": "scada", "store.format": "compatible"})  # as on trial
     with current, Wire.connect(current.port, "n") as node:
         source = Source("n", node.publish, utc_ms)
         source.births()
