@@ -23,10 +23,14 @@ from gateway.provisioning import ssh
 from gateway.provisioning.applying import ERRORS
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
 from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
+from gateway.provisioning.firewall import sides
+from gateway.provisioning.host import read_host
 from gateway.provisioning.identity import served_authority
 from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
+from gateway.provisioning.network import MANAGEMENT
 from gateway.settings.file import stamp
 from gateway.settings.table import SettingsError, Sources, load
+from gateway.system.addresses import interfaces
 from gateway.system.clock import read_clocks
 from gateway.system.impersonate import as_owner_of
 from gateway.util.fingerprint import fingerprint
@@ -148,7 +152,9 @@ def _shown() -> str:
         notes.append(str(error))
     authority, board = served_authority(PLACES), str(about().get("board", ""))
     shown = fingerprint(authority) if authority else ""
-    return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes, shown, port))
+    allowed = sides(read_host(PLACES.own).networks)
+    closed = [name for name in interfaces() if MANAGEMENT not in allowed.get(name, allowed["*"])]
+    return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes, shown, port, closed))
 
 
 if __name__ == "__main__":  # without the other commands it starts faster

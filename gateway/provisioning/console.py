@@ -1,6 +1,6 @@
 """What a screen or a serial cable shows: how to reach this gateway, and what can be done without a network."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from gateway.auth.passwords import AuthError
@@ -25,6 +25,7 @@ class View(NamedTuple):
     notes: Sequence[str]
     fingerprint: str = ""
     web_port: int | None = 8443
+    closed: Collection[str] = ()  # interfaces on which the firewall blocks management
 
 
 def addresses() -> list[str]:
@@ -36,8 +37,9 @@ def screen(view: View) -> str:
     """The text above the prompt."""
     lines = ["", f"Forebay {view.version}, {view.board}", "", f"  name       {view.name}"]
     lines += [f"  address    {address}" for address in view.addresses] or ["  address    none: no cable, or no DHCP"]
-    if view.addresses and view.web_port is not None:
-        lines.append(f"  web UI     https://{view.addresses[0].partition(' ')[0]}:{view.web_port}")
+    reachable = [address for address in view.addresses if address.partition("(")[2][:-1] not in view.closed]
+    if reachable and view.web_port is not None:
+        lines.append(f"  web UI     https://{reachable[0].partition(' ')[0]}:{view.web_port}")
     if view.fingerprint:
         lines += ["", "  CA fingerprint (SHA-256), which forebay login asks you to compare:", f"  {view.fingerprint}"]
     if view.code:

@@ -3,6 +3,7 @@
 ``make image TASK=test BOARD=rpi`` runs it, and so does ``BOARD=rpi5``.
 """
 
+import functools
 import os
 import re
 import subprocess
@@ -23,23 +24,6 @@ CARD = {"bcm2712": "brcm,bcm2712-sdhci", "bcm2837": "brcm,bcm2835-sdhost", "bcm2
 USB = {"bcm2712": "snps,dwc3", "bcm2837": "brcm,bcm2835-usb", "bcm2711": "brcm,bcm2711-pcie"}
 # needed once there is a root: Ethernet, the power button and the random number generator
 LATER = ("raspberrypi,rp1-gem", "brcm,bcm2711-genet-v5", "gpio-keys", "brcm,bcm2711-rng200")
-# what is driven by a part of the kernel itself, as modules.builtin calls it; nothing of those is in modules.alias
-BUILT_IN = {
-    "brcm,bcm2711-cprman": "clk-bcm2835",
-    "brcm,bcm2711-gpio": "pinctrl-bcm2835",
-    "brcm,bcm2711-pcie": "pcie-brcmstb",
-    "brcm,bcm2712-pcie": "pcie-brcmstb",
-    "brcm,bcm7216-pcie-sata-rescal": "reset-brcmstb-rescal",
-    "brcm,brcmstb-reset": "reset-brcmstb",
-    "brcm,bcm7271-l2-intc": "irq-brcmstb-l2",
-    "brcm,bcm2835-cprman": "clk-bcm2835",
-    "brcm,bcm2835-dma": "bcm2835-dma",
-    "brcm,bcm2835-gpio": "pinctrl-bcm2835",
-    "brcm,bcm2835-mbox": "bcm2835-mailbox",
-    "raspberrypi,bcm2835-firmware": "raspberrypi",
-    "raspberrypi,bcm2835-power": "raspberrypi-power",
-    "raspberrypi,firmware-gpio": "gpio-raspberrypi-exp",
-}
 ALWAYS = {"fixed-clock", "simple-bus", "arm,gic-400", "brcm,bcm2836-armctrl-ic", "brcm,bcm2836-l1-intc"}
 # clocks that may feed the clock generator, and need not be there
 OPTIONAL = {"brcm,bcm2711-dsi1", "brcm,bcm2835-dsi0", "brcm,bcm2835-dsi1"}
@@ -53,6 +37,15 @@ class Pi(NamedTuple):
     early: set[str]
     aliases: str
     built_in: set[str]
+
+    def drives(self, compatible: str) -> bool:
+        """Return whether a driver in the kernel itself names this device. Those have no entry in modules.alias."""
+        return compatible.encode() + b"\0" in _kernel(self.boot)
+
+
+@functools.cache
+def _kernel(boot: Path) -> bytes:
+    return (boot / "a/vmlinuz").read_bytes()
 
 
 @pytest.fixture(scope="module")
@@ -126,9 +119,8 @@ def require_drivers(pi: Pi, tree: device_tree.Node, used: list[device_tree.Node]
         names = set(node.compatible)
         if names & (ALWAYS | OPTIONAL):
             continue
-        known = {module_name(BUILT_IN[name]) for name in names if name in BUILT_IN}
         modules = device_tree.drivers(node.compatible, pi.aliases)
-        assert known & pi.built_in or modules & present, f"{node.name} ({', '.join(names)}): {modules or 'no driver'}"
+        assert modules & present if modules else any(map(pi.drives, names - {"simple-mfd"})), f"{node.name}: {modules}"
 
 
 @pytest.mark.skipif(IMAGE != "rpi5", reason="only the Pi 5 has this overlay")
@@ -147,4 +139,4 @@ def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path
 def test_the_initrd_can_start_the_board_again(pi: Pi) -> None:
     """By the watchdog, which has nothing in the device tree: it belongs to a driver that is built in."""
     assert "bcm2835_wdt" in pi.early
-    assert "bcm2835_pm" in pi.built_in
+    assert pi.drives("brcm,bcm2712-pm" if IMAGE == "rpi5" else "brcm,bcm2835-pm")

@@ -1,4 +1,4 @@
-"""docs/how-to/plant-network.md on the unmodified x86-64 image: three ports, a VLAN, and a dead clock battery.
+"""docs/how-to/plant-network.md on the unmodified x86-64 image: three ports, VLANs, and a dead clock battery.
 
 The tests are steps: each continues where the previous one ended.
 """
@@ -33,14 +33,21 @@ allow = ["management", "ssh"]
 [[network]]
 interface = "enp0s8"
 address = "192.0.2.5/24"
-allow = ["mqtt", "ntp"]
+allow = ["mqtt"]
 
 [[network]]
 interface = "enp0s9"
 vlan = 20
 address = "198.51.100.5/24"
-allow = []
+allow = ["ntp"]
+
+[[network]]
+interface = "enp0s9"
+vlan = 30
+address = "203.0.113.5/24"
 """
+ADDRESSES = {0: "198.51.100.5", 20: "198.51.100.5", 21: "198.51.100.5", 30: "203.0.113.5"}  # by VLAN
+MAC, ARP, IPV4 = bytes.fromhex("020000000001"), 0x0806, 0x0800
 SET_TO_S = 1_950_000_000  # in 2031
 
 
@@ -51,7 +58,6 @@ class Plant:
     gateway: Machine
     laptop: Laptop
     machines: dict[int, int]
-    office_ntp: int
     trunk: socket.socket  # Ethernet frames of the third port
 
     def cli(self, line: str) -> str:
@@ -61,23 +67,42 @@ class Plant:
         with Wire.connect(self.machines[port], "plc", username="admin", password=PASSWORD, timeout=120) as wire:
             wire.publish_done("line/1", b"1", qos=1)
 
-    def answers_arp(self, vlan: int, address: str) -> bool:
-        mac, tag = bytes.fromhex("020000000001"), struct.pack("!HH", 0x8100, vlan) if vlan else b""
-        asking = mac + socket.inet_aton(address)[:3] + b"\x63" + bytes(6) + socket.inet_aton(address)
-        self.trunk.send(b"\xff" * 6 + mac + tag + struct.pack("!HHHBBH", 0x0806, 1, 0x0800, 6, 4, 1) + asking)
+    def exchange(self, vlan: int, to: bytes, kind: int, packet: bytes) -> bytes:
+        """Send an Ethernet frame, and return the answer, or b""."""
+        head = (struct.pack("!HH", 0x8100, vlan) if vlan else b"") + kind.to_bytes(2)
+        self.trunk.send(to + MAC + head + packet)
         with suppress(TimeoutError):
             while frame := self.trunk.recv(2000):
-                if frame.startswith(mac) and frame[12:].startswith(tag + b"\x08\x06"):
-                    return True
-        return False
+                body = frame[12 + len(head) :]
+                if frame.startswith(MAC) and frame[12:].startswith(head) and (kind != ARP or body[7] == 2):
+                    return body
+        return b""
+
+    def resolve(self, vlan: int) -> bytes:
+        """Return the gateway's MAC address, or b"" if it does not answer ARP."""
+        address = socket.inet_aton(ADDRESSES[vlan])
+        request = struct.pack("!HHBBH", 1, IPV4, 6, 4, 1) + MAC + address[:3] + b"\x63" + bytes(6) + address
+        return self.exchange(vlan, b"\xff" * 6, ARP, request)[8:14]
+
+    def ntp_time(self, vlan: int) -> int:
+        """Return Unix time, or 0. QEMU's restricted user network would drop the answer, so this uses the third port."""
+        address, mac = socket.inet_aton(ADDRESSES[vlan]), self.resolve(vlan)
+        assert mac
+        udp = struct.pack("!4H", 5123, 123, 56, 0) + b"\x23" + bytes(39) + time.time_ns().to_bytes(8)
+        ip = struct.pack("!BBHIBBH", 0x45, 0, 76, 0, 64, 17, 0) + address[:3] + b"\x63" + address
+        ip = ip[:10] + (0xFFFF - int.from_bytes(ip) % 0xFFFF).to_bytes(2) + ip[12:]
+        answer = self.exchange(vlan, mac, IPV4, ip + udp)
+        if not answer or answer[9] != socket.IPPROTO_UDP:
+            return 0
+        assert answer[28] >> 6 == 0 and answer[29] == 10, "synchronised, stratum 10"
+        return int.from_bytes(answer[68:72]) - SINCE_1900_S
 
 
 @pytest.fixture(scope="module")
 def plant(gateway: Machine) -> Iterator[Plant]:
-    machines, ntp, frames = {port: free_port() for port in (22, 123, 1883, 1884, 8443, 8883)}, free_port(), free_port()
-    forwards = [f"hostfwd={'udp' if to == 123 else 'tcp'}:127.0.0.1:{at}-192.0.2.5:{to}" for to, at in machines.items()]
+    machines, frames = {port: free_port() for port in (22, 1883, 1884, 8443, 8883)}, free_port()
+    forwards = [f"hostfwd=tcp:127.0.0.1:{own}-192.0.2.5:{port}" for port, own in machines.items()]
     gateway.ports[1884] = free_port()
-    gateway.network += [f"hostfwd=udp:127.0.0.1:{ntp}-:123"]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trunk:
         trunk.bind(("127.0.0.1", 0))
         trunk.connect(("127.0.0.1", frames))
@@ -98,7 +123,7 @@ def plant(gateway: Machine) -> Iterator[Plant]:
             f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(console)} "
             "--user admin --password-file pw"
         )
-        yield Plant(gateway, laptop, machines, ntp, trunk)
+        yield Plant(gateway, laptop, machines, trunk)
 
 
 def is_refused(port: int) -> bool:
@@ -108,16 +133,6 @@ def is_refused(port: int) -> bool:
             return sock.recv(100) == b""
         except (TimeoutError, ConnectionResetError) as error:
             return isinstance(error, ConnectionResetError)
-
-
-def ntp_time(port: int) -> int | None:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, suppress(TimeoutError):
-        sock.settimeout(5)
-        sock.sendto(b"\x23" + bytes(39) + struct.pack("!Q", time.time_ns()), ("127.0.0.1", port))
-        answer = sock.recv(100)
-        assert answer[0] >> 6 == 0 and answer[1] == 10, "synchronised, stratum 10"
-        return int.from_bytes(answer[40:44]) - SINCE_1900_S
-    return None
 
 
 def eventually(condition: Callable[[], object]) -> None:
@@ -136,17 +151,17 @@ def test_each_side_has_its_services_and_no_others(plant: Plant) -> None:
 
 
 def test_the_vlan_is_tagged(plant: Plant) -> None:
-    assert [vlan for vlan in (0, 20, 21) if plant.answers_arp(vlan, "198.51.100.5")] == [20]
+    assert [vlan for vlan in (0, 20, 21) if plant.resolve(vlan)] == [20]
 
 
 def test_the_clock_starts_at_the_build_and_is_served_once_it_is_set(plant: Plant, built: Built) -> None:
     clock = json.loads(plant.cli("time show --json"))
     assert 0 < clock["time_ms"] // 1000 - built.manifest["epoch"] < 3600 and not clock["synchronised"]
-    assert ntp_time(plant.machines[123]) is None
+    assert not plant.ntp_time(20)
     plant.cli(f"time set {time.strftime('%FT%TZ', time.gmtime(built.manifest['epoch'] + 86_400))}")
-    eventually(lambda: ntp_time(plant.machines[123]))
-    assert 0 <= (ntp_time(plant.machines[123]) or 0) - built.manifest["epoch"] - 86_400 < BOOT_S
-    assert ntp_time(plant.office_ntp) is None
+    eventually(lambda: plant.ntp_time(20))
+    assert 0 <= plant.ntp_time(20) - built.manifest["epoch"] - 86_400 < BOOT_S
+    assert not plant.ntp_time(30)
 
 
 def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
@@ -164,9 +179,9 @@ def test_changes_through_the_api(plant: Plant) -> None:
     refused = plant.laptop.attempt("--gateway line network set --interface enp0s7 --allow mqtt")
     assert refused.returncode and "no such port" in refused.stderr, refused
     plant.cli("network set --interface enp0s9 --vlan 20 --remove")
-    plant.cli("network set --interface enp0s9 --vlan 21 --address 198.51.100.5/24 --allow none")
-    eventually(lambda: plant.answers_arp(21, "198.51.100.5"))
-    assert not plant.answers_arp(20, "198.51.100.5")
+    plant.cli("network set --interface enp0s9 --vlan 21 --address 198.51.100.5/24 --allow ntp")
+    eventually(lambda: plant.resolve(21))
+    assert not plant.resolve(20)
     lost = plant.laptop.attempt("--gateway line network set --interface enp0s2 --allow ssh --revert-after 20")
     assert lost.returncode, lost
     network = plant.laptop.until("--gateway line network show", lambda network: network["trial"] is None)
@@ -188,6 +203,6 @@ def test_a_bad_card_changes_nothing_and_the_clock_does_not_go_back(plant: Plant)
     boot(plant.gateway)
     assert b"overlap" in plant.gateway.read("forebay-errors.txt")
     plant.publish(1884)
-    assert plant.answers_arp(21, "198.51.100.5")
+    assert plant.resolve(21)
     assert 0 < int(ssh(plant.gateway, "date +%s")) - SET_TO_S < 3600
-    assert ntp_time(plant.machines[123]) is None, "the hardware clock did not run, so the time is only a lower bound"
+    assert not plant.ntp_time(21), "the hardware clock did not run, so the time is only a lower bound"

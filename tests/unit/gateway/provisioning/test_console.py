@@ -77,3 +77,8 @@ def test_a_password_is_asked_for_as_a_secret() -> None:
 
 def test_addresses_of_this_machine() -> None:
     assert all(text.count(".") == 3 and text.endswith(")") for text in addresses())
+
+
+def test_the_web_ui_is_shown_on_a_side_that_allows_it() -> None:
+    view = View("line-4", "1.0.0", "rpi", ["192.0.2.5 (eth0)", "10.0.0.5 (eth1)"], "", [], closed=["eth0"])
+    assert "https://10.0.0.5:8443" in screen(view)
