@@ -2,6 +2,7 @@
 
 from typing import NamedTuple, final
 
+from gateway.core.base.acl import Rights
 from gateway.core.base.identity import UNVERIFIED
 from gateway.core.base.limits import NEVER
 from gateway.core.log.durable_queue import await_reload, delivery, restore_released
@@ -11,7 +12,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Session, Target
-from gateway.core.outbound.client_policy import set_realm, set_user
+from gateway.core.outbound.client_policy import rights_for, set_realm, set_user
 from gateway.core.routing.fanout import deliver_all, enqueue_durable, store_retained
 from gateway.core.routing.route_cache import local_route
 from gateway.core.session.lifecycle import end_session, new_session
@@ -68,6 +69,9 @@ class ImportPort:
         s.packet_ids.start_at(last_packet_id)
         core.session_row(s, s.deadline)
         return s
+
+    def rights(self, client_id: str, user: str, proof: int, realm: int) -> Rights | None:
+        return rights_for(self._core, client_id, user, proof, realm)
 
     def set_owner(self, s: Session, user: str, proof: int, realm: int) -> None:
         set_realm(self._core, s, realm)

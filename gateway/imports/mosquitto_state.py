@@ -5,9 +5,10 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
+from gateway.core.base.acl import reads_at_least
 from gateway.core.base.commands import is_command
 from gateway.core.base.counters import EXPIRED
-from gateway.core.base.identity import UNVERIFIED
+from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.base.limits import NEVER, Limits, users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
@@ -90,7 +91,7 @@ class StateCopy:
             self._port.release(s, packet_id)
         if is_uplink:
             return  # its rules are its subscriptions
-        self._port.set_owner(s, given.user or "", *self._login(given))
+        self._port.set_owner(s, given.user or "", *self._login(name, given))
         for wanted, identifier in given.subscriptions:
             if not self._port.subscribe(s, wanted, identifier):
                 self.warnings.append(f"{name}: the ACL or a limit refuses its subscription to {wanted.filter}")
@@ -99,20 +100,45 @@ class StateCopy:
         if name.startswith(_LOCAL) and given.queue:
             self.warnings.append(f"{name}: looks like the session of a bridge, but no uplink has its client id")
 
-    def _login(self, given: mosquitto_db.Session) -> tuple[int, int]:
-        """Return how the session's user is verified, and its realm. mosquitto often does not record the port."""
+    def _login(self, name: str, given: mosquitto_db.Session) -> tuple[int, int]:
+        """Return how the session's user is verified, and its realm.
+
+        mosquitto does not record the listener of an offline client. Of the realms that could have filled its queue,
+        take the narrowest, because the client can resume its session in any wider one.
+        """
         if given.user is None:
             return UNVERIFIED, UNKNOWN_REALM
-        rows = self._settings.realm
-        realms = [DEFAULT_REALM, *(row.id for row in rows)]
-        if given.port:
-            realms = [row.id for row in rows if given.port in (port for _, port in row.listeners)] or [DEFAULT_REALM]
-        if not given.user:
-            return UNVERIFIED, realms[0] if len(realms) == 1 else UNKNOWN_REALM
-        trusting = [row.id for row in rows if row.check_passwords is False and row.id in realms]
-        proofs = [(users_of(self._limits, realm).proof_for(given.user), realm) for realm in realms]
-        verified = [(proof, realm) for proof, realm in proofs if proof != UNVERIFIED and realm not in trusting]
-        return min(verified, key=lambda pair: pair[0]) if verified else (UNVERIFIED, (trusting or realms)[0])
+        logins = self._possible_logins(given.user, given.port)
+        if len(logins) == 1:
+            return logins[0]
+        rights = {login: self._port.rights(name, given.user, *login) for login in logins}
+        topics = {self._database.messages[one.message].topic.decode() for one in given.queue}
+        fitting = [
+            login for login, one in rights.items() if one is None or not any(map(one.withholds, topics))
+        ] or logins
+        chosen = fitting[0]
+        for login in fitting:
+            if not reads_at_least(rights[login], rights[chosen]):
+                chosen = login
+        if not all(reads_at_least(rights[chosen], rights[login]) for login in fitting):
+            self.warnings.append(f"{name}: its listener is not recorded: the stricter ACL applies until it connects")
+        return chosen
+
+    def _possible_logins(self, user: str, port: int) -> list[tuple[int, int]]:
+        settings = self._settings
+        realm_at = {address: row.id for row in settings.realm for address in row.listeners}
+        realms = [DEFAULT_REALM, *(row.id for row in settings.realm)]
+        if port:
+            realms = [realm for (_, at), realm in realm_at.items() if at == port] or [DEFAULT_REALM]
+        elif not user and settings.allow_anonymous == "false" and settings.listeners_anonymous:
+            realms = [realm_at.get(address, DEFAULT_REALM) for address in settings.listeners_anonymous]
+        realms = list(dict.fromkeys(realms))
+        trusting = [row.id for row in settings.realm if user and row.check_passwords is False and row.id in realms]
+        proofs = [(users_of(self._limits, realm).proof_for(user), realm) for realm in realms if realm not in trusting]
+        for wanted in (PASSWORD, CERTIFICATE):
+            if verified := [login for login in proofs if login[0] == wanted]:
+                return verified
+        return [(UNVERIFIED, realm) for realm in trusting or realms]
 
     def _queues(self) -> None:
         """Merge the queues by message id. Each keeps its order, and those that share a message store it once."""

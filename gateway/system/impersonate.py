@@ -19,7 +19,8 @@ def as_owner_of(folder: Path) -> Iterator[None]:
     if owner is None or owner.st_uid == 0:
         yield
         return
-    for encoding in ("idna", "utf-8-sig"):  # loaded on first use, from a folder that the owner may be unable to read
+    # These are loaded on first use, from a folder that the owner may be unable to read.
+    for encoding in ("idna", "utf-8-sig", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be", "cp1252"):
         codecs.lookup(encoding)
     group, groups = os.getegid(), os.getgroups()
     try:

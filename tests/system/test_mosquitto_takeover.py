@@ -96,6 +96,41 @@ def test_unchanged_clients_get_everything(tmp_path: Path) -> None:
             late.expect_nothing()
 
 
+def test_sessions_return_to_their_own_listeners(tmp_path: Path) -> None:
+    local, plant, office = free_port(), free_port(), free_port()
+    (tmp_path / "users").write_text(f"ann:{hashed('ann')}\n")
+    conf = f"user root\nper_listener_settings true\npersistence true\npersistence_location {tmp_path}/\n"
+    conf += f"listener {local} 127.0.0.1\nallow_anonymous true\n"
+    for port, readable in ((plant, "line/#"), (office, "line/kpi")):
+        (tmp_path / f"acl{port}").write_text(f"user ann\ntopic read {readable}\n")
+        conf += f"listener {port} 127.0.0.1\npassword_file {tmp_path}/users\nacl_file {tmp_path}/acl{port}\n"
+    (tmp_path / "mosquitto.conf").write_text(conf)
+    topics = {local: ["secret", "line/data", "line/kpi"], plant: ["line/data", "line/kpi"], office: ["line/kpi"]}
+
+    def connect(port: int, present: int) -> Wire:
+        user = None if port == local else "ann"
+        return Wire.connect(port, f"c{port}", clean=False, username=user, password=user, timeout=60, present=present)
+
+    def publish() -> None:
+        with Wire.connect(local, "plc", timeout=60) as plc:
+            for topic in topics[local]:
+                plc.publish_done(topic)
+
+    with Original(tmp_path, office, beside_env()) as original:
+        for port in topics:
+            with connect(port, 0) as reader:
+                reader.subscribe("#", qos=1)
+        publish()
+        assert original.sigterm() == 0
+    gateway = Gateway(tmp_path, local, False)
+    gateway.config.write_text("\n".join(mosquitto.convert(conf, tmp_path).toml()))
+    with gateway:
+        publish()
+        for port, wanted in topics.items():
+            with connect(port, 1) as reader:
+                assert [packet["topic"] for packet in reader.take(2 * len(wanted))] == 2 * wanted
+
+
 def test_a_damaged_file_changes_nothing_and_a_bridge_keeps_its_queue(tmp_path: Path) -> None:
     port, path, past = free_port(), tmp_path / "mosquitto.db", 1_600_000_000
     path.write_bytes(sample())

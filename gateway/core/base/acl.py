@@ -137,6 +137,19 @@ class Rights:
         return not self.may_read(topic)
 
 
+def reads_at_least(rights: Rights | None, other: Rights | None) -> bool:
+    """Tell whether ``rights`` allow every topic that ``other`` may read; None = unrestricted."""
+    if rights is None or other is None:
+        return rights is None
+    if any(denied not in other.unreadable for denied in rights.unreadable):
+        return False
+    return all(_any_covers(rights.readable, filter) for filter in other.readable)
+
+
+def _any_covers(filters: list[str], inner: str) -> bool:
+    return any(covers(outer, inner) for outer in filters)
+
+
 @final
 class Acl:
     """All ACL rules. Any ``general`` rule (from the settings) makes deny the default for every client.

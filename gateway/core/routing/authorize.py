@@ -1,6 +1,6 @@
 """Authorize a CONNECT, the use of an existing session, and a publication that happens later."""
 
-from gateway.core.base.acl import Rights, overlaps_denial
+from gateway.core.base.acl import Rights, overlaps_denial, reads_at_least
 from gateway.core.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Identity, quoted
 from gateway.core.base.limits import GATEWAY_ID, users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
@@ -47,10 +47,7 @@ def may_change_realm(core: Core, s: Session, proof: int, realm: int, rights: Rig
         return False
     if rights is None or not s.owed():
         return True
-    before = None if s.realm == UNKNOWN_REALM else s.rights
-    if before is not None and before.readable == rights.readable and before.unreadable == rights.unreadable:
-        return True
-    return may_read_queue(core, s, rights)
+    return (s.realm != UNKNOWN_REALM and reads_at_least(rights, s.rights)) or may_read_queue(core, s, rights)
 
 
 def may_use(core: Core, s: Session, user: str, proof: int, rights: Rights | None) -> bool:

@@ -1,0 +1,66 @@
+"""An import of mosquitto.db that fails or is interrupted neither loses nor repeats messages."""
+
+import contextlib
+import io
+from pathlib import Path
+
+import pytest
+
+from gateway.core.router import Router
+from gateway.server import state_import
+from gateway.settings.table import Settings
+from gateway.store.db.connection import DATABASE, StoreError
+from gateway.store.sqlite import Store
+from gateway.util.log import Log
+from tests.mosquitto_db import Writer
+
+LOG = Log(io.StringIO(), "info", "console")
+
+
+def run(folder: Path, **more: int) -> None:
+    writer = Writer()
+    for number in (1, 2, 3):
+        writer.message(number, "line/1", bytes(600_000))
+    writer.client("historian")
+    writer.delivery("historian", 1)
+    writer.delivery("historian", 2)
+    writer.delivery("historian", 3, qos=2, state=7, direction=0)
+    writer.subscription("historian", "#")
+    (folder / "mosquitto.db").write_bytes(writer.data)
+    settings = Settings(data_dir=folder, **more)
+    state_import.run(folder / "mosquitto.db", settings, settings.limits(), LOG)
+
+
+def state(folder: Path) -> tuple[bool, dict[str, int]]:
+    """Return whether the import is due, and the length of each queue."""
+    with contextlib.closing(Store(folder / DATABASE, on_done=print, on_read=print)) as store:
+        snapshot = store.open()
+        router = Router(Settings().limits(), snapshot, 1, 1)
+        router.finish_load(store.read_now(router.needed_segments()), 1)
+    queues = {name: session.owed() for name, session in router.core.sessions.items()}
+    return state_import.is_due(folder / "mosquitto.db", snapshot.meta, LOG), queues
+
+
+@pytest.mark.parametrize("commits", range(5))
+def test_an_interrupted_import_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, commits: int) -> None:
+    submit, submitted = Store.submit, []
+
+    def interrupted(store: Store, batch: object) -> None:
+        if len(submitted) == commits:
+            raise InterruptedError
+        submitted.append(batch)
+        submit(store, batch)
+
+    monkeypatch.setattr(Store, "submit", interrupted)
+    with pytest.raises(StoreError):
+        run(tmp_path)
+    monkeypatch.undo()
+    assert state(tmp_path)[0]
+    run(tmp_path)
+    assert state(tmp_path) == (False, {"historian": 3})
+
+
+def test_a_file_that_does_not_fit_changes_nothing(tmp_path: Path) -> None:
+    with pytest.raises(StoreError, match=r"raise store\.max_bytes"):
+        run(tmp_path, store_max_bytes=2_000_000)
+    assert state(tmp_path) == (True, {})
