@@ -16,7 +16,7 @@ from typing import Final
 from gateway.auth.policy import HEALTH_ID, HEALTH_TOPIC
 from gateway.mqtt.packets import PUBACK, V5, Ack, Connack, Connect, Disconnect, Properties, Publish
 from gateway.net.check_client import CheckClient, CheckError, describe
-from gateway.net.control import ShortPath, elsewhere
+from gateway.net.control_path import ShortPath, elsewhere
 
 ANSWER_S: Final = 20.0  # per packet; allows for slow SD cards
 _SESSION_S: Final = 300

@@ -47,8 +47,6 @@ def backup(
         from gateway.appliance import backups  # it needs Linux
 
         settings = settings_from(config, data_dir)
-        if settings.sources.config is None:
-            typer.echo("forebay: no settings file was found, so the backup has none; name it with --config", err=True)
         with bar("database") as told:
             manifest = backups.create(
                 settings,
@@ -56,6 +54,8 @@ def backup(
                 lambda done, total: told(100 * done / max(total, 1), ""),
                 lambda line: typer.echo(f"forebay: {line}", err=True),
             )
+        if settings.sources.config is None:
+            typer.echo("forebay: no settings file was found, so the backup has none; name it with --config", err=True)
     if as_json:
         rows = {name: {"bytes": member.bytes, "path": member.path} for name, member in manifest.members.items()}
         typer.echo(json.dumps({"file": str(file), "taken": manifest.taken, "schema": manifest.schema, "members": rows}))

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Self, final
 
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
-from gateway.net.control import LINE_BYTES_MAX, ShortPath, elsewhere
+from gateway.net.control_path import LINE_BYTES_MAX, ShortPath, elsewhere
 
 _TIMEOUT_S = 10.0
 

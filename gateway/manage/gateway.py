@@ -76,7 +76,7 @@ class Gateway:
             return self.sources.config
         if self.caller.address:
             raise RefusedError("the broker was started without a settings file: forebay run --config FILE")
-        raise UsageError("no settings file to write to: run forebay init, or give --config FILE or FOREBAY_CONFIG")
+        raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG, or forebay init")
 
     def ask(self, command: str, /, **arguments: object) -> Any:
         """Send a control command to the broker. Raises NoBrokerError and RefusedError."""

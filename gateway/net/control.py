@@ -13,11 +13,10 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final, cast, final
-from zlib import crc32
 
-LINE_BYTES_MAX: Final = 65_536
+from gateway.net.control_path import LINE_BYTES_MAX, ShortPath, elsewhere
+
 _DISK: Final = (errno.EROFS, errno.EIO, errno.ENOENT)
-PATH_BYTES_MAX: Final = 107  # of sockaddr_un, without the closing zero
 SLICE_S: Final = 0.001  # event-loop time per slice
 PAUSE_S: Final = 0.004  # between slices
 
@@ -27,16 +26,6 @@ Handler = Callable[[dict[str, Any], "ControlProtocol"], Any]
 
 class CommandError(Exception):
     """A command failed; the message is sent to the caller."""
-
-
-def elsewhere(path: Path) -> Path:
-    """Return the fallback socket path for an inaccessible data directory."""
-    told, own = os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0], Path("/run/forebay")
-    if told or own.is_dir():
-        folder = Path(told) if told else own
-    else:
-        folder = Path("/run") if os.geteuid() == 0 else Path(f"/tmp/forebay-{os.geteuid()}")
-    return folder / f"forebay-{crc32(os.fsencode(path.absolute())):08x}.sock"
 
 
 def listen(path: Path) -> socket.socket:
@@ -56,25 +45,6 @@ def listen(path: Path) -> socket.socket:
         os.umask(old_mask)
     sock.setblocking(False)
     return sock
-
-
-@final
-class ShortPath:
-    """Shortens a path that is too long for a Unix socket by going through its directory's descriptor."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._folder = -1
-
-    def __enter__(self) -> str:
-        if len(os.fsencode(self._path)) <= PATH_BYTES_MAX:
-            return str(self._path)
-        self._folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        return f"/proc/self/fd/{self._folder}/{self._path.name}"
-
-    def __exit__(self, *_: object) -> None:
-        if self._folder >= 0:
-            os.close(self._folder)
 
 
 @final

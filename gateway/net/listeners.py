@@ -15,7 +15,7 @@ from typing import Final, cast, final
 from gateway.core.base.realm import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
-from gateway.net.control import ShortPath
+from gateway.net.control_path import ShortPath
 from gateway.net.tls import HANDSHAKE_TIMEOUT_S
 from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log

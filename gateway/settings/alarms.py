@@ -55,7 +55,7 @@ class Topic:
         return quoted(str(value))
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class AlarmSettings(HttpSettings):
     alarms_webhook: str = setting("alarms.webhook", Webhook(), "", "URL that gets each alarm and recovery as JSON.")
     alarms_webhook_file: Path | None = setting(

@@ -10,7 +10,7 @@ from gateway.settings.kinds import Choice, Duration, Integer, Size
 from gateway.settings.uplink import UplinkSettings
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class ApplicationSettings(UplinkSettings):
     application_log_start: str = setting(
         "application_log.start",

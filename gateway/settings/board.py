@@ -13,7 +13,7 @@ from gateway.system.commit_pacer import AUTO_ALLOWANCE
 from gateway.system.disk_info import compatible, disk_of
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class BoardSettings:
     board: str = setting(
         "board",

@@ -51,7 +51,7 @@ def state_topics(host_id: str) -> list[str]:
     return [build_state(host_id), build_state(host_id, legacy=True)] if host_id else []
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class BridgeSettings(OutboundSettings):
     bridge_enabled: bool = setting(
         "bridge.enabled",

@@ -86,7 +86,7 @@ class Collectors:
         return "[" + ", ".join(rows) + "]"
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class CollectorSettings(AlarmSettings):
     collector: list[CollectorRule] = setting(
         "collector",

@@ -31,7 +31,7 @@ class Prefix:
         return quoted(str(value))
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class DecodedSettings(ReplaySettings):
     decoded_enabled: bool = setting(
         "decoded.enabled", Boolean(), False, "Also publish Sparkplug values as JSON. Needs bridge.enabled."

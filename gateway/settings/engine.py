@@ -63,7 +63,7 @@ class Servers:
         return json.dumps(value)
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class EngineSettings(ApplicationSettings):
     application_log_engine: str = setting(
         "application_log.engine",

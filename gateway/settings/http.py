@@ -7,7 +7,7 @@ from gateway.settings.kafka import KafkaSettings
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, Integer
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class HttpSettings(KafkaSettings):
     http_listen: list[Address] = setting(
         "http.listen",

@@ -9,7 +9,7 @@ from gateway.settings.kinds import Boolean, Choice, Integer
 from gateway.settings.uplink_kinds import Text
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class KafkaSettings(EngineSettings):
     application_log_kafka_servers: list[str] = setting(
         "application_log.kafka.servers",

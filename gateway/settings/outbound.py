@@ -9,7 +9,7 @@ from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Prioritie
 from gateway.settings.security import SecuritySettings
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class OutboundSettings(SecuritySettings):
     mqtt_write_and_flush: bool = setting(
         "mqtt.write-and-flush",

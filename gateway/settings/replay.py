@@ -106,7 +106,7 @@ class SparkplugTable:
         return "{ " + ", ".join(changed) + " }" if changed else "{}"
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class ReplaySettings(BridgeSettings):
     primary_host_id: str = setting(
         "primary_host.id",

@@ -14,7 +14,7 @@ from gateway.settings.uplink_kinds import Text
 _UNLIMITED = {"unlimited": 0}
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class SecuritySettings(BoardSettings):
     listeners_mtls: list[Address] = setting(
         "listeners.mtls",

@@ -75,6 +75,7 @@ _OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET")  # 
 
 
 @final
+# Its base classes generate no methods: for so many inherited fields, that would slow down every command.
 @dataclasses.dataclass(kw_only=True, slots=True)
 class Settings(CollectorSettings):
     """The effective values; a field is its dotted name with dots and hyphens as underscores."""

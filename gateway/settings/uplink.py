@@ -350,7 +350,7 @@ def pairs(uplink: UplinkRow) -> list[str]:
     return found
 
 
-@dataclasses.dataclass(kw_only=True, slots=True)
+@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class UplinkSettings(DecodedSettings):
     uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Uplinks (MQTT bridges) to other brokers.")
 

@@ -7,7 +7,7 @@ from typing import Any, Final, final
 
 from gateway.manage.errors import NoBrokerError as NoBrokerError
 from gateway.manage.errors import RefusedError as RefusedError
-from gateway.net.control import ShortPath, elsewhere
+from gateway.net.control_path import ShortPath, elsewhere
 
 ANSWER_S: Final = 10.0  # for connecting, and for the next piece of an answer
 PIECE_BYTES: Final = 262_144

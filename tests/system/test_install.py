@@ -61,8 +61,8 @@ def four_commands(tmp_path: Path, source: str | Path, kind: str, **env: str) -> 
 
 
 def test_the_sdist_has_what_make_needs(unpacked: Path) -> None:
-    assert "tools/setup" in run("make", "-n", "run", "test", cwd=unpacked)
-    for folder in ("requirements", "systemd", "tools"):
+    assert "tools/setup" in run("make", "-n", "run", "test", "image", cwd=unpacked)
+    for folder in ("images", "requirements", "systemd", "tools"):
         wanted = {path.relative_to(REPO) for path in (REPO / folder).rglob("*") if "__pycache__" not in path.parts}
         assert [path for path in wanted if not os.path.lexists(unpacked / path)] == []
 

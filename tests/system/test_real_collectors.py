@@ -4,7 +4,8 @@ import json
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -70,11 +71,18 @@ def publish(plc: Wire, phase: int) -> Values:
     return {(kind, number) for kind in ("json", "sparkplug") for number in numbers} | {("text", phase)}
 
 
-def check_outage(gateway: Installed, line: list[str], log: Path, received: Callable[[], Values]) -> None:
+def check_outage(
+    gateway: Installed,
+    line: list[str],
+    log: Path,
+    received: Callable[[], Values],
+    set_up: Callable[[], None] = lambda: None,
+) -> None:
     """Publish before the first connection, while it runs, and while it is away, with a crash of the gateway."""
     with gateway.plc() as plc:
         sent = publish(plc, 0)
         with running(line, log):
+            set_up()
             until(lambda: received() >= sent, "the first backlog does not arrive", PATIENCE_S)
             sent |= publish(plc, 1)
             until(lambda: received() >= sent, "live messages do not arrive", PATIENCE_S)
@@ -133,9 +141,9 @@ def test_node_red(gateway: Installed, tmp_path: Path) -> None:
         {"id": "file", "type": "file", "z": "tab", "x": 1, "y": 1, "filename": str(output), "filenameType": "str",
          "appendNewline": True, "overwriteFile": "false", "wires": [[]]},
     ]  # fmt: skip
-    (tmp_path / "flows.json").write_text(json.dumps(nodes))
+    port = free_port()
     settings = {
-        "uiHost": "127.0.0.1", "uiPort": free_port(), "httpAdminRoot": False, "httpNodeRoot": False,
+        "uiHost": "127.0.0.1", "uiPort": port, "disableEditor": True, "httpNodeRoot": False,
         "credentialSecret": False, "telemetry": {"enabled": False},
     }  # fmt: skip
     (tmp_path / "settings.js").write_text(f"module.exports = {json.dumps(settings)}")
@@ -150,6 +158,14 @@ def test_node_red(gateway: Installed, tmp_path: Path) -> None:
                 found.add(("json", payload["count"]) if row["topic"] == "line/press" else ("text", int(payload[6])))
         return found
 
+    def deploy() -> None:
+        """The editor's request, which moves the credentials into their own file."""
+        until(lambda: "Started flows" in log.read_text(), "Node-RED does not start", PATIENCE_S)
+        with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as editor:
+            editor.request("POST", "/flows", json.dumps(nodes), {"Content-Type": "application/json"})
+            assert editor.getresponse().status == 204
+
+    log = tmp_path / "node-red.log"
     program = [str(shutil.which("node")), str(NODE / "node_modules/node-red/red.js")]
     line = [*program, "--userDir", str(tmp_path), "--settings", str(tmp_path / "settings.js"), "flows.json"]
-    check_outage(gateway, line, tmp_path / "node-red.log", received)
+    check_outage(gateway, line, log, received, deploy)

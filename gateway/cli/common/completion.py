@@ -6,7 +6,6 @@ from typing import Final
 
 import typer
 
-from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
 from gateway.manage.control import ask
 from gateway.settings.table import TABLE, Settings, Sources, load
@@ -32,13 +31,19 @@ def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context
     return complete
 
 
+def _users(settings: Settings) -> set[str]:
+    from gateway.auth.passwords import Passwords  # every command loads this module, and few need argon2
+
+    return {*Passwords(settings.passwords).names(), *Access(settings.access_file).roles}
+
+
 def _sessions(settings: Settings) -> list[str]:
     return [row["client_id"] for row in ask(settings.control_socket, {"cmd": "sessions"}, _TIMEOUT_S)]
 
 
 sessions: Final = _names(_sessions)
 uplinks: Final = _names(lambda settings: [row.name for row in settings.uplink])
-users: Final = _names(lambda settings: {*Passwords(settings.passwords).names(), *Access(settings.access_file).roles})
+users: Final = _names(_users)
 
 
 def keys() -> list[str]:

@@ -10,7 +10,6 @@ from typing import Annotated, Any
 
 import typer
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from gateway.manage.errors import UsageError
 
@@ -96,6 +95,8 @@ def confirm(question: str) -> None:
 @contextmanager
 def bar(title: str, wanted: bool = True) -> Iterator[Callable[[float, str], None]]:
     """Show a progress bar if stderr is a terminal. Yields a callback that takes a percentage and a note."""
+    from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn  # few commands need it
+
     console = Console(stderr=True)
     hidden = not (wanted and console.is_terminal)
     with Progress(

@@ -6,7 +6,6 @@ from typing import Annotated, Any
 
 import typer
 from rich.console import RenderableType
-from rich.live import Live
 
 from gateway.cli.common.terminal import json_text, stdout
 
@@ -25,6 +24,8 @@ def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json:
         else:
             console.print(draw(answer))
         return
+    from rich.live import Live  # only --watch needs it
+
     try:
         if as_json:
             while True:

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.manage.control import ask
 from gateway.manage.errors import NoBrokerError, RefusedError
-from gateway.net.control import ShortPath
+from gateway.net.control_path import ShortPath
 
 
 @contextmanager

@@ -89,6 +89,8 @@ def test_refused_in_one_line(forebay: Forebay, file: Path, words: tuple[str, ...
 
 
 def test_a_file_is_needed(forebay: Forebay, file: Path) -> None:
+    file.rename(file.with_name("other.toml"))
     assert "expected --config FILE" in forebay("config", "set", "durability=os").err
+    file.with_name("other.toml").rename(file)
     forebay("config", "set", "durability=os", "-c", str(file))
     assert forebay("config", "rollback", "nowhere", "-c", str(file)).code == 2

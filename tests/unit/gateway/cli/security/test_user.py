@@ -16,7 +16,8 @@ from tests.wire import Wire
 
 def test_add_list_remove(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes(b"from a file\r\nnot this\n")
-    assert forebay("user", "add", "anna", "--password-file", "secret") == (0, "anna: added\n", "")
+    code, out, err = forebay("user", "add", "anna", "--password-file", "secret")
+    assert (code, out, f"using {tmp_path}/var/passwd" in err) == (0, "anna: added\n", True)
     assert Passwords(tmp_path / "var" / "passwd").verify("anna", b"from a file")
     assert forebay("user", "add", "anna", "--password-file", "-", stdin=b"typed\n").out == "anna: password changed\n"
     assert Passwords(tmp_path / "var" / "passwd").verify("anna", b"typed")
@@ -35,7 +36,9 @@ def test_password_from_the_environment(forebay: Forebay, tmp_path: Path, monkeyp
 def test_no_way_to_a_password(forebay: Forebay) -> None:
     code, _, err = forebay("user", "add", "anna")
     assert code == 2
-    assert err == "forebay: no terminal to ask for a password: expected --password-file or FOREBAY_PASSWORD\n"
+    assert (
+        err == "forebay: no terminal to ask for a password: expected --password-file, FOREBAY_PASSWORD or --generate\n"
+    )
     assert forebay("user", "add", "anna", "--password-file", "none").err == (
         "forebay: none: cannot be read: No such file or directory\n"
     )
@@ -123,3 +126,10 @@ def test_who_comes_and_goes_is_shown_and_may_come_again(forebay: Forebay, tmp_pa
     with Broker(tmp_path / "data", rule) as broker:
         for _ in range(3):
             Wire.connect(broker.port, "restless").close()
+
+
+def test_a_generated_password_is_printed_and_works(forebay: Forebay, tmp_path: Path) -> None:
+    told = json.loads(forebay("user", "add", "plc", "--generate", "--json").out)
+    assert Passwords(tmp_path / "var" / "passwd").verify("plc", told["password"].encode())
+    assert "m=8,t=1" in (tmp_path / "var" / "passwd").read_text()
+    assert forebay("user", "add", "plc", "--generate", "--password-file", "x").code == 2
