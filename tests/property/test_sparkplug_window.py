@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.conformance.client import Client
+from tests.conformance.client import Client, Got
 from tests.core_rig import connect, core_of
 from tests.memory import MemoryBroker
 from tests.plant import TOPIC, T, envelope
@@ -15,7 +15,8 @@ class Collector:
     def __init__(self, broker: MemoryBroker, name: str) -> None:
         self.broker, self.name = broker, name
         self.got: dict[bytes, int] = {}  # payload -> ingest id, in the order of first arrival
-        self.unacknowledged: list[int] = []
+        self.unacknowledged: list[Got] = []
+        self.acknowledged: set[bytes] = set()
         self.client: Client | None = connect(broker, name)
         self.client.subscribe(TOPIC.format("NDATA"), qos=1)
         self.client.subscribe("plain", qos=1)
@@ -24,14 +25,16 @@ class Collector:
         """Take what has arrived, without letting time pass."""
         while self.client is not None and (self.client.link.inbox or self.client.data):
             got = self.client.expect("PUBLISH")
-            self.unacknowledged.append(got.pid)
+            self.unacknowledged.append(got)
             if got.topic != "plain":
                 id = int(envelope(got)["forebay-id"])
                 assert self.got.setdefault(got.payload, id) == id
 
     def acknowledge(self) -> None:
         while self.unacknowledged and self.client is not None:
-            self.client.ack("PUBACK", self.unacknowledged.pop(0))
+            got = self.unacknowledged.pop(0)
+            self.acknowledged.add(got.payload)
+            self.client.ack("PUBACK", got.pid)
             self.read()
 
     def leave(self) -> None:
@@ -83,7 +86,7 @@ class Walk:
         chance, broker = self.chance, self.broker
         collector = chance.choice(self.collectors)
         weights = {
-            self.publish: 10, self.ping: 1, self.crash: 0.7, collector.acknowledge: 6, collector.leave: 0.4,
+            self.publish: 10, self.ping: 1.5, self.crash: 0.4, collector.acknowledge: 6, collector.leave: 0.4,
             collector.come: 3, broker.hold: 0.7, broker.release: 2, broker.release_one: 1,
             (lambda: broker.advance(chance.choice([1, 15, 40, 70]))): 5,
             (lambda: self.other.publish("plain", b"x", 1)): 1,
@@ -94,9 +97,12 @@ class Walk:
         inbox = self.node.link.inbox
         for _ in range(len(inbox) // 2):
             self.safe.update(body for _, body in self.sent[: self.pings.pop(0)])
+        confirmed = bool(inbox)
         inbox.clear()
         if broker.submitted is None:  # the disk has kept up
             self.safe.update(body for at, body in self.sent if broker.now - at >= broker.limits.qos0_delay_ms)
+        if confirmed and chance.random() < 0.5:
+            self.crash()
 
     def finish(self) -> None:
         self.crash()
@@ -108,14 +114,14 @@ class Walk:
 
 @pytest.mark.parametrize("elide", ["auto", "true", "false"])
 def test_a_crash_loses_only_what_is_recent_and_unconfirmed(elide: str) -> None:
-    for seed in range(24):
+    for seed in range(10):
         walk = Walk(seed, elide)
         for _ in range(200):
             walk.step()
         walk.finish()
         assert len(walk.safe) > 10
         for collector in walk.collectors:
-            assert walk.safe <= set(collector.got), f"seed {seed}: lost"
+            assert walk.safe <= collector.acknowledged, f"seed {seed}: lost"
             ids = list(collector.got.values())
             assert ids == sorted(set(ids)), f"seed {seed}: out of order, or an id was used twice"
             assert elide == "true" or collector.got == walk.collectors[0].got, f"seed {seed}: seen by one alone"

@@ -2,7 +2,6 @@
 
 import os
 import resource
-import secrets
 import statistics
 import subprocess
 import sys
@@ -10,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from gateway.auth.passwords import Passwords
+from gateway.auth.passwords import Passwords, generate
 from tests import wire_format as mqtt
 from tests.bench.plant.load import connect
 from tests.harness import Broker
@@ -27,7 +26,7 @@ def tree_cpu_s(pid: int) -> float:
 def device_users(path: Path, count: int) -> dict[str, bytes]:
     """Add users with generated secrets."""
     passwords = Passwords(path)
-    users = {f"plc{number}": secrets.token_urlsafe(18).encode() for number in range(count)}
+    users = {f"plc{number}": generate() for number in range(count)}
     for name, secret in users.items():
         passwords.add(name, secret)
     return users
