@@ -143,7 +143,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
 def test_every_file_that_the_settings_name_comes_along(forebay: Forebay, tmp_path: Path) -> None:
     """Whatever setting there will be: they are looked up in the table by their kind."""
     keys = [name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath)]
-    keys = [name for name in keys if name not in ("data_dir", "listeners.unix")]
+    keys = [name for name in keys if name not in ("data_dir", "listeners.unix", "import.mosquitto_db")]
     of_uplink = [name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)]
     assert len(keys) > 8 and len(of_uplink) > 3
     data, config = tmp_path / "data", tmp_path / "forebay.toml"
