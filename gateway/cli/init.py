@@ -32,6 +32,7 @@ def init(
     port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port without TLS.")] = 1883,
     tls_port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port with TLS.")] = 8883,
     tls_only: Annotated[bool, typer.Option("--tls-only", help="Offer the port without TLS on loopback only.")] = False,
+    rsa: Annotated[bool, typer.Option("--rsa", help="Use RSA keys, for clients that lack ECDSA.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
@@ -52,7 +53,7 @@ def init(
     if is_new:
         path.write_text("# Forebay settings. forebay config show lists all of them.\n")
     try:
-        told = _set_up(path, data_dir, listeners, user, password, hosts or [])
+        told = _set_up(path, data_dir, listeners, user, password, hosts or [], rsa)
     except BaseException:
         if is_new:
             path.unlink()
@@ -61,7 +62,13 @@ def init(
 
 
 def _set_up(
-    path: Path, data_dir: str | None, listeners: dict[str, list[str]], user: str, password: str, hosts: list[str]
+    path: Path,
+    data_dir: str | None,
+    listeners: dict[str, list[str]],
+    user: str,
+    password: str,
+    hosts: list[str],
+    rsa: bool,
 ) -> dict[str, Any]:
     """Open the listeners last, when there is a user to keep anonymous clients out."""
     local = gateway_at(path, data_dir)
@@ -75,12 +82,12 @@ def _set_up(
     local.call(configuration.change, changes, True)  # a bad address fails before anything is written
     folder = settings.data_dir.absolute() / "ca"
     if not (folder / "ca.crt").exists():
-        local.call(certificates.create_ca, f"Forebay {socket.gethostname()}"[:64])
+        local.call(certificates.create_ca, f"Forebay {socket.gethostname()}"[:64], rsa=rsa)
     if any(one["name"] == SERVER_NAME and not one["revoked"] for one in local.call(certificates.list_)):
         issued = local.call(certificates.renew, SERVER_NAME)
     else:
         names = renewal.machine_names(socket.gethostname(), [*(one.ip for one in addresses()), *hosts])
-        issued = local.call(certificates.issue, SERVER_NAME, True, names)
+        issued = local.call(certificates.issue, SERVER_NAME, True, names, rsa=rsa)
     added = local.call(users.add, user, password, generate=not password)
     files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
     saved = local.call(configuration.change, changes | files | listeners)
