@@ -165,7 +165,7 @@ def test_the_clock_starts_at_the_build_and_is_served_once_it_is_set(plant: Plant
 
 
 def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
-    plant.cli("""config set 'listen=["0.0.0.0:1884"]'""")
+    plant.cli("config set listen=0.0.0.0:1884")
     eventually(lambda: "dport 1884 accept" in ssh(plant.gateway, "nft list ruleset"))
     plant.publish(1883)
     plant.cli("restart")
