@@ -62,7 +62,8 @@ def syncs_per_s(directory: Path, seconds: float) -> float:
     """Return how often the disk can overwrite a page and sync it: the limit for one message at a time."""
     pages, count = 1024, 0
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
-        file.write(os.urandom(pages * 4096))
+        for _ in range(pages):  # one large write could be cached, and then synced, as one large page
+            file.write(os.urandom(4096))
         os.fsync(file.fileno())
         page, began = os.urandom(4096), time.monotonic()
         while (passed := time.monotonic() - began) < seconds:
