@@ -9,7 +9,7 @@ import dataclasses
 import difflib
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, final
 
@@ -414,9 +414,8 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
             raise SettingsError(f"{where}: {name}{error}") from None
         except ValueError:
             raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
-    for entry in TABLE.values():
-        if sources.folder is not None and isinstance(path := getattr(settings, entry.field), Path):
-            setattr(settings, entry.field, sources.folder / path)
+    if sources.folder is not None:
+        _resolve_paths(settings, sources.folder)
     settings.on_board = board
     settings.fixed_commit_interval = any(name == "store.commit_interval_ms" for _, name, _ in given)
     if all(name != "store.max_bytes" for _, name, _ in given):
@@ -425,6 +424,19 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
     _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)
     return settings
+
+
+def _resolve_paths(settings: Settings, folder: Path) -> None:
+    """Make relative paths start in ``folder``, also in the rows of tables."""
+
+    def resolved(row: Any, names: Iterable[str]) -> dict[str, Any]:
+        return {name: folder / path for name in names if isinstance(path := getattr(row, name), Path)}
+
+    for name, path in resolved(settings, (entry.field for entry in TABLE.values())).items():
+        setattr(settings, name, path)
+    for name in ("realm", "uplink"):
+        rows = getattr(settings, name)
+        setattr(settings, name, [dataclasses.replace(row, **resolved(row, row.__dataclass_fields__)) for row in rows])
 
 
 def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> Iterator[tuple[str, str, object]]:

@@ -73,6 +73,48 @@ def test_each_realm_keeps_its_users_and_rules_across_a_restart(tmp_path: Path) -
                 assert dict(new.connack["props"])[mqtt.SERVER_KEEP_ALIVE] == 60
 
 
+def test_only_the_collector_itself_claims_the_queue_of_its_id_pattern(tmp_path: Path) -> None:
+    plant, office, guests = free_port(), free_port(), free_port()
+    (tmp_path / "plant").write_text(f"ann:{hashed('a')}\n")
+    (tmp_path / "guests").write_text(f"ann:{hashed('g')}\n")
+    gateway = Gateway(tmp_path, plant, False)
+    collector = '[[collector]]\nname = "ann"\nclient_id = "h-*"\nproduct = "other"\ntopics = ["recipe"]\n'
+    gateway.config.write_text(SETTINGS.format(plant=plant, office=office, guests=guests, folder=tmp_path) + collector)
+    with gateway:
+        with Wire.connect(plant, "plc", username="ann", password="a", timeout=60) as plc:
+            plc.publish_done("recipe", b"secret")
+        for port, name, password in ((guests, "h-namesake", "g"), (office, "h-narrower", "a")):
+            Wire.connect(port, name, clean=False, username="ann", password=password, timeout=60).close()
+        with Wire.connect(plant, "h-1", clean=False, username="ann", password="a", timeout=60) as historian:
+            historian.subscribe("recipe", qos=1)
+            assert historian.take(1)[0]["payload"] == b"secret"
+
+
+def test_a_stated_name_does_not_lift_the_limits_of_anonymous_clients(tmp_path: Path) -> None:
+    port = free_port()
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/access.toml").write_text('rules = [{ allow = "read", topic = "kpi/#", role = "$anonymous" }]\n')
+    gateway = Gateway(tmp_path, port, False)
+    listeners = f'["127.0.0.1:{port}"]'
+    realm = f'{{ name = "open", listeners = {listeners}, check_passwords = false }}'
+    gateway.config.write_text(f"listen = {listeners}\nrealm = [{realm}]\n")
+    with gateway:
+        with Wire.connect(port, "a", timeout=60) as anonymous:
+            assert (anonymous.subscribe("kpi/#"), anonymous.subscribe("#")) == ([0], [0x80])
+        with Wire.connect(port, "b", username="anyone", timeout=60) as named:
+            assert named.subscribe("#") == [0x80]
+
+
+def test_the_files_of_realms_and_uplinks_are_found_from_the_folder_of_the_broker(tmp_path: Path) -> None:
+    (tmp_path / "s.toml").write_text(
+        'listen = ["127.0.0.1:1"]\nrealm = [{ name = "a", listeners = ["127.0.0.1:1"], password_file = "p" }]\n'
+        '[[uplink]]\nname = "u"\naddresses = ["mqtts://127.0.0.1:2"]\nca = "ca.crt"\n'
+        'rules = [{ direction = "out", filter = "a/#" }]\n'
+    )
+    settings = load(Sources(tmp_path / "s.toml", folder=tmp_path), {})
+    assert (settings.realm[0].password_file, settings.uplink[0].ca) == (tmp_path / "p", tmp_path / "ca.crt")
+
+
 @pytest.mark.parametrize(
     ("realm", "message"),
     [

@@ -55,7 +55,9 @@ def rights_for(core: Core, client_id: str, user: str, proof: int, realm: int = D
         verified = verified or found.trusts_names
     if acl is None:
         return None
-    rights = acl.of(user, client_id) if verified else acl.of_unverified(user, client_id)
+    rights = acl.of(user, client_id) if verified else None
+    if rights is None and proof == UNVERIFIED:  # even a trusted name cannot lift the limits of anonymous clients
+        rights = acl.of_unverified(user, client_id)
     if rights is not None:
         rights.wide = core.limits.acl_wide_subscriptions
         rights.decoded_prefix = core.limits.decoded_prefix

@@ -22,13 +22,13 @@ from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
 from gateway.core.outbound import uplink_nack
-from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay, rule_of
+from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay, rights_for, rule_of
 from gateway.core.outbound.flush_policy import choose
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, regroup
-from gateway.core.routing.authorize import connect_refusal
+from gateway.core.routing.authorize import connect_refusal, may_change_realm
 from gateway.core.routing.route_cache import is_closed
 from gateway.core.session import engine_reader, probe, stored_state
 from gateway.core.session.subscribe import hold_queue, leave, withdraw_from
@@ -196,7 +196,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         return
     s = core.sessions.get(client_id)
     if s is None and not p.clean_start and c.proof != UNVERIFIED:
-        s = claim(core, client_id, p.username or "")
+        s = claim(core, c, client_id, p.username or "")
     rival = ""
     if s is not None and s.client is not None:
         if s.client.order > c.order:  # a later CONNECT was authenticated first [MQTT-3.1.4-3]
@@ -246,12 +246,15 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         send_connack(core, c, data, now)
 
 
-def claim(core: Core, client_id: str, user: str) -> Session | None:
+def claim(core: Core, c: Client, client_id: str, user: str) -> Session | None:
     """Rename the session that waits under a declared collector's id pattern, if this client is that collector."""
     for collector in core.limits.declared:
         if collector.user == user and matches(client_id, collector.client_id):
             s = core.sessions.get(collector.client_id)
-            if s is not None and s.incomplete and s.client is None and s.user == user:
+            if s is None or not s.incomplete or s.client is not None or s.user != user:
+                continue
+            rights = rights_for(core, client_id, user, c.proof, c.realm)
+            if s.realm == c.realm or may_change_realm(core, s, c.proof, c.realm, rights):
                 del core.sessions[s.client_id]
                 s.client_id = client_id
                 core.sessions[client_id] = s
