@@ -51,6 +51,8 @@ def test_commands_find_the_running_gateway_from_any_folder(tmp_path: Path) -> No
         assert str(file) in [member["path"] for member in saved["members"].values()]
         assert gateway.call("config", "set", "log.level=debug", cwd=elsewhere).returncode == 0
         assert tomllib.loads(file.read_text())["log"] == {"level": "debug"}
+        other = gateway.call("config", "show", "data_dir", "--set", "data_dir=other", cwd=elsewhere)
+        assert '"other"' in other.stdout
 
         second = Installed(tmp_path / "second")
         (second.folder / "forebay.toml").write_text(f'listen = ["127.0.0.1:{second.port}"]\n')

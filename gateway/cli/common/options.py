@@ -75,7 +75,10 @@ def sources_from(
     running: bool = True,
 ) -> Sources:
     """Apply the options to the settings file, which is looked for if none is given."""
-    base = discover(data_dir, running) if config is None else Sources(config)
+    folders = [
+        value.strip() for key, _, value in (one.partition("=") for one in sets or ()) if key.strip() == "data_dir"
+    ]
+    base = discover(data_dir or next(reversed(folders), None), running) if config is None else Sources(config)
     options = list(base.options)
     if listen:
         options.append(("listen", listen))
