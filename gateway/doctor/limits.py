@@ -93,7 +93,9 @@ def _disk(case: Case) -> Iterator[Finding]:
     if rate < RATE_LEAST:
         return
     leaf, pages = pages_of(row_bytes(Load(rate=rate, payload=gateway.message_bytes), 1))
-    size = leaf + pages * PAGE  # alone in its commit, the most that it takes
+    size: float = leaf + pages * PAGE  # alone in its commit, the most that it takes
+    if share := case.snapshot.store.get("stored_share"):
+        size = min(size, share * (gateway.message_bytes + RECORD_BYTES))
     room = gateway.store_max - gateway.store_used
     lasts, wanted = max(0.0, room / (rate * size)), rate * size * case.ask.outage_s
     why = f"{rate:.3g} messages/s of {size:.0f} bytes fill the remaining quota in {span(lasts)}"

@@ -9,7 +9,7 @@ from typing import Final, final
 from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.application import ApplicationSettings
 from gateway.settings.entry import setting
-from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size
+from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size, listed
 from gateway.settings.uplink_kinds import Text
 from gateway.util.hostname import is_host
 
@@ -31,7 +31,7 @@ class Filters:
         return item
 
     def from_text(self, text: str) -> object:
-        return [part.strip() for part in text.split(",") if part.strip()]
+        return listed(text)
 
     def show(self, value: object) -> str:
         return json.dumps(value)
@@ -57,7 +57,7 @@ class Servers:
         return list(value)
 
     def from_text(self, text: str) -> object:
-        return [part.strip() for part in text.split(",") if part.strip()]
+        return listed(text)
 
     def show(self, value: object) -> str:
         return json.dumps(value)

@@ -4,9 +4,11 @@
 ``from_text`` turns the text of an environment variable or ``--set`` into what TOML would have given.
 """
 
+import contextlib
 import json
 import os
 import re
+import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Protocol, final
@@ -318,6 +320,14 @@ def lasting(path: Path) -> Path:
     return KEYS / path.name.removeprefix(KEY_PREFIX) if folder and path.parent == Path(folder) else path
 
 
+def listed(text: str) -> object:
+    """Read a list from the command line: separated by commas, or as in the settings file."""
+    with contextlib.suppress(ValueError, RecursionError):
+        if text.lstrip().startswith("["):
+            return tomllib.loads(f"items = {text}")["items"]
+    return [part.strip() for part in text.split(",") if part.strip()]
+
+
 @final
 class Addresses:
     """A list of HOST:PORT; an IPv6 host stands in brackets; port 0 lets the system choose."""
@@ -339,7 +349,7 @@ class Addresses:
         return match[1] or match[2], int(match[3])
 
     def from_text(self, text: str) -> object:
-        return [part.strip() for part in text.split(",") if part.strip()]
+        return listed(text)
 
     def show(self, value: object) -> str:
         assert isinstance(value, list)

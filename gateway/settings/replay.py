@@ -6,7 +6,7 @@ from typing import Final, final
 
 from gateway.settings.bridge import BridgeSettings, TopicLevel
 from gateway.settings.entry import RowError, setting
-from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Kind, quoted
+from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Kind, listed, quoted
 from gateway.settings.uplink_kinds import checked
 from sparkplug.topic import check_id
 
@@ -50,7 +50,7 @@ class NodeNames:
         return tuple(value)
 
     def from_text(self, text: str) -> object:
-        return text.split(",") if text else []
+        return listed(text)
 
     def show(self, value: object) -> str:
         assert isinstance(value, tuple)

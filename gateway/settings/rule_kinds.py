@@ -5,7 +5,7 @@ from typing import Final, final
 
 from gateway.core.base.acl import READ, WRITE, Rule
 from gateway.core.base.topics import check_filter
-from gateway.settings.kinds import quoted
+from gateway.settings.kinds import listed, quoted
 
 ACCESS: Final = {"read": READ, "write": WRITE, "readwrite": READ | WRITE}
 _NAMES: Final = {access: word for word, access in ACCESS.items()}
@@ -87,7 +87,7 @@ class Origins:
         return list(value)
 
     def from_text(self, text: str) -> object:
-        return [part.strip() for part in text.split(",") if part.strip()]
+        return listed(text)
 
     def show(self, value: object) -> str:
         assert isinstance(value, list)

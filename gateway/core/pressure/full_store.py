@@ -155,6 +155,7 @@ def status(core: Core) -> dict[str, object]:
         "evicting": _evicts(core),
         "full_in_s": _full_in_s(core),
         "lasts_s": _lasts_s(core),
+        "stored_share": int(q.recent_stored) / int(q.recent_bytes) if q.recent_bytes else None,  # of recent commits
         "evict_in_s": _evict_in_s(core),
         "evict_from": _at_risk(core),
         "shares": quota_shares.status(core),

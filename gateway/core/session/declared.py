@@ -36,7 +36,8 @@ def ensure(core: Core, now: i64) -> None:
 
 
 def serves(s: Session, collector: Collector) -> bool:
-    return s.user == collector.user and matches(s.client_id, collector.client_id)
+    mine = s.user == collector.user or (s.durable and not s.user and not is_internal(s.client_id))  # or it can adopt it
+    return mine and matches(s.client_id, collector.client_id)
 
 
 def filters_of(core: Core, collector: Collector, proof: int) -> list[str]:

@@ -195,7 +195,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         turn_away(core, c, PACKET_TOO_LARGE, "its Maximum Packet Size is too small for a CONNACK")  # [MQTT-3.1.2-24]
         return
     s = core.sessions.get(client_id)
-    if s is None and not p.clean_start and c.proof != UNVERIFIED:
+    if s is None and c.proof != UNVERIFIED:
         s = claim(core, c, client_id, p.username or "")
     rival = ""
     if s is not None and s.client is not None:

@@ -100,3 +100,11 @@ def test_the_window_is_that_of_one_collector(forebay: Forebay, broker: Broker) -
             for _ in range(window):
                 wire.expect(mqtt.PUBLISH)
             wire.ping()
+
+
+def test_a_clean_start_leaves_no_session_that_waits_for_ever(forebay: Forebay, broker: Broker) -> None:
+    login = add(forebay, broker, "factry", "hist", "--client-id", "factry-*")
+    publish(broker, range(3))
+    Wire.connect(broker.port, "factry-1", 4, **login | {"clean": True}).close()
+    assert [row for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == []
+    assert run(forebay, broker, "status")["drops"] == {"session_end": 3}

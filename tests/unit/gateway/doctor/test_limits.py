@@ -1,5 +1,6 @@
 """What the gateway limits, against what comes."""
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -110,3 +111,9 @@ def test_an_uplink_that_does_not_move_has_its_cause_named(fields: dict[str, Any]
     found = only(scene(uplinks=({"name": "cloud", "state": "forwarding", "address": "mqtt://b:1883", **fields},)))
     assert found.code == code
     assert fields.get("blocked", "") in found.why
+
+
+def test_the_disk_budget_follows_the_measured_compression() -> None:
+    plant = scene(gateway={"store_max": 1 << 30, "message_bytes": 1259}, session={"rate": 100.0})
+    assert codes(plant) == ["disk_budget"]
+    assert codes(dataclasses.replace(plant, store={"stored_share": 0.2})) == []

@@ -224,3 +224,8 @@ def test_values_as_people_write_them() -> None:
     assert [Size().parse(text) for text in ("10 GB", "500mb", "1.5 GiB")] == [10**10, 5 * 10**8, 3 << 29]
     assert [Duration().parse(text) for text in ("5min", "7 Days", "1 hour")] == [300, 604_800, 3600]
     assert Choice("info", "debug").parse("INFO") == "info"
+
+
+@pytest.mark.parametrize("text", ["[::1]:1,a:2", '["[::1]:1", "a:2"]', " [::1]:1 , a:2 ,"])
+def test_a_list_on_the_command_line_may_be_written_as_in_the_file(text: str) -> None:
+    assert Addresses().parse(Addresses().from_text(text)) == [("::1", 1), ("a", 2)]
