@@ -115,7 +115,7 @@ class Wear:
         return next((int(line.split()[1]) for line in lines if line.startswith("write_bytes:")), 0)
 
     def _count(self, now: int) -> None:
-        raw = self._read()
+        raw = self._read() or self._raw  # a failed read must not look like a counter that began anew
         while now - self._day_ms >= DAY_MS:
             self._day_ms += DAY_MS
             self._days = [*self._days, 0][-DAYS:]

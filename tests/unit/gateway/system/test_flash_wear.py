@@ -67,6 +67,16 @@ def test_sums_go_on_over_restarts_and_reboots(card: Card) -> None:
     assert wear.report(4000)["total_bytes"] == pytest.approx(3 * GB, abs=512)
 
 
+def test_a_failed_read_of_the_counter_adds_nothing(card: Card) -> None:
+    card.write(5 * GB)
+    wear = card.wear()
+    wear.restore({}, "boot", 0)
+    (card.folder / "stat").unlink()  # as when no file descriptor is left
+    assert wear.total(1000) == 0
+    card.write(GB)
+    assert wear.total(2000) == pytest.approx(GB, abs=512)
+
+
 def test_another_card_begins_anew(card: Card) -> None:
     wear = card.wear()
     (card.folder / "device/cid").write_text("first")
