@@ -16,8 +16,8 @@ from gateway.appliance.loader import LoaderError
 from gateway.appliance.slots import SWITCHING, TRIAL, NoApplianceError, appliance
 from gateway.appliance.sources import SourceError
 from gateway.appliance.updating import LEAVE, Updates, Verdict, download_path, forget_download
-from gateway.settings.table import Settings, Sources, load
-from gateway.store.db.connection import DATABASE
+from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
 from gateway.system.clock import utc_now
 from gateway.system.impersonate import as_owner_of
@@ -103,8 +103,14 @@ class Updater:
             boot_id = pending.boot_id if pending is not None else ""
             return network_check.wait_for_network(self._root, updates.where.state_dir, boot_id, end - time.monotonic())
 
+        def data_min_reader() -> int:
+            try:
+                return self._data_min_reader()
+            except (OSError, SettingsError, StoreError):
+                return 0  # which may be the very problem that the other version does not have
+
         with self._exclusive(wait=True) as updates:
-            verdict = updates.confirm(lambda: failed or problem())
+            verdict = updates.confirm(lambda: failed or problem(), data_min_reader)
             if verdict.result != LEAVE:
                 (self._root / TRIAL).unlink(missing_ok=True)
         return verdict

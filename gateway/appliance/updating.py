@@ -108,7 +108,7 @@ class Updates:
         self.journal.write()
         return version
 
-    def confirm(self, problem: Callable[[], str]) -> Verdict:
+    def confirm(self, problem: Callable[[], str], data_min_reader: Callable[[], int] = lambda: 0) -> Verdict:
         """Once after each start. ``problem`` says why the gateway is not healthy, or "" when it is."""
         pending, slot = self.journal.pending, self.where.slot
         if pending is not None and pending.slot != slot:
@@ -125,6 +125,10 @@ class Updates:
             return Verdict(UNHEALTHY, reason)
         if not self.loader.is_good(other(slot)):
             return Verdict(UNHEALTHY, f"{reason}; there is no version to roll back to")
+        # A version that was confirmed before is not on trial when it is rolled back to, and may have switched formats.
+        before = self.journal.slots.get(other(slot))
+        if before is not None and not self.loader.is_on_trial(slot) and before.schema < data_min_reader():
+            return Verdict(UNHEALTHY, f"{reason}; version {before.version} cannot read the data any more")
         return self._leave(reason)
 
     def fail(self, reason: str) -> Verdict:

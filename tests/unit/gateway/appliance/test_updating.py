@@ -205,6 +205,21 @@ def test_back_on_request(root: Path) -> None:
     assert updates(root).roll_back(3) == "1.3.0"
 
 
+@pytest.mark.parametrize(("min_reader", "result", "primary"), [(3, LEAVE, "a"), (4, UNHEALTHY, "b")])
+def test_a_confirmed_version_is_left_only_for_one_that_reads_the_data(
+    root: Path, min_reader: int, result: str, primary: str
+) -> None:
+    installed(root)
+    for boot_id in ("second", "third"):
+        boot_next(root, boot_id)
+        updates(root).confirm(healthy)
+        updates(root).roll_back(3)
+    assert boot_next(root, "fourth") == "b"
+    assert not updates(root).loader.is_on_trial("b")  # so nothing keeps the store from switching its format
+    assert updates(root).confirm(lambda: "why", lambda: min_reader).result == result
+    assert updates(root).loader.primary() == primary
+
+
 def test_back_to_nothing(root: Path) -> None:
     with pytest.raises(LoaderError, match="no version to roll back to"):
         updates(root).roll_back(0)
