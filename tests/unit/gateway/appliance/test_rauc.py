@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.bundle import BundleError
-from gateway.appliance.rauc import install, write_conf
+from gateway.appliance.rauc import MOUNTS, install, write_conf
 from gateway.appliance.slots import appliance
 from tests.machine_root import machine_root
 
@@ -45,3 +45,8 @@ def test_its_progress_and_its_reason(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BundleError, match="rauc cannot be run"):
         install(tmp_path / "u.raucb", tmp_path / "conf", lambda *_: None)
+
+
+def test_the_images_service_mounts_bundles_where_the_backend_looks() -> None:
+    unit = Path(__file__).parents[4] / "images/overlay/usr/lib/systemd/system/rauc.service.d/forebay.conf"
+    assert f" --mount=/{MOUNTS} " in unit.read_text()
