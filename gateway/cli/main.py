@@ -98,5 +98,6 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
         if failure is None:
             raise
         code, message = failure
-    print_error(message)
+    if message:  # a group without a command has printed its help
+        print_error(message)
     return code

@@ -59,6 +59,7 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             "subscription_qos0": subscribed > 0,
             "publisher_message_expiry": expiry_s is None or expiry_s >= case.ask.outage_s,
             "message_expiry": expiry_s is not None,  # the setting is only a default
+            "publish_denied": True,  # such topics have no flow
             "device_ttl": expiry_s is not None,  # likewise
         }
         touching = [f for f in known.between(publisher, collector) if not unaffected.get(f.code)]

@@ -38,6 +38,21 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _too_large(case, client, routes)
     yield from _keep_alives(case)
     yield from _no_subscriber(case)
+    yield from _denied(case)
+
+
+def _denied(case: Case) -> Iterator[Finding]:
+    by_publisher: dict[str, list[Route]] = {}
+    for route in case.snapshot.routes:
+        if route.closed and not route.topic.startswith("$"):
+            by_publisher.setdefault(route.publisher, []).append(route)
+    for name, routes in by_publisher.items():
+        yield Finding(
+            "publish_denied", WARNING, f"{name} may not publish on {_topics(routes)}",
+            "these messages are discarded, and an MQTT 3.1.1 client is not told",
+            "its topics, or the rules that forebay acl list shows", GATEWAY, "this gateway", publisher=name,
+            topic=_topics(routes),
+        )  # fmt: skip
 
 
 def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Finding]:

@@ -60,7 +60,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         else:
             route = resolve(core, c, topic)
         if c.seen is not None:
-            c.seen.published(route.name, p, names_each(core.seen))
+            c.seen.published(route.name, p, names_each(core.seen), route.closed)
     c.routed += len(route.targets)
     if p.qos:
         publish_acknowledged(core, c, s, route, p, now)

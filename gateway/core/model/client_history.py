@@ -20,6 +20,7 @@ REJECTION_MS: Final = 300_000  # for so long a rejected packet is remembered
 
 # bits of a topic: the QoS at which it was published
 AT_QOS: Final = (1, 2, 4)
+DENIED: Final = 8  # the last attempt was not allowed
 
 
 @final
@@ -108,7 +109,7 @@ class ClientHistory:
             return
         asked[filter] = reason
 
-    def published(self, topic: str, p: Publish, most: int) -> None:
+    def published(self, topic: str, p: Publish, most: int, denied: bool = False) -> None:
         topics = self.topics
         if topics is None:
             topics = {}
@@ -117,7 +118,7 @@ class ClientHistory:
         if bits == 0 and (len(topics) >= most or len(topic) > NAME_CHARS_MAX):
             self.topics_more = True
             return
-        topics[topic] = bits | AT_QOS[p.qos]
+        topics[topic] = (bits & ~DENIED) | AT_QOS[p.qos] | (DENIED if denied else 0)
         self.largest = max(self.largest, len(p.frame))
         if p.expiry >= 0:
             expiry: int = p.expiry

@@ -7,7 +7,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER, users_of
 from gateway.core.model.broker_state import Core
-from gateway.core.model.client_history import NAME_CHARS_MAX, ClientHistory
+from gateway.core.model.client_history import DENIED, NAME_CHARS_MAX, ClientHistory
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.session import Group, Route, Session, Target
 from gateway.core.outbound.client_policy import is_internal, of_session
@@ -179,7 +179,7 @@ def flow_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> Row:
         "topic": topic,
         "qos": [qos for qos in (0, 1, 2) if bits >> qos & 1],
         "sparkplug": route.source is not None,
-        "closed": route.closed,
+        "closed": route.closed or (bits & DENIED) != 0,
         "expiry_s": seen.expiries.get(topic, -1) if seen.expiries is not None else -1,
         "targets": [target_row(t) for t in targets_of(core, route)],
     }

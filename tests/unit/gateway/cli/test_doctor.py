@@ -92,3 +92,16 @@ def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp
         assert json.loads(forebay("user", "remove", "ben", "--json").out)["sessions"] == ["anna-1", "ben-1"]
     with Broker(tmp_path / "var"):
         assert forebay("doctor").out.count("[session_user_removed]") == 2
+
+
+def test_a_denied_topic_is_a_finding_and_no_flow(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
+        reader.subscribe("line/#", qos=1)
+        assert forebay("acl", "deny", "write", "line/locked", *data).code == 0
+        with Wire.connect(broker.port, "plc", clean=False) as plc:
+            plc.publish_done("line/locked")
+            plc.publish_done("line/open")
+        report = json.loads(forebay("doctor", "--json", *data).out)
+    assert [flow["topics"] for flow in report["flows"]] == [["line/open"]]
+    assert [one["topic"] for one in report["findings"] if one["code"] == "publish_denied"] == ["line/locked"]
