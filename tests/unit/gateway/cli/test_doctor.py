@@ -98,7 +98,8 @@ def test_a_denied_topic_is_a_finding_and_no_flow(forebay: Forebay, tmp_path: Pat
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
         reader.subscribe("line/#", qos=1)
-        assert forebay("acl", "deny", "write", "line/locked", *data).code == 0
+        for rule in ("allow read #", "allow write line/open"):
+            assert forebay("acl", *rule.split(), *data).code == 0
         with Wire.connect(broker.port, "plc", clean=False) as plc:
             plc.publish_done("line/locked")
             plc.publish_done("line/open")
