@@ -32,7 +32,7 @@ _ALWAYS: Final = (
     "ct direction reply ct state established accept",
     "meta l4proto { icmp, igmp, ipv6-icmp } accept",
     "udp sport 67 udp dport 68 accept",
-    "udp sport 547 udp dport 546 accept",
+    "udp dport 546 accept",  # a DHCPv6 server may answer from any port
     "udp dport 5353 accept",
 )
 
