@@ -109,6 +109,7 @@ def parse(data: bytes) -> Card:
 
     unknown = [key for key in table if key not in _SECTIONS]
     card.errors += [_unknown(key) for key in unknown]
+    card.errors += _take_misplaced(table)
     card.may_omit = set() if unknown else set(_SECTIONS) - table.keys()
     card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
@@ -125,6 +126,21 @@ def _unknown(key: str) -> str:
     if key.lower() in _SECTIONS:
         return f"{key}: unknown key; expected {key.lower()}, in lower case"
     return f"{key}: unknown key; expected {', '.join(_SECTIONS)}"
+
+
+def _take_misplaced(table: Mapping[str, Any]) -> Iterator[str]:
+    """Remove and report the top-level keys that TOML has put into the section above them."""
+    for section, value in table.items():
+        keys = ("ssh_keys",) if section == "uplink" else ("hostname", "ssh_keys")  # there it may mean the remote host
+        inside = [value]
+        for part in inside:
+            if isinstance(part, dict):
+                for key in keys:
+                    if part.pop(key, None) is not None:
+                        yield f"{key}: this key belongs above the first section, but it is in [{section}]: move it up"
+                inside += part.values()
+            elif isinstance(part, list):
+                inside += part
 
 
 def _rows(key: str, value: object, errors: list[str]) -> Iterator[tuple[str, object]]:

@@ -7,10 +7,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from gateway.doctor.client_config import WITHOUT_SPARKPLUG
 from gateway.provisioning import card as cards
 from gateway.provisioning.applying import apply
 from gateway.provisioning.card_files import is_name, read_files
 from gateway.provisioning.effects import Places
+from gateway.provisioning.network import MANAGEMENT
+from gateway.settings.collector import is_sparkplug
 from gateway.settings.table import TABLE
 from gateway.util import typed_toml
 from gateway.util.text import TextError
@@ -44,6 +47,22 @@ def companions(path: Path) -> list[str]:
     """Return the names of the files beside the card file that it refers to. Raises OSError."""
     files = read_files(path.parent, cards.parse(read_card(path)))
     return [name for name in files if is_name(name) and (path.parent / name).is_file()]
+
+
+def warnings(path: Path) -> list[str]:
+    """Return what is valid but probably not intended. Raises OSError."""
+    card, found = cards.parse(read_card(path)), []
+    if card.networks and all(one.allow is not None and MANAGEMENT not in one.allow for one in card.networks):
+        found.append(
+            f'network.allow: no entry has "{MANAGEMENT}", so the web UI and forebay login work only on a port '
+            "without an entry, if there is one"
+        )
+    return found + [
+        f"collector {one.name}: {one.product} gets Sparkplug as binary data without metric names; for JSON, "
+        'collect "uns/#" instead and set decoded.enabled = true in [settings]'
+        for one in card.collectors
+        if one.product in WITHOUT_SPARKPLUG and any(map(is_sparkplug, one.topics))
+    ]
 
 
 def problems(path: Path) -> list[str]:

@@ -33,7 +33,8 @@ class CardFile(NamedTuple):
     fault: str = ""
 
     def is_secret(self, key: str) -> bool:
-        return self.data is not None and (b"PRIVATE KEY" in self.data or SECRET in key or key.endswith("creds"))
+        by_name = SECRET in key or key.endswith(("creds", "webhook_file"))
+        return self.data is not None and (by_name or b"PRIVATE KEY" in self.data)
 
     def stored(self, data_dir: Path) -> Path:
         return data_dir / FOLDER / f"card-{self.name.replace('/', '-')}"

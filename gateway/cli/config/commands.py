@@ -46,7 +46,10 @@ def check(
             print_error(f"{config}: {line}")
         if problems:
             raise typer.Exit(2)
-        say(as_json, f"Card file is valid: {config}", file=config, sound=True)
+        warnings = card_check.warnings(config)
+        for line in warnings:
+            print_error(f"{config}: warning: {line}")
+        say(as_json, f"Card file is valid: {config}", file=config, sound=True, warnings=warnings)
         return
     checked = gateway_at(config, data_dir, sets, listen).call(operations.check)
     source = checked["file"] or "no settings file, using defaults and overrides"

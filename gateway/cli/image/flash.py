@@ -24,10 +24,10 @@ from gateway.appliance.disks import (
 from gateway.appliance.flash import Flashed, FlashError, flash, require_room
 from gateway.appliance.unpack import ImageError, Unpacked
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import answer
+from gateway.cli.common.terminal import answer, print_error
 from gateway.cli.status import JsonOption, span
 from gateway.cli.status import size as shown_size
-from gateway.provisioning import card_writing
+from gateway.provisioning import card_check, card_writing
 from gateway.provisioning.network import CardError
 
 
@@ -62,6 +62,8 @@ def flash_command(
         files = card_writing.prepare(card, hostname) if card or hostname else {}
     except CardError as error:
         raise UsageError(f"{error}; nothing was written") from None
+    for line in card_check.warnings(card) if card else ():
+        print_error(f"{card}: warning: {line}")
     try:
         disk, done = _flash(image, target, force, bmap)
         if card or hostname:

@@ -120,6 +120,16 @@ def test_a_wrong_part_is_named_and_costs_only_itself(text: str, said: str) -> No
     assert [row["name"] for row in card.uplinks] == (["other"] if good else [])
 
 
+@pytest.mark.parametrize("key", ["hostname", "ssh_keys"])
+@pytest.mark.parametrize(
+    "section", ["[settings]", "[settings.store]", "[network]", "[[network]]", '[user]\nname = "a"']
+)
+def test_a_top_level_key_below_a_section_is_reported(section: str, key: str) -> None:
+    card = parse(f'{section}\n{key} = "a"'.encode())
+    assert len(card.errors) == 1 and card.errors[0].startswith(f"{key}: this key belongs above the first section")
+    assert (card.hostname, card.ssh_keys, card.settings) == ("", (), {})
+
+
 def test_a_name_that_appears_twice_applies_neither_row() -> None:
     card = parse(b'[[user]]\nname = "a"\npassword = "12345678"\n' * 2)
     assert card.users == [] and card.errors == [f"user {n}.name: 'a' appears twice" for n in (1, 2)]

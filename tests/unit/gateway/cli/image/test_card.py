@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.provisioning.card_check import is_card, problems
+from gateway.provisioning.card_check import is_card, problems, warnings
+from gateway.provisioning.card_files import CardFile
 from tests.command import Forebay
 
 SHIPPED = Path(__file__).parents[5] / "images/fat/forebay.toml"
@@ -55,6 +56,24 @@ def test_a_card_is_checked_without_being_changed(card: Path) -> None:
     for text, expected in (('data_dir = "var"', False), ("# hostname = a\nx", False), ("hostname = line-4", True)):
         card.write_text(text)
         assert is_card(card) is expected
+
+
+def test_config_check_warns_of_a_valid_but_unusable_card(forebay: Forebay, card: Path) -> None:
+    text = '[network]\ninterface = "eth0"\nallow = ["mqtt"]\n[[collector]]\nname = "t"\nproduct = "telegraf"\n'
+    card.write_text(f'{text}password = "12345678"\ntopics = ["spBv1.0/#"]\n')
+    code, _, error = forebay("config", "check", "--config", str(card))
+    assert code == 0 and 'no entry has "management"' in error and "decoded.enabled" in error
+
+
+def test_the_documented_card_is_valid(card: Path) -> None:
+    page = (SHIPPED.parents[2] / "docs/how-to/plant-network.md").read_text()
+    card.write_text(page.partition("```toml")[2].partition("```")[0].replace("at least 8 characters", "my own secret"))
+    assert problems(card) == warnings(card) == []
+
+
+def test_a_webhook_file_is_erased_from_the_card() -> None:
+    file = CardFile("hook.txt", b"https://chat.example/secret")
+    assert file.is_secret("alarms.webhook_file") and not file.is_secret("alarms.webhook_ca")
 
 
 def test_config_check_reads_a_card_on_windows(card: Path) -> None:
