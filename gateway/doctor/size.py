@@ -26,7 +26,10 @@ TARGET: Final = 5  # each collector, in targets and records
 PACKED_MIN: Final = 128  # of records; fewer are not compressed
 PACKED_FIXED: Final = 50  # of a compressed row, however well its records compress
 PARITY: Final = 1 / 16  # added to a compressed row of several messages
-LARGE_PAYLOAD: Final = 1000  # such payloads repeat many names
+SMALL_PAYLOAD: Final = 300  # larger payloads repeat more names, and compress better
+COMPRESSION_MAX: Final = 20  # that a measurement may claim
+SPREAD: Final = (0.8, 0.85, 0.9, 0.95, 1.0, 1.05, 1.1, 1.15, 1.2)  # of row sizes around their mean
+MARGIN: Final = 0.005  # of the uncompressed records, for those that compress badly
 QOS0_DELAY_MS: Final = 70
 DRAINED: Final = 0.5  # of the pages in use is written again when they are given up
 
@@ -92,6 +95,7 @@ class Sized:
     default_quota: int  # of an appliance with the board's disk
     default_s: float  # outage that it holds
     unpaced_s: float  # of an outage, until the wear allowance is spent and publishers are paced; at most the outage
+    quota: int  # the recommended store.max_bytes
     settings: dict[str, object]
     fits: bool
 
@@ -108,7 +112,16 @@ class Costs:
 
 def typical_compression(payload: float) -> float:
     """Return a cautious ratio for JSON or Sparkplug sensor data."""
-    return 6.0 if payload >= LARGE_PAYLOAD else 3.0
+    return 3 * math.sqrt(min(4.0, max(1.0, payload / SMALL_PAYLOAD)))
+
+
+def measured_compression(load: Load, board: Board, stored: float) -> float:
+    """Return the ratio at which the model's rows take ``stored`` bytes per message."""
+    together = load.rate / costs(load, board.commit_ms).commits
+    packed = (together * stored - ROW - TARGET * load.collectors) / (1 + PARITY if together >= 2 else 1) - PACKED_FIXED
+    if packed <= 0:  # the broker's commits were larger than the model's
+        return min(COMPRESSION_MAX, max(1.0, record_bytes(load) / stored))
+    return min(COMPRESSION_MAX, max(1.0, together * record_bytes(load) / packed))
 
 
 def costs(load: Load, interval_ms: float) -> Costs:
@@ -117,7 +130,7 @@ def costs(load: Load, interval_ms: float) -> Costs:
     leaf, pages = pages_of(row_bytes(load, load.rate / commits))
     used = leaf + pages * PAGE
     written = written_bytes(leaf, pages) + PAGE  # frames are not aligned, so each sync repeats a page
-    return Costs(commits, commits * used, commits * (written + DRAINED * used))
+    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * (written + DRAINED * used))
 
 
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
@@ -140,11 +153,12 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     unpaced_s = load.outage_s if fast == paced else min(load.outage_s, allowance / max(fast.written - earned, 1))
     unpaced = unpaced_s / load.outage_s
     together = load.rate / (unpaced * fast.commits + (1 - unpaced) * paced.commits)
-    used_s = unpaced * fast.used + (1 - unpaced) * paced.used
+    used_s = max(fast.used, paced.used)  # the quota must hold whenever pacing begins
     written_s = unpaced * fast.written + (1 - unpaced) * paced.written
     year = YEAR_S * lasting(min(1.0, load.away_days / 365))
     disk = used_s * load.outage_s
     budget = disk * ROOM + 4 * MIB
+    quota_mib = max(64, math.ceil(budget / MIB))
     spare = load.drain - load.rate
     flash = year * board.amplification
     return Sized(
@@ -165,8 +179,9 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
         default_quota=quota_for(board.disk_bytes),
         default_s=quota_for(board.disk_bytes) / used_s,
         unpaced_s=unpaced_s,
+        quota=quota_mib * MIB,
         settings={
-            "store.max_bytes": f"{max(64, math.ceil(budget / MIB))}MiB",
+            "store.max_bytes": f"{quota_mib}MiB",
             "mqtt.max_waiting_bytes": f"{board.ram_bytes // 8 // MIB}MiB",
         },
         fits=budget <= board.disk_bytes and ram_bytes(load, together) <= board.ram_bytes * 0.6,
@@ -180,6 +195,18 @@ def row_bytes(load: Load, together: float) -> float:
         packed = PACKED_FIXED + records / load.compression
         records = min(records, packed * (1 + PARITY) if together >= 2 else packed)
     return ROW + TARGET * load.collectors + records
+
+
+def disk_bytes(load: Load, together: float) -> float:
+    """Return the disk space to plan for a commit. Pages fill in steps, but this always grows with the payload."""
+    records = together * record_bytes(load)
+    row = max(row_bytes(load, together), ROW + TARGET * load.collectors + min(records, PACKED_MIN))
+
+    def taken(factor: float) -> float:
+        leaf, pages = pages_of(row * factor)
+        return leaf + pages * PAGE
+
+    return max(taken(1), sum(map(taken, SPREAD)) / len(SPREAD)) + MARGIN * records
 
 
 def record_bytes(load: Load) -> float:

@@ -9,11 +9,25 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.size import DRAINED, FRAME, PAGE, STAMP_PAGES, Load, pages_of, ram_bytes, row_bytes, written_bytes
+from gateway.doctor.size import (
+    DRAINED,
+    FRAME,
+    PAGE,
+    STAMP_PAGES,
+    Load,
+    disk_bytes,
+    pages_of,
+    ram_bytes,
+    row_bytes,
+    typical_compression,
+    written_bytes,
+)
 from gateway.manage.control import ask
 from tests import wire_format as mqtt
+from tests.bench.plant.sensors import Sensors
 from tests.harness import Broker
 from tests.system.doctor.drivers import wait_until
+from tests.unit.gateway.store.plant import reading
 from tests.wire import Wire
 
 TOPIC = "t/line1/data"
@@ -66,6 +80,28 @@ def test_disk_and_bytes_written_while_the_collector_is_away(
     assert after["bytes_written"] - before["bytes_written"] == pytest.approx(wanted, rel=NEAR)
     drained = drain(broker, together * groups) - before["bytes_written"]
     assert drained == pytest.approx(wanted + commits * DRAINED * (leaf + pages * PAGE), rel=NEAR)
+
+
+@pytest.mark.parametrize("kind", ["sparkplug", "json"])
+def test_the_default_compression_covers_sensor_data(broker: Broker, kind: str) -> None:
+    devices = [Sensors(number) for number in range(35)]
+    payloads = [
+        device.sparkplug(1_800_000_000_000 + 70 * step, step) if kind == "sparkplug" else reading(35 * step + number)
+        for step in range(60)
+        for number, device in enumerate(devices)
+    ]
+    before = settled(broker)
+    with Wire.connect(broker.port, "p") as publisher:
+        for start in range(0, len(payloads), 35):
+            group = enumerate(payloads[start : start + 35], 1)
+            publisher.send(b"".join(mqtt.publish(TOPIC, one, 1, False, False, pid, 4) for pid, one in group))
+            for _ in devices:
+                publisher.expect(mqtt.PUBACK)
+    after = settled(broker)
+    commits, payload = after["commits"] - before["commits"], sum(map(len, payloads)) / len(payloads)
+    load = Load(rate=1, payload=payload, topic=len(TOPIC), compression=typical_compression(payload))
+    used = after["used_bytes"] - before["used_bytes"]
+    assert (1 - NEAR) * used < commits * disk_bytes(load, len(payloads) / commits) < 2.5 * used
 
 
 def drain(broker: Broker, count: int) -> int:

@@ -33,6 +33,34 @@ def test_json_and_what_does_not_fit(forebay: Forebay) -> None:
     assert told["longest_s"] < 7 * 86_400
 
 
+def test_short_flash_life_and_a_quota_above_the_default_are_warnings(forebay: Forebay) -> None:
+    load = ("size", "--rate", "200", "--sparkplug", "--board", "pi-4", "--payload", "1200")
+    code, out, _ = forebay(*load, "--outage", "3d", "--batching")
+    assert code == 0 and out.count("WARNING") == 2
+    told = json.loads(forebay(*load, "--outage", "3d", "--batching", "--json").out)
+    wear, quota = told["warnings"]
+    assert told["fits"] and "wears out" in wear and "no room for its second copy" in quota
+    assert json.loads(forebay(*load, "--json").out)["warnings"] == []
+
+
+def test_the_default_sparkplug_payload_is_that_of_the_benchmark(forebay: Forebay) -> None:
+    told = json.loads(forebay("size", "--rate", "500", "--sparkplug", "--board", "pi-4", "--json").out)
+    assert told["disk_per_message"] == pytest.approx(235, rel=0.1)
+
+
+@pytest.mark.parametrize(
+    ("product", "options", "prompt"),
+    [("telegraf", (), False), ("telegraf", ("--no-batching",), True), ("ignition", (), True)],
+)
+def test_batching_follows_the_declared_collectors(
+    forebay: Forebay, tmp_path: Path, product: str, options: tuple[str, ...], prompt: bool
+) -> None:
+    file = tmp_path / "forebay.toml"
+    file.write_text(f'[[collector]]\nname = "h"\nclient_id = "h"\nproduct = "{product}"\ntopics = ["t/#"]\n')
+    told = json.loads(forebay("size", "--rate", "50", "--json", "-c", str(file), *options).out)
+    assert told["load"]["prompt"] is prompt
+
+
 def test_endurance_of_the_part_in_use(forebay: Forebay) -> None:
     usual = json.loads(forebay("size", "--rate", "50", "--json").out)
     other = json.loads(forebay("size", "--rate", "50", "--endurance", "10TiB", "--json").out)

@@ -1,6 +1,7 @@
 """The model's parts: rows, pages, what follows from them. Against a real broker: tests/system/doctor/test_size.py."""
 
 import dataclasses
+import itertools
 
 import pytest
 
@@ -95,11 +96,22 @@ def test_bursts_leave_the_card_ten_years_but_a_steady_load_may_not() -> None:
 def test_sparkplug_as_it_was_measured() -> None:
     load = Load(rate=500, payload=1259, outage_s=86_400, sparkplug=True, compression=typical_compression(1259))
     sized = size(load, board("pi-4"))
-    assert sized.disk_per_message == pytest.approx(230, rel=0.1)
+    assert sized.disk_per_message == pytest.approx(235, rel=0.1)
     assert sized.written_per_message == pytest.approx(1110, rel=0.1)
     assert sized.written_s_online < 100 * load.rate
     assert sized.fits and sized.ram < 100e6
     assert size(dataclasses.replace(load, collectors=2), board("pi-4")).written_s_online > 1000 * load.rate
+
+
+@pytest.mark.parametrize("rate", [1, 50, 200, 2000])
+@pytest.mark.parametrize(("sparkplug", "prompt"), [(True, True), (False, True), (False, False)])
+def test_a_larger_payload_always_needs_more_disk(rate: int, sparkplug: bool, prompt: bool) -> None:
+    pi, load = board("pi-4"), Load(rate=rate, payload=0, outage_s=3 * 86_400, sparkplug=sparkplug, prompt=prompt)
+    disks = [
+        size(dataclasses.replace(load, payload=payload, compression=typical_compression(payload)), pi).disk
+        for payload in (*range(0, 1500, 7), *range(1500, 40_000, 450))
+    ]
+    assert all(less < more for less, more in itertools.pairwise(disks))
 
 
 def test_the_model_has_the_brokers_figures() -> None:
