@@ -97,7 +97,9 @@ def _entries(
     if not interface and (len(entries) > 1 or vlan is not None):
         raise UsageError(f"expected --interface: one of {', '.join(now['ports'])}")
     if interface and entries and not entries[0]["interface"]:
-        entries[0]["interface"] = now["chosen_port"] or interface
+        # the first release chose no port for a static address, so look where it is in use
+        using = (one["interface"] for one in now["addresses"] if one["ip"] == entries[0]["address"].partition("/")[0])
+        entries[0]["interface"] = now["chosen_port"] or next(using, interface)
     entry = next((e for e in entries if not interface or (e["interface"], e.get("vlan")) == (interface, vlan)), None)
     if given is None:
         if entry is None:

@@ -6,6 +6,7 @@ import pytest
 
 from gateway.appliance import privileged
 from gateway.appliance.privileged import PrivilegedError, socket_path
+from gateway.cli.network import _entries
 from gateway.provisioning.applying import apply
 from gateway.provisioning.host import read_files, read_host
 from gateway.root_service.call import System
@@ -111,3 +112,15 @@ def test_the_command_edits_one_entry_at_a_time(service: System, forebay: Forebay
     ]
     assert change("--interface enp2s0 --vlan 20 --remove") == ""
     assert [path.name for path in (service.own / "network").iterdir()] == ["10-forebay.network"]
+
+
+def test_a_static_address_without_a_port_stays_where_it_is_when_one_is_added() -> None:
+    now = {
+        "network": {"interface": "", "address": "192.0.2.5/24"},
+        "chosen_port": "",
+        "addresses": [{"ip": "192.0.2.5", "interface": "eth0"}],
+    }
+    assert _entries(now, "eth1", None, {"address": "dhcp"}) == [
+        {"interface": "eth0", "address": "192.0.2.5/24"},
+        {"interface": "eth1", "address": "dhcp"},
+    ]
