@@ -1,3 +1,5 @@
+from pathlib import Path
+
 import pytest
 
 from gateway.appliance.network_check import Link, problem
@@ -25,3 +27,15 @@ VLAN = UP._replace(name="eth0.5")
 def test_problem(before: list[Link] | None, now: list[Link], said: str) -> None:
     found = problem(before, now)
     assert said in found and bool(found) == bool(said)
+
+
+@pytest.mark.parametrize(
+    "unit",
+    [
+        "images/overlay/usr/lib/systemd/system/forebay-usb-update.service",
+        "systemd/forebay-root.service",
+        "systemd/forebay-confirm.service",
+    ],
+)
+def test_units_that_install_or_confirm_may_read_addresses(unit: str) -> None:
+    assert "\nRestrictAddressFamilies=AF_INET " in (Path(__file__).parents[4] / unit).read_text()
