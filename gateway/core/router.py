@@ -13,6 +13,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.core.engine_port import EnginePort
 from gateway.core.host_port import HostPort
+from gateway.core.import_port import ImportPort
 from gateway.core.inbound import backpressure, publish, rate_limit
 from gateway.core.inbound.publisher_acks import pong, release_acks
 from gateway.core.log import priority_queues
@@ -505,6 +506,9 @@ class Router:
         self.engine.removed(client_id, now)
         self.streams.removed(client_id, now)
         return True
+
+    def importer(self, now: int) -> ImportPort:
+        return ImportPort(self.core, now)
 
     def publish_own(self, topic: str, payload: bytes, now: int) -> None:
         """Publish a retained QoS 1 message of the gateway itself."""

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.core.base.limits import Limits
-from gateway.core.import_port import ImportPort
 from gateway.core.router import Router
 from gateway.imports import mosquitto_db
 from gateway.imports.mosquitto_state import StateCopy
@@ -76,7 +75,7 @@ class _Import:
         self._now = now = boottime_ms() + self._offset_ms
         self._router = Router(limits, snapshot, now, process.random_seed(), "", clocks.wall_ms, clocks.synced)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
-        self._port = ImportPort(self._router.core, now)
+        self._port = self._router.importer(now)
         copy = StateCopy(database, self._port, self._settings, limits, now, clocks.wall_ms // 1000, self._commit)
         first_sid = int(snapshot.meta.get(BEGUN_KEY, self._port.next_sid()))
         copy.check(first_sid)

@@ -53,7 +53,7 @@ def may_defer(core: Core, targets: list[Target]) -> bool:
 
 def defer_write(core: Core, m: Message, now: i64) -> None:
     m.until = m.due if m.due else now + core.limits.commit_window_ms
-    core.log.deferred_ms = m.until - now
+    core.log.note_delay(m.until - now)
     core.wake(m.until)
     core.log.defer(m)
 
@@ -64,8 +64,7 @@ def next_expiry(core: Core, due: i64, now: i64) -> i64:
     Under steady traffic this anticipates the next deferred write, which saves it from moving the driver's timer.
     """
     log = core.log
-    steady = log.deferrals > 1
-    log.deferrals = 0
+    steady = log.take_deferrals() > 1
     if log.deferred:
         return min(due, log.deferred.head().until)
     return min(due, now + log.deferred_ms) if steady else due

@@ -99,6 +99,15 @@ class MessageLog:
         self.deferrals += 1
         self.deferred_bytes += m.size
 
+    def note_delay(self, ms: i64) -> None:
+        self.deferred_ms = ms
+
+    def take_deferrals(self) -> i64:
+        """Return the number of deferred writes since the last call."""
+        count = self.deferrals
+        self.deferrals = 0
+        return count
+
     def pop_deferred(self) -> Message:
         m = self.deferred.popleft()
         self.deferred_bytes -= m.size

@@ -16,7 +16,8 @@ from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
 from gateway.provisioning.applying import ERRORS
 from gateway.provisioning.effects import Places, add_uplink, add_user, give, set_keys
-from gateway.provisioning.host import NETWORK, WIFI, read_host
+from gateway.provisioning.host import WIFI, read_host
+from gateway.provisioning.topology import FIRST as NETWORK
 from gateway.util.fingerprint import fingerprint
 from tests.unit.gateway.provisioning.test_applying import STAMP, card, start
 

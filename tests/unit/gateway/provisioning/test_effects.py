@@ -129,7 +129,7 @@ def test_a_collector_may_read_its_topics_and_nothing_else(places: Places) -> Non
         add_collector(places, preset, STAMP)
     found = settings(places)
     assert [rule.name for rule in found.collector] == ["tele"]
-    assert found.limits().max_inflight >= 1000
+    assert [rule.max_inflight for rule in found.limits().client_types] == [1000]
     assert Passwords(places.users).verify("tele", b"12345678")
     assert [(rule.username, rule.topic) for rule in Access(places.access).rules] == [("tele", "line/#")]
 

@@ -108,6 +108,7 @@ _RULES = st.builds(
     st.integers(UNSET, 2**40),
     st.integers(UNSET, NEVER),
     st.integers(UNSET, 1_000_000),
+    st.just(UNSET) | st.integers(1, 65_535),
 ) | st.tuples(st.text(), st.text()).map(lambda names: ClientRule(*names, False))
 
 

@@ -19,7 +19,7 @@ def test_the_group_is_there(forebay: Forebay) -> None:
 def test_an_unknown_board_is_answered_with_the_known_ones(forebay: Forebay, tmp_path: Path) -> None:
     result = forebay("image", "build", "--board", "toaster", "--deb", "x", "--tree", str(TOP), "--out", str(tmp_path))
     assert result.code == 2
-    assert result.err == "forebay: --board toaster: expected one of arm64, rpi, x86-64\n"
+    assert result.err == "forebay: --board toaster: expected one of arm64, rpi, rpi5, x86-64\n"
 
 
 def test_no_package(forebay: Forebay, tmp_path: Path) -> None:
