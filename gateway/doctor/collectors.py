@@ -93,7 +93,7 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
         if name.startswith(SESSION_PREFIX)
         else f"drain_rate in the [[client_type]] row of {name}"
     )
-    if product.acknowledges_early:
+    if product.acknowledges_early and any(session.subscriptions.values()):
         yield Finding(
             "collector_acknowledges_early", WARNING if not session.drain_rate else NOTE,
             f"{product.title} ({name}) acknowledges messages before it has stored them",

@@ -44,7 +44,7 @@ def check(case: Case) -> Iterator[Finding]:
 def _denied(case: Case) -> Iterator[Finding]:
     by_publisher: dict[str, list[Route]] = {}
     for route in case.snapshot.routes:
-        if route.closed and not route.topic.startswith("$"):
+        if route.closed and not route.topic.startswith("$") and not case.product(route.publisher).tool:
             by_publisher.setdefault(route.publisher, []).append(route)
     for name, routes in by_publisher.items():
         yield Finding(

@@ -128,9 +128,9 @@ def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i6
 
 
 def publish_retained(core: Core, route: Route, payload: bytes, now: i64) -> None:
-    """Retain and deliver a QoS 1 message of the gateway itself."""
+    """Retain and deliver a QoS 1 message of the gateway itself. There are few, so no share of the quota limits them."""
     m = Message(route.topic, payload, 1, True)
-    store_retained(core, route, m)
+    keep_retained(core, route, m)
     deliver_own(core, route, m, None, now)
     core.commit_lazily(now)
 
@@ -186,11 +186,15 @@ def store_retained(core: Core, route: Route, m: Message) -> None:
         if core.retained.get(route.name) is not None:
             forget_retained(core, route)  # it is out of date
     elif m.payload:
-        core.retained.set(route.name, m)
-        core.commit.retained[route.name] = pack_message(m)
-        core.commit.bytes += m.size
+        keep_retained(core, route, m)
     else:
         forget_retained(core, route)
+
+
+def keep_retained(core: Core, route: Route, m: Message) -> None:
+    core.retained.set(route.name, m)
+    core.commit.retained[route.name] = pack_message(m)
+    core.commit.bytes += m.size
 
 
 def forget_retained(core: Core, route: Route) -> None:
