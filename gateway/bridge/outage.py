@@ -109,7 +109,10 @@ def _by_counter(
             outage.made = within - last
             outage.missing = len(set(range(last + 1, within + 1)) - kept)
         return late
-    missing = set(range(last + 1, highest + 1)) - made
+    # Just before the cut, retransmissions may have followed newer messages, which have arrived too.
+    link = [message for message in before if message.connection == before[-1].connection]
+    early = {count for message in link for count in message.integers.get(counter, ())}
+    missing = set(range(last + 1, highest + 1)) - made - early
     outage.made, outage.missing = highest - last, len(missing)
     if missing and kept:
         outage.dropped = "oldest" if max(missing) < min(kept) else "newest" if min(missing) > max(kept) else None

@@ -42,6 +42,7 @@ _MAINTAIN_RETRY_S: Final = 10.0
 _CHECKED_S: Final = 0.01  # the checks after a commit also serve the next one, if it starts this soon
 _METER_S: Final = 0.01  # between readings of the write meter, while commits are small
 _SMALL_BYTES: Final = 64 * 1024
+_NEARLY_FULL_BYTES: Final = 64 * 1024 * 1024
 
 OnDone = Callable[[int, str | None], None]
 
@@ -285,6 +286,8 @@ class Writer:
                 return f"write-ahead log full: another program keeps a read transaction open on {self._path}"
         size = len(batch.records) + len(batch.targets)
         least = max(self._min_free_bytes, _ROOM_BYTES)
+        if _room(figures) < least + _NEARLY_FULL_BYTES:
+            self._meter.read()  # the last reading may miss some small commits
         if _room(figures) - 2 * size - self._wal_bytes() >= least:
             return None
         self._checkpoint()

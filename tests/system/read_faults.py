@@ -149,7 +149,7 @@ def burst_while_serving(path: Path) -> None:
 
 @scenario
 def burst_during_checkpoints(path: Path) -> None:
-    writer._CHECKPOINT_BYTES = 0
+    writer._CHECKPOINT_BYTES = writer._METER_S = 0
     with closing(filled(path)) as one:
         fail("-wal")
         assert one.commit(batch(12)) is None

@@ -230,7 +230,8 @@ async def test_rules_do_not_carry_the_nodes_or_the_state_and_local_nodes_see_the
     host = await site.live()
     with Wire.connect(site.gateway.port) as local, Wire.connect(site.central.port) as remote:
         local.subscribe(STATE, "spBv1.0/g/DDATA/#")
-        assert b"true" in local.expect(wire_format.PUBLISH)["payload"]
+        while b"true" not in (await asyncio.to_thread(local.expect, wire_format.PUBLISH, topic=STATE))["payload"]:
+            pass  # the local STATE can follow the host's births
         remote.subscribe("plain")
         site.source.data()
         site.wire.publish("plain", b"1", 1)

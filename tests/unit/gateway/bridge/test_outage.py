@@ -137,3 +137,9 @@ def test_seq_is_given_when_queued_or_when_sent() -> None:
     outage = account([*before, *queued], window, "n", EVERY)
     assert (outage.seq_given, outage.seq_gaps) == ("enqueue", True)
     assert seen([birth(BACK), *REPLAY, *LIVE]).seq_given is None, "there is no seq"
+
+
+def test_messages_that_overtook_retransmissions_before_the_cut_are_not_lost() -> None:
+    before = [message(CUT - 50 + at, count) for at, count in enumerate((4, 5, 1, 2, 3))]
+    window = Window(len(before), CUT, BACK, BACK - CUT, END)
+    assert account([*before, birth(BACK), *REPLAY, *LIVE], window, "n", EVERY).missing == 0
