@@ -275,6 +275,10 @@ class Router:
     def on_committed(self, number: int, now: int, stored: int = 0) -> None:
         """``stored``: as in the batch."""
         store_events.committed(self.core, number, stored, now)
+        self._settle_moved(now)
+
+    def _settle_moved(self, now: int) -> None:
+        """Settle the messages whose copies are durable. A copy that is delivered early never gets a commit."""
         if self.core.uplinks.copying:
             dead_letter.settle_copied(self.core, now)
         if self.queue_editor.running():
@@ -302,6 +306,7 @@ class Router:
     def on_tick(self, now: int) -> int:
         core = self.core
         core.tick_at = 0
+        self._settle_moved(now)
         due = timers.tick(core, now)
         core.tick_at = due
         if core.limits.sys_interval_ms and now >= core.sys_at:

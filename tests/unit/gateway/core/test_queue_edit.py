@@ -2,8 +2,10 @@
 
 import pytest
 
+from gateway.core.base.store_batch import Batch
 from gateway.core.base.uplink_config import OUT, Rule
 from gateway.mqtt.packets import Publish
+from gateway.store.driver import STAMP_ALONE
 from tests.core_rig import connect, fill, session_of
 from tests.memory import MemoryBroker
 from tests.scripted_remote import ScriptedRemote
@@ -40,8 +42,8 @@ def test_queued_and_inflight_messages_are_dropped(qos: int, connected: bool) -> 
         assert [again.take().payload for _ in range(4)] == [b"1", b"2", b"3", b"5"]
 
 
-def with_dead_letters(topic: str) -> ScriptedRemote:
-    up = uplink(Rule(OUT, "t", qos=2))
+def with_dead_letters(topic: str, qos: int = 2) -> ScriptedRemote:
+    up = uplink(Rule(OUT, "t", qos=qos))
     up.dead_topic = topic
     b = gateway(up)
     publisher = connect(b, "p")
@@ -68,6 +70,21 @@ def test_dead_letters_return_to_the_uplink_alone(topic: str) -> None:
     assert remote.numbers() == [0, 3, 4, 5, 1, 2]
     assert shown(remote.got[-1]) == shown(remote.got[0])
     assert (b.router.dead_letters.count("$uplink/up"), session_of(b, "other").matched) == (0, 0)
+
+
+def test_a_requeue_ends_when_its_copies_are_delivered_before_their_commit() -> None:
+    remote = with_dead_letters("", qos=1)
+    b = remote.b
+    b.advance(5000)
+    b.hold()
+    b.submitted = Batch(STAMP_ALONE)  # the store is busy with a commit that the router never hears of
+    assert b.router.queue_editor.requeue("$dead/up", None, b.now) == ""
+    b.pump()
+    remote.run(1)
+    assert remote.numbers()[-2:] == [1, 2]
+    b.submitted = None
+    b.advance(2000)  # and no later commit ends
+    assert finished(b, "") == 2
 
 
 def test_a_crash_during_a_replay_loses_nothing() -> None:
