@@ -89,6 +89,7 @@ def test_what_a_forced_read_only_disk_takes_is_not_kept(disk: Path, tmp_path: Pa
         with Wire.connect(broker.port, "p", 5) as publisher, Wire.connect(broker.port, "live") as live:
             live.subscribe("live", qos=1)
             publisher.publish_done("t/q", numbered(0, 100))
+            publisher.expect_nothing(2.5)  # a remount in the middle of a commit, even a lazy one, stops the gateway
             subprocess.run(["mount", "--bind", data, data], check=True)
             try:
                 subprocess.run(["mount", "-o", "remount,bind,ro", data], check=True)
