@@ -48,6 +48,13 @@ class Collector:
                     assert isinstance(one.value, int) and one.timestamp is not None
                     self.counts[device[0]].append((one.value, one.timestamp, one.is_historical))
 
+    def has_everything(self) -> bool:
+        """A device that is born only for its backlog also dies between two parts of it."""
+        return all(
+            self.last.get(name) == "DDEATH" and any(value == COUNT for value, _, _ in seen)
+            for name, seen in self.counts.items()
+        )
+
     async def open(self) -> None:
         await self.link.reopen(60)
         await self.link.subscribe([Subscription("spBv1.0/Out/#")])
@@ -77,6 +84,11 @@ def subscribed(broker: Broker) -> bool:
     return any(row["client_id"] == CLIENT and row["subscriptions"] for row in rows)
 
 
+def drained(broker: Broker) -> bool:
+    rows = ask(broker.data_dir / "control.sock", {"cmd": "sessions"})
+    return any(row["client_id"] == CLIENT and row["queue_messages"] + row["inflight"] == 0 for row in rows)
+
+
 @pytest.mark.timeout(400)
 async def test_everything_arrives_once_the_destination_is_back(brokers: tuple[Broker, Broker], tmp_path: Path) -> None:
     here, there = brokers
@@ -103,9 +115,7 @@ async def test_everything_arrives_once_the_destination_is_back(brokers: tuple[Br
             republisher = command("republish", *arguments, "--state", tmp_path / "state.json")
             there.start()
             await collector.open()
-            await until(
-                lambda: all(collector.last.get(name) == "DDEATH" for name in DEVICES), "the deaths of the sources"
-            )
+            await until(lambda: collector.has_everything() and drained(here), "all values and the deaths")
         finally:
             republisher.send_signal(signal.SIGTERM)
             out, err = republisher.communicate(timeout=60)
