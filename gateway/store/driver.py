@@ -1,6 +1,8 @@
 """Pass batches and reads from the core to the store, one commit at a time, and return results on the event loop."""
 
 import asyncio
+import os
+import weakref
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
@@ -49,6 +51,9 @@ class StoreDriver:
         self._next_at = 0
         self._waits: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._result: tuple[int, str | None] = STAMP_ALONE, None  # of the last commit
+        self._wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        weakref.finalize(self, os.close, self._wakeup).atexit = False
 
     def restore(self, meta: Mapping[str, int | str]) -> None:
         """Restore the clock and counters of the previous run."""
@@ -60,6 +65,7 @@ class StoreDriver:
         self._router = router
         self._answered = answered
         self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._wakeup, self._done)
         store.start()
 
     @property
@@ -114,16 +120,21 @@ class StoreDriver:
             self._report_usage(now)
 
     def on_done(self, number: int, error: str | None) -> None:
-        """Called on the writer thread when a commit succeeds or fails."""
-        assert self._loop is not None
-        self._loop.call_soon_threadsafe(self._done, number, error)
+        """Called on the writer thread when a commit succeeds or fails.
+
+        Unlike ``call_soon_threadsafe``, this wakes the loop without holding the GIL, which saves two context switches.
+        """
+        self._result = number, error
+        os.eventfd_write(self._wakeup, 1)
 
     def on_read(self, token: int, rows: list[ReadRow]) -> None:
         """Called on the reader thread with the result of a read."""
         assert self._loop is not None
         self._loop.call_soon_threadsafe(self._segments, token, rows)
 
-    def _done(self, number: int, error: str | None) -> None:
+    def _done(self) -> None:
+        os.eventfd_read(self._wakeup)
+        number, error = self._result
         now = self._now()
         stored = 0 if self._flying is None else self._flying.stored
         self._flying = None

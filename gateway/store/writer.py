@@ -19,7 +19,6 @@ from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter
-from gateway.system.process import use_batch_scheduling
 from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
@@ -63,7 +62,7 @@ class Writer:
         """``connection`` is a fresh one; ``connect`` opens another. Raises sqlite3.Error."""
         self._connection: sqlite3.Connection | None = connection
         self._connect = connect
-        self._directory = path.parent
+        self._directory = str(path.parent)  # a Path is converted again in each system call
         self._wal = path.with_name(path.name + "-wal")
         self._suspect = path.with_name(path.name + SUSPECT)
         self._min_free_bytes = min_free_bytes
@@ -94,8 +93,8 @@ class Writer:
         self._maintain_at = 0.0
         self._committer = retrying(lambda: Committer(connection))
         retrying(lambda: write_batch.prepare(connection))
-        self._path = path
-        self._file = _identity(path)
+        self._path = str(path)
+        self._file = _identity(self._path)
         self._gauge()
 
     @property
@@ -151,7 +150,6 @@ class Writer:
         stats.bytes_written = self._meter.last
 
     def _run(self) -> None:
-        use_batch_scheduling()
         self._meter.attach()
         wait: float | None = None
         while True:
@@ -167,7 +165,8 @@ class Writer:
                 job()
                 continue
             reason = self._commit(job)
-            self._delete_deferred()
+            if self._deferred.count:
+                self._delete_deferred()
             if job.measure:
                 self._gauge()
             self._on_done(job.number, reason)
@@ -450,8 +449,8 @@ class Writer:
         return self._meter.last - self._wal_mark
 
 
-def _identity(path: Path) -> tuple[int, int]:
-    found = path.stat()
+def _identity(path: str) -> tuple[int, int]:
+    found = os.stat(path)
     return found.st_dev, found.st_ino
 
 

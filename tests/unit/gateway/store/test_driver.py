@@ -164,10 +164,11 @@ async def test_a_damaged_database_is_the_end_of_this_run(tmp_path: Path) -> None
     """Trying again is in vain; the next start salvages."""
     rig = Rig(tmp_path)
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)
-    rig.pump._done(STAMP_ALONE, "disk full: database or disk is full")
+    rig.pump.on_done(STAMP_ALONE, "disk full: database or disk is full")
+    await rig.until(lambda: "disk full" in rig.text.getvalue())
     assert rig.pump.fatal == ""
-    rig.pump._done(STAMP_ALONE, "database damaged: database disk image is malformed")
-    assert rig.pump.fatal.startswith("database damaged")
+    rig.pump.on_done(STAMP_ALONE, "database damaged: database disk image is malformed")
+    await rig.until(lambda: rig.pump.fatal.startswith("database damaged"))
     await rig.close()
 
 
