@@ -113,3 +113,8 @@ def _remount(boot: Path, how: str) -> None:
     done = subprocess.run(["mount", "-o", f"remount,{how}", boot], capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"{boot}: cannot be made {how}: {' '.join(done.stderr.split())}")
+
+
+def may_switch(root: Path) -> bool:
+    """Tell whether the next boot may start another version, which must be able to open the store."""
+    return (root / TRIAL).exists() or (root / SWITCHING).exists()

@@ -18,6 +18,7 @@ from typing import Any, Final
 from gateway.appliance import backups, systemd
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.appliance.slots import may_switch
 from gateway.provisioning import network_trial
 from gateway.provisioning.applying import ensure_access
 from gateway.provisioning.host import Host, read_host, write_host
@@ -27,6 +28,7 @@ from gateway.root_service import network
 from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.store.db.migrations import COMPRESSED
 from gateway.system.addresses import wired_ports
 from gateway.system.clock import read_clocks, utc_now
 from gateway.system.impersonate import as_owner_of
@@ -46,8 +48,13 @@ def restore(call: Call) -> dict[str, Any]:
         raise PrivilegedError("a network change is not confirmed yet: confirm it, or wait until it is reverted")
     with as_owner_of(system.data_dir):
         settings = _settings(system)
-        machine = backups.verify_upload(descriptor, settings, data_only).machine
-    host = None
+        manifest = backups.verify_upload(descriptor, settings, data_only)
+    if manifest.min_reader >= COMPRESSED and may_switch(system.root):
+        raise PrivilegedError(
+            "an update or rollback is not confirmed yet, and the other version may not read this backup: "
+            "restore it afterwards"
+        )
+    machine, host = manifest.machine, None
     if machine is not None and system.is_appliance and not data_only:
         try:
             host = read_host(system.own).changed(machine)

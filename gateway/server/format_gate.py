@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.appliance import facts
-from gateway.appliance.slots import SWITCHING, TRIAL
+from gateway.appliance.slots import may_switch
 from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER
 from gateway.store.driver import KEY_RUNNING
 
@@ -26,7 +26,7 @@ class FormatGate:
         if setting == COMPATIBLE:
             return {}
         if (self._root / facts.PATH.relative_to("/")).exists():
-            ready = not (self._root / TRIAL).exists() and not (self._root / SWITCHING).exists()
+            ready = not may_switch(self._root)
         else:
             ready = setting != AUTO or now >= self._proven_at
         return {KEY_MIN_READER: COMPRESSED} if ready else {}

@@ -14,6 +14,7 @@ import pytest
 
 from gateway.appliance import backups, facts, privileged
 from gateway.appliance.privileged import PrivilegedError
+from gateway.appliance.slots import SWITCHING, TRIAL
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
 from gateway.provisioning.applying import apply
@@ -21,7 +22,7 @@ from gateway.provisioning.effects import give, valid_setup_code
 from gateway.provisioning.host import read_host
 from gateway.root_service.call import System
 from gateway.settings.table import Sources, load
-from gateway.store.db.migrations import create
+from gateway.store.db.migrations import COMPRESSED, create
 from gateway.system.clock import read_clocks
 from tests.root_service import commands, system_in, wait_for
 
@@ -111,6 +112,17 @@ def test_a_backup_without_host_settings_leaves_them(service: System, backup: Pat
         wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
     assert read_host(service.own) == before
     assert len(list(service.data_dir.glob("forebay.db*"))) == 2, "only the last replaced database is kept"
+
+
+@pytest.mark.parametrize("marker", [TRIAL, SWITCHING])
+def test_a_compressed_backup_waits_until_the_version_is_confirmed(service: System, backup: Path, marker: str) -> None:
+    compressed = rewritten(backup, lambda manifest: manifest.update(min_reader=COMPRESSED))
+    (service.root / marker).touch()
+    before = files(service)
+    with pytest.raises(PrivilegedError, match="not confirmed yet"):
+        restored(compressed)
+    assert files(service) == before and commands(service) == []
+    assert restored(backup)["state"] == "done"
 
 
 def test_bad_archives_are_refused_before_the_gateway_stops(service: System, backup: Path, top: Path) -> None:
