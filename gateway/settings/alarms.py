@@ -2,12 +2,12 @@
 
 import dataclasses
 from pathlib import Path
-from typing import Final, final
+from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.settings.entry import setting
 from gateway.settings.http import HttpSettings
-from gateway.settings.kinds import Duration, FilePath, Integer, quoted
+from gateway.settings.kinds import CheckedText, Duration, FilePath, Integer
 
 TOPIC_CHARS_MAX: Final = 200
 
@@ -21,43 +21,21 @@ def is_webhook(url: str) -> bool:
     return usable and parts.scheme in ("http", "https") and bool(parts.hostname)
 
 
-@final
-class Webhook:
-    allowed = 'an http:// or https:// URL without a password (alarms.webhook_file may have one), or ""'
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or (value and (not is_webhook(value) or "@" in urlsplit(value).netloc)):
-            raise ValueError
-        return value
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
+def _is_topic(topic: str) -> bool:
+    reserved = topic.startswith(("$", "spBv1.0/")) and not topic.startswith("$SYS/")
+    return len(topic) <= TOPIC_CHARS_MAX and "+" not in topic and "#" not in topic and not reserved
 
 
-@final
-class Topic:
-    allowed = 'a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""'
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or not value.isprintable() or len(value) > TOPIC_CHARS_MAX:
-            raise ValueError
-        if "+" in value or "#" in value or (value.startswith(("$", "spBv1.0/")) and not value.startswith("$SYS/")):
-            raise ValueError
-        return value
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
+_WEBHOOK: Final = CheckedText(
+    'an http:// or https:// URL without a password (alarms.webhook_file may have one), or ""',
+    lambda url: not url or (is_webhook(url) and "@" not in urlsplit(url).netloc),
+)
+_TOPIC: Final = CheckedText('a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""', _is_topic)
 
 
 @dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
 class AlarmSettings(HttpSettings):
-    alarms_webhook: str = setting("alarms.webhook", Webhook(), "", "URL that gets each alarm and recovery as JSON.")
+    alarms_webhook: str = setting("alarms.webhook", _WEBHOOK, "", "URL that gets each alarm and recovery as JSON.")
     alarms_webhook_file: Path | None = setting(
         "alarms.webhook_file", FilePath(), "", "File with that URL, if it contains a secret. It takes precedence."
     )
@@ -65,7 +43,7 @@ class AlarmSettings(HttpSettings):
         "alarms.webhook_ca", FilePath(), "", "CA certificate of the webhook's server; empty = the system's CAs."
     )
     alarms_topic: str = setting(
-        "alarms.topic", Topic(), "$SYS/forebay/alarms", "Retained topic with the latest notice; empty = none."
+        "alarms.topic", _TOPIC, "$SYS/forebay/alarms", "Retained topic with the latest notice; empty = none."
     )
     alarms_buffer_percent: int = setting(
         "alarms.buffer_percent", Integer(1, 100), 80, "Raise an alarm when the store or a limited queue is this full."

@@ -1,10 +1,10 @@
 """The settings of the decoded Sparkplug topics (docs/how-to/decoded-topics.md)."""
 
 import dataclasses
-from typing import Final, final
+from typing import Final
 
 from gateway.settings.entry import setting
-from gateway.settings.kinds import Boolean, Choice, quoted
+from gateway.settings.kinds import Boolean, CheckedText, Choice
 from gateway.settings.replay import NodeNames, ReplaySettings
 
 PER_METRIC: Final = "metric"
@@ -12,23 +12,15 @@ PER_MESSAGE: Final = "message"
 PREFIX_CHARS_MAX: Final = 200
 
 
-@final
-class Prefix:
-    allowed = "a topic without wildcards or empty levels, outside spBv1.0, STATE and the $ topics"
+def _is_prefix(text: str) -> bool:
+    levels = text.split("/")
+    reserved = text.startswith("$") or levels[0] in ("spBv1.0", "STATE")
+    return len(text) <= PREFIX_CHARS_MAX and all(levels) and "+" not in text and "#" not in text and not reserved
 
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or not value.isprintable() or len(value) > PREFIX_CHARS_MAX:
-            raise ValueError
-        levels = value.split("/")
-        if not all(levels) or "+" in value or "#" in value or value[0] == "$" or levels[0] in ("spBv1.0", "STATE"):
-            raise ValueError
-        return value
 
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
+_PREFIX: Final = CheckedText(
+    "a topic without wildcards or empty levels, outside spBv1.0, STATE and the $ topics", _is_prefix
+)
 
 
 @dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
@@ -37,7 +29,7 @@ class DecodedSettings(ReplaySettings):
         "decoded.enabled", Boolean(), False, "Also publish Sparkplug values as JSON. Needs bridge.enabled."
     )
     decoded_prefix: str = setting(
-        "decoded.prefix", Prefix(), "uns", "Topic prefix of the decoded messages. Clients cannot publish below it."
+        "decoded.prefix", _PREFIX, "uns", "Topic prefix of the decoded messages. Clients cannot publish below it."
     )
     decoded_format: str = setting(
         "decoded.format",
