@@ -7,7 +7,7 @@ from typing import Final
 MIB: Final = 1024 * 1024
 BOOT_FACTS: Final = Path("/run/forebay-boot.env")  # only an appliance has it
 _RESERVED_BYTES: Final = 768 * MIB  # an update bundle, the write-ahead log, store.min_free_bytes and the journal
-_PERCENT: Final = 45  # of the rest: a salvage, a restore or a rewriting migration needs room for a second copy
+_PERCENT: Final = 47  # of the rest: a salvage, a restore or a rewriting migration needs room for a second copy
 _BYTES_MAX: Final = 32 * 1024 * MIB  # bounds the index in RAM, and the time that a salvage takes
 
 

@@ -15,7 +15,7 @@ def test_it_leaves_room_for_a_second_copy_and_a_bundle() -> None:
     for size in (2000 * MIB, 24_000 * MIB, 10**13):
         assert 0 < 2 * quota_for(size) * 17 // 16 + 512 * MIB < size
     assert quota_for(500 * MIB) == 0
-    assert quota_for(board("pi-4").disk_bytes) > 24 * 3600 * 500 * 230, "a day of Sparkplug, see the benchmarks"
+    assert quota_for(board("pi-4").disk_bytes) > 24 * 3600 * 500 * 251, "a day of Sparkplug, see the benchmarks"
 
 
 @pytest.mark.parametrize(
