@@ -140,7 +140,7 @@ def _shown() -> str:
     if ssh.ACTIVE_KEYS.exists():
         notes.append("SSH is on for root, with the public keys on the card")
     if not Path("/", FIREWALL_STATE).exists():
-        notes.append("the firewall is not loaded: see forebay logs --unit network")
+        notes.append("the network is off, because the firewall could not be loaded; it is retried every 30 s")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
     code, port = "", None

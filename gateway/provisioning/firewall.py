@@ -1,7 +1,7 @@
 """The default-deny nftables firewall of a flashed gateway.
 
 ``forebay-firewall.service`` runs this module before the network starts, and after each change of the settings file or
-the network. It is the only caller of ``nft``.
+the network. It is the only caller of ``nft``. The network does not start until it has succeeded once.
 """
 
 import contextlib
