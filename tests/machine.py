@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import platform
 import shutil
 import signal
 import subprocess
@@ -43,9 +44,10 @@ exec /lib/systemd/systemd --log-target=journal --show-status=0
 
 
 def debian(archive: Path) -> None:
-    """Make a bare Debian there, with the package sources of this machine; a minute, and it needs them."""
+    """Create a minimal Debian of this machine's release, which is the one that tools/deb.py builds for."""
+    release = platform.freedesktop_os_release()["VERSION_CODENAME"]
     archive.parent.mkdir(parents=True, exist_ok=True)
-    line = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={PACKAGES}", "bookworm", f"{archive}.new.tar"]
+    line = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={PACKAGES}", release, f"{archive}.new.tar"]
     subprocess.run(line, check=True)
     os.replace(f"{archive}.new.tar", archive)
 
