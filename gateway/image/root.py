@@ -120,8 +120,11 @@ def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], r
         pin = f"Package: {' '.join(plan.backports)}\nPin: release n={SUITE}-backports\nPin-Priority: 500\n"
         folder = '"$1/etc/apt/preferences.d"'
         command.append(f"--setup-hook=mkdir -p {folder} && printf %s {quote(pin)} >{folder}/backports")
-    # the initrd is written here, not by the kernel's package
-    run([*command, SUITE, root, listed], environment(epoch, {"INITRD": "No"}))
+    env = {"INITRD": "No"}  # the initrd is written here, not by the kernel's package
+    if plan.arch == "arm64":
+        # Debian 13 uses pointer authentication if the CPU has it, and QEMU emulates that very slowly
+        env["QEMU_CPU"] = "cortex-a53"
+    run([*command, SUITE, root, listed], environment(epoch, env))
 
 
 def kernel_release(root: Path) -> str:
