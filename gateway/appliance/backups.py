@@ -9,12 +9,14 @@ from typing import Final
 from gateway import __version__
 from gateway.appliance import facts, privileged
 from gateway.appliance.service_install import CONFIG
+from gateway.appliance.slots import may_switch
 from gateway.auth.tokens import FILE as TOKENS
 from gateway.settings.kinds import lasting
 from gateway.settings.table import Settings
 from gateway.store.admin.backup import Archive, BackupError, Manifest, Upload, check, take
 from gateway.store.admin.online_copy import Progress
 from gateway.store.admin.restore import Confinement, require_room, restore, targets
+from gateway.store.db.migrations import COMPRESSED
 from gateway.system.clock import utc_now
 from gateway.uplink.remembered import FILE as UPLINKS
 
@@ -38,6 +40,15 @@ def verify_upload(file: Path | int, settings: Settings, data_only: bool = False)
     targets(archive, manifest, settings.data_dir if data_only else None, not data_only, _confinement(settings))
     require_room(archive, manifest, settings.data_dir)
     return manifest
+
+
+def require_settled_version(manifest: Manifest, root: Path) -> None:
+    """Raise BackupError if the next boot may start a version that cannot open the backup's database."""
+    if manifest.min_reader >= COMPRESSED and may_switch(root):
+        raise BackupError(
+            "an update or rollback is not confirmed yet, and the other version may not read this backup: "
+            "reboot if one is waiting, and restore after the confirmation"
+        )
 
 
 def restore_upload(file: Path | int, settings: Settings, data_only: bool = False) -> list[str]:

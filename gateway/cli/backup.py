@@ -21,6 +21,7 @@ from gateway.manage.operations import backups as operations
 from gateway.settings.file import stamp
 from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opened
 
+_ROOT: Final = Path("/")
 _RESTORE_S: Final = 300.0  # and a second for each megabyte
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", show_default=False)]
@@ -94,8 +95,11 @@ def restore_backup(
             confirm(f"Replace the {'database' if data_only else 'settings, users and data'} of {remote.url}?")
         _restore_remote(remote, file, data_only, replace)
         return
-    from gateway.store.admin.restore import restore  # it needs Linux
+    from gateway.appliance.backups import require_settled_version  # these need Linux
+    from gateway.store.admin.restore import restore
 
+    with opened(file) as (_, manifest):
+        require_settled_version(manifest, _ROOT)
     folder = None if data_dir is None else Path(data_dir)  # None: the one that it came from
     if data_only and folder is None:
         folder = settings_from(config, None, running=False).data_dir

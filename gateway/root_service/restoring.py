@@ -18,7 +18,6 @@ from typing import Any, Final
 from gateway.appliance import backups, systemd
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.service_install import SERVICE, SOCKET
-from gateway.appliance.slots import may_switch
 from gateway.provisioning import network_trial
 from gateway.provisioning.applying import ensure_access
 from gateway.provisioning.host import Host, read_host, write_host
@@ -28,7 +27,6 @@ from gateway.root_service import network
 from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway
 from gateway.settings.table import Settings, SettingsError, Sources, load
-from gateway.store.db.migrations import COMPRESSED
 from gateway.system.addresses import wired_ports
 from gateway.system.clock import read_clocks, utc_now
 from gateway.system.impersonate import as_owner_of
@@ -49,11 +47,7 @@ def restore(call: Call) -> dict[str, Any]:
     with as_owner_of(system.data_dir):
         settings = _settings(system)
         manifest = backups.verify_upload(descriptor, settings, data_only)
-    if manifest.min_reader >= COMPRESSED and may_switch(system.root):
-        raise PrivilegedError(
-            "an update or rollback is not confirmed yet, and the other version may not read this backup: "
-            "restore it afterwards"
-        )
+    backups.require_settled_version(manifest, system.root)
     machine, host = manifest.machine, None
     if machine is not None and system.is_appliance and not data_only:
         try:

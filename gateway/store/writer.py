@@ -165,8 +165,7 @@ class Writer:
                 job()
                 continue
             reason = self._commit(job)
-            if self._deferred.count:
-                self._delete_deferred()
+            self._delete_deferred()
             if job.measure:
                 self._gauge()
             self._on_done(job.number, reason)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance.slots import TRIAL
 from gateway.auth.tokens import Holder, Tokens
 from gateway.cli import backup as command
 from gateway.cli.common import logins
@@ -119,6 +120,21 @@ def test_refused_in_one_line(forebay: Forebay, tmp_path: Path) -> None:
     target.write_bytes(target.read_bytes()[:5000])
     code, _, err = forebay("restore", str(target), *data, "--replace")
     assert code == 1 and str(target) in err and err.count("\n") == 1
+
+
+def test_a_compressed_backup_is_refused_during_a_trial(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    target, fresh = str(tmp_path / "backup"), tmp_path / "fresh"
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "stored", clean=False):
+        assert forebay("backup", target, "--data-dir", str(broker.data_dir)).code == 0
+    monkeypatch.setattr(command, "_ROOT", tmp_path)
+    (tmp_path / "run").mkdir()
+    (tmp_path / TRIAL).touch()
+    code, _, err = forebay("restore", target, "--data-only", "--data-dir", str(fresh))
+    assert code == 1 and "not confirmed yet" in err and not fresh.exists()
+    (tmp_path / TRIAL).unlink()
+    assert forebay("restore", target, "--data-only", "--data-dir", str(fresh)).code == 0
 
 
 def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
