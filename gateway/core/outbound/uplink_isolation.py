@@ -65,6 +65,7 @@ def failed(core: Core, s: Session, p: Progress, d: Delivery, kind: int, why: str
     elif x is not first(p):
         if kind == THROTTLED:
             first(p).proofs = 0
+        x.due = kind == CLOSED and x.failures < TRIES[kind]  # the link may be at fault, so nothing passes it yet
         p.misses += 1
         if p.misses >= PROBES[kind] << min(p.rounds, 5 if kind == PERMANENT else 1):
             pause(core, s, p, False, now)

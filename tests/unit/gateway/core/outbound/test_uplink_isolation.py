@@ -240,3 +240,28 @@ def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> Non
     connect(remote.b, "late").put("t", b"1", 1)
     drain(remote, 120)
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([1], 1)
+
+
+@pytest.mark.parametrize("how", [("nack", 0x95), ("disconnect", 0x95), CLOSE], ids=str)
+@pytest.mark.parametrize("closes_late", [False, True])
+@pytest.mark.parametrize("qos", [1, 2])
+def test_a_link_cut_during_an_isolation_keeps_the_order(how: Verdict, closes_late: bool, qos: int) -> None:
+    """``closes_late``: as mosquitto, the remote closes after a refusal, and the first two are lost with the link."""
+
+    def run(cut_at: int) -> list[int]:
+        refused_on = set()
+
+        def judge(p: Publish) -> Verdict:
+            if remote.attempts == cut_at or (closes_late and remote.connections in refused_on):
+                return CLOSE
+            if p.payload == b"2":
+                refused_on.add(remote.connections)
+                return CLOSE if closes_late and len(refused_on) <= 2 else how
+            return None
+
+        remote = ScriptedRemote(backlog(12, qos), judge)
+        drain(remote)
+        return remote.numbers()
+
+    for cut_at in range(30):
+        assert run(cut_at) == [n for n in range(12) if n != 2], cut_at
