@@ -24,7 +24,7 @@ from gateway.provisioning.applying import ERRORS
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
 from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
 from gateway.provisioning.firewall import sides
-from gateway.provisioning.host import read_host
+from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.identity import served_authority
 from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
 from gateway.provisioning.network import MANAGEMENT
@@ -141,6 +141,8 @@ def _shown() -> str:
         notes.append("SSH is on for root, with the public keys on the card")
     if not Path("/", FIREWALL_STATE).exists():
         notes.append("the network is off, because the firewall could not be loaded; it is retried every 30 s")
+    if damaged := bool(damaged_networks(PLACES.own)):
+        notes.append("the stored network is damaged, so some ports offer no services: put [network] on the card")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
     code, port = "", None
@@ -152,7 +154,7 @@ def _shown() -> str:
         notes.append(str(error))
     authority, board = served_authority(PLACES), str(about().get("board", ""))
     shown = fingerprint(authority) if authority else ""
-    allowed = sides(read_host(PLACES.own).networks)
+    allowed = sides(read_host(PLACES.own).networks, damaged)
     closed = [name for name in interfaces() if MANAGEMENT not in allowed.get(name, allowed["*"])]
     return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes, shown, port, closed))
 

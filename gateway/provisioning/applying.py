@@ -19,6 +19,7 @@ from gateway.provisioning.card import BYTES_MAX, Card
 from gateway.provisioning.card_files import CardFile, read_files
 from gateway.provisioning.changes import Changes, Record, label, record_of
 from gateway.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
+from gateway.provisioning.host import damaged_networks
 from gateway.provisioning.network import CardError
 from gateway.util.files import replace_durably
 from gateway.util.text import TextError, decode
@@ -62,6 +63,8 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     unread = list(errors)
     files = read_files(places.fat, card)
     record, is_new = _last_applied(places, data, card, files)
+    if card.networks and damaged_networks(places.own):
+        record.pop("network", None)  # so that it is applied again
     if card.networks and record.get("network") != record_of(card)["network"]:
         is_new = True  # a port was missing, and may have been attached since
     changes = Changes(places, card, files, record, step, stamp)

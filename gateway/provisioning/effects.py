@@ -18,7 +18,7 @@ from gateway.core.base.topics import split_share
 from gateway.doctor.presets import Wanted, is_ours, rows
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset
-from gateway.provisioning.host import Ports, read_host, write_host
+from gateway.provisioning.host import Ports, damaged_networks, read_host, write_files, write_host
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.provisioning.topology import require_ports
 from gateway.settings.file import edited, read, write
@@ -77,7 +77,7 @@ def name_machine(places: Places, name: str = "") -> None:
 
 def hostname(places: Places) -> str:
     """As it is kept; "forebay" where it could not be."""
-    with contextlib.suppress(OSError):
+    with contextlib.suppress(OSError, UnicodeDecodeError):
         return (places.own / "hostname").read_text().strip()
     return "forebay"
 
@@ -89,10 +89,18 @@ def apply_network(places: Places, networks: tuple[Network, ...], wifi: Wifi | No
     host = read_host(places.own)
     wifi = host.wifi if wifi is None else with_stored_password(wifi, host.wifi)
     write_host(places.own, dataclasses.replace(host, networks=networks or host.networks, wifi=wifi), places.ports)
+    if networks:
+        _remove_damaged_networks(places)
 
 
 def use_dhcp(places: Places) -> None:
     write_host(places.own, dataclasses.replace(read_host(places.own), networks=()), places.ports)
+    _remove_damaged_networks(places)
+
+
+def _remove_damaged_networks(places: Places) -> None:
+    if names := damaged_networks(places.own):
+        write_files(places.own, dict.fromkeys(names))
 
 
 def first_settings(places: Places, stamp: str) -> None:

@@ -15,8 +15,7 @@ from typing import Final, NamedTuple
 
 from gateway.appliance import systemd
 from gateway.appliance.network_check import FIREWALL_STATE
-from gateway.provisioning import topology
-from gateway.provisioning.host import read_files
+from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.network import MANAGEMENT, MQTT, NTP, SSH, Network
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.system.impersonate import as_owner_of
@@ -53,20 +52,23 @@ def listeners_of(settings: Settings) -> list[Listener]:
     return found + [Listener(MANAGEMENT, *address) for address in (*settings.http_listen, *settings.http_listen_tls)]
 
 
-def sides(networks: Sequence[Network]) -> dict[str, tuple[str, ...]]:
-    """Return the services of each interface. "*" stands for all others, which get what no ``allow`` names."""
+def sides(networks: Sequence[Network], damaged: bool = False) -> dict[str, tuple[str, ...]]:
+    """Return the services of each interface. "*" stands for all others, which get what no ``allow`` names.
+
+    They get nothing if an entry is ``damaged``, because it may have restricted any of them.
+    """
     found = {one.link: DEFAULT if one.allow is None else one.allow for one in networks if one.interface}
     placed = {service for one in networks for service in one.allow or ()}
     trunks = {one.interface: () for one in networks if one.vlan and one.interface not in found}
-    return {**found, **trunks, "*": tuple(service for service in DEFAULT if service not in placed)}
+    return {**found, **trunks, "*": tuple(service for service in DEFAULT if service not in placed and not damaged)}
 
 
-def ruleset(networks: Sequence[Network], listeners: Collection[Listener]) -> str:
+def ruleset(networks: Sequence[Network], listeners: Collection[Listener], damaged: bool = False) -> str:
     """Return a script that replaces the table in one transaction.
 
     Inbound connections are not tracked: a change applies to open ones too, and clients cannot fill the conntrack table.
     """
-    services = sides(networks)
+    services = sides(networks, damaged)
     named = ", ".join(f'"{link}"' for link in services if link != "*")
     rules = list(_ALWAYS)
     for link, allowed in services.items():
@@ -103,9 +105,11 @@ def refresh(root: Path) -> None:
     """Load the rules for the stored network and settings. Raises OSError, and the previous rules then stay."""
     listeners = _listeners(root)
     ssh = [Listener(SSH, "", 22)] if (root / _SSH_KEYS).exists() else []
-    networks = topology.from_files(read_files(root / "data/appliance"))
+    own = root / "data/appliance"
+    if damaged := damaged_networks(own):
+        print(f"{', '.join(damaged)}: damaged; only ports with an intact entry offer services", file=sys.stderr)
     script = (root / FIREWALL_STATE).with_suffix(".nft")
-    replace(script, ruleset(networks, [*listeners, *ssh]).encode(), 0o600)
+    replace(script, ruleset(read_host(own).networks, [*listeners, *ssh], bool(damaged)).encode(), 0o600)
     systemd.run("nft", "-f", str(script))
     replace(root / FIREWALL_STATE, json.dumps(listeners).encode(), 0o644)
 

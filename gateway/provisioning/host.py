@@ -5,6 +5,7 @@ are all validated here and written anew, so that none of them can pass raw confi
 """
 
 import dataclasses
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, final
@@ -14,6 +15,7 @@ from gateway.provisioning.network import (
     CardError,
     Network,
     Wifi,
+    network_from_file,
     parse_hostname,
     parse_wifi,
     table_of,
@@ -25,6 +27,7 @@ from gateway.util.files import replace_durably, sync_folder
 
 HOSTNAME: Final = "hostname"
 WIFI: Final = "wifi/wpa_supplicant-wlan0.conf"
+_DAMAGED: Final = "# unreadable\n"  # in place of a network file's text
 
 Ports = Callable[[], list[str]]
 """Returns the wired ports, best first."""
@@ -63,12 +66,12 @@ class Host:
 
 
 def read_host(folder: Path) -> Host:
-    """Raises OSError."""
+    """Leave out the files that are damaged. Raises OSError."""
     files = read_files(folder)
     name, wifi = files[HOSTNAME], files[WIFI]
     return Host(
         (name or "forebay").strip(),
-        topology.from_files(files),
+        topology.from_files({name: text for name, text in files.items() if text != _DAMAGED}),
         None if wifi is None else wifi_from_file(wifi),
     )
 
@@ -87,9 +90,38 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
 
 
 def read_files(folder: Path) -> dict[str, str | None]:
-    """Return the text of each file, or None if it does not exist."""
-    names = (HOSTNAME, WIFI, topology.FIRST, *_network_files(folder))
-    return {name: (folder / name).read_text() if (folder / name).exists() else None for name in names}
+    """Return the text of each file, or None if it does not exist.
+
+    An unreadable host name or Wi-Fi file counts as missing. A damaged network file does not, because its port would
+    then offer the default services.
+    """
+    files = {name: _text(folder / name) for name in (HOSTNAME, WIFI)} | {topology.FIRST: None}
+    for name in _network_files(folder):
+        text = _text(folder / name)
+        files[name] = text if text is not None and _is_intact(name, text) else _DAMAGED
+    return files
+
+
+def damaged_networks(folder: Path) -> list[str]:
+    """Return the names of the network files that cannot be used."""
+    return [name for name, text in read_files(folder).items() if text == _DAMAGED]
+
+
+def _text(path: Path) -> str | None:
+    try:
+        return path.read_text(encoding="utf-8")
+    except (OSError, UnicodeDecodeError):
+        return None
+
+
+def _is_intact(name: str, text: str) -> bool:
+    if not name.endswith("-forebay.network"):  # only the entries are read back
+        return True
+    try:
+        link = network_from_file(text).link
+    except ValueError:
+        return False
+    return "[Match]" in text and re.fullmatch(r"[\w.:@+-]{0,15}", link, re.ASCII) is not None
 
 
 def restore_files(folder: Path, files: Mapping[str, str | None]) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 from gateway.appliance import systemd
 from gateway.appliance.network_check import FIREWALL_STATE
 from gateway.provisioning import firewall, network_trial, topology
-from gateway.provisioning.host import Host, read_files, read_host
+from gateway.provisioning.host import Host, damaged_networks, read_files, read_host
 from gateway.provisioning.network import chosen_port
 from gateway.root_service.call import Call, System
 from gateway.system.addresses import addresses, interfaces, wired_ports
@@ -23,11 +23,12 @@ def backup(call: Call) -> dict[str, Any]:
 def get(call: Call) -> dict[str, Any]:
     call.system.require_appliance()
     host = read_host(call.system.own)
+    sides = firewall.sides(host.networks, bool(damaged_networks(call.system.own)))
     return {
         **host.as_tables(secrets=False),
         "ports": _ports(call.system),
         "chosen_port": chosen_port(read_files(call.system.own)[topology.FIRST] or ""),
-        "firewall": firewall.sides(host.networks) if (call.system.root / FIREWALL_STATE).exists() else None,
+        "firewall": sides if (call.system.root / FIREWALL_STATE).exists() else None,
         "addresses": [address._asdict() for address in addresses()],
         "trial": network_trial.pending(call.system.own),
     }
