@@ -118,6 +118,10 @@ def write_card(
         return
     with writable():
         fat.remove_filler(folder)
+        if secrets:
+            # first, too: a new file keeps whatever was in the rest of its last cluster
+            with contextlib.suppress(OSError):
+                fat.overwrite_free_space(folder)
         for name, data in secrets.items():
             fat.overwrite(folder / name, data)
         for name, data in notices.items():

@@ -21,7 +21,8 @@ def overwrite(path: Path, data: bytes | None) -> None:
             path.unlink()
         else:
             replace_durably(path, data, 0o644)
-        old.write(bytes(os.fstat(old.fileno()).st_size))
+        stat = os.fstat(old.fileno())
+        old.write(bytes(stat.st_size + -stat.st_size % stat.st_blksize))  # the last cluster may hold older data
         os.fsync(old.fileno())
 
 

@@ -102,7 +102,8 @@ def test_the_card_has_no_password_any_more_and_tells_what_was_wrong(gateway: Mac
     if "settings" in gateway.parts:  # small enough for its free space to be overwritten too
         with gateway.disk.open("rb") as disk:
             disk.seek(gateway.offset("settings"))
-            assert PASSWORD.encode() not in disk.read(16 * MIB)
+            left_at = disk.read(16 * MIB).find(PASSWORD.encode())
+        assert left_at == -1
 
 
 def test_ssh_is_on_with_a_key_on_the_card(gateway: Machine) -> None:
