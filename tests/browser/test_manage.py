@@ -37,6 +37,7 @@ def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
             serious(page, axe, page.url)
         page.get_by_role("navigation").get_by_role("link", name=tab).click()
         page.get_by_role("heading", name=tab, exact=True).wait_for()
+        page.wait_for_load_state()  # the forms need the page's deferred script
 
     def uplinks() -> list[dict]:
         return status_of(gateway.broker)["uplinks"]

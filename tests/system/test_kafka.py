@@ -299,7 +299,7 @@ async def test_kafka_is_killed_under_load_and_nothing_is_lost_or_doubled(
             at = told
 
     async def take() -> None:
-        while len(got) < total:
+        while len(set(got)) < total:
             try:
                 for position, record in await cursor.read(1000, 0.5):
                     got.append(int(record.payload))
