@@ -59,9 +59,9 @@ class Managed(NamedTuple):
     def files(self) -> dict[Path, bytes]:
         """Everything that a refused request must leave alone."""
         folders = (self.system.data_dir, self.system.own, self.system.config.parent, self.system.root / "dev")
-        in_background = ("forebay.db", "starts", "alarms")  # the broker writes these by itself
+        in_background = ("forebay.db", "starts", "alarms.json")  # the broker writes these by itself
         paths = [path for folder in folders for path in folder.rglob("*") if path.is_file()]
-        return {path: path.read_bytes() for path in paths if not path.name.lstrip(".").startswith(in_background)}
+        return {path: path.read_bytes() for path in paths if not path.name.startswith(in_background)}
 
 
 @contextlib.contextmanager

@@ -7,7 +7,8 @@ from urllib.parse import urlsplit
 
 from gateway.settings.entry import setting
 from gateway.settings.http import HttpSettings
-from gateway.settings.kinds import CheckedText, Duration, FilePath, Integer
+from gateway.settings.kinds import Duration, FilePath, Integer
+from gateway.settings.uplink_kinds import Text
 
 TOPIC_CHARS_MAX: Final = 200
 
@@ -26,11 +27,11 @@ def _is_topic(topic: str) -> bool:
     return len(topic) <= TOPIC_CHARS_MAX and "+" not in topic and "#" not in topic and not reserved
 
 
-_WEBHOOK: Final = CheckedText(
+_WEBHOOK: Final = Text(
     'an http:// or https:// URL without a password (alarms.webhook_file may have one), or ""',
     lambda url: not url or (is_webhook(url) and "@" not in urlsplit(url).netloc),
 )
-_TOPIC: Final = CheckedText('a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""', _is_topic)
+_TOPIC: Final = Text('a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""', _is_topic)
 
 
 @dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)

@@ -4,8 +4,9 @@ import dataclasses
 from typing import Final
 
 from gateway.settings.entry import setting
-from gateway.settings.kinds import Boolean, CheckedText, Choice
+from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.replay import NodeNames, ReplaySettings
+from gateway.settings.uplink_kinds import Text
 
 PER_METRIC: Final = "metric"
 PER_MESSAGE: Final = "message"
@@ -18,9 +19,7 @@ def _is_prefix(text: str) -> bool:
     return len(text) <= PREFIX_CHARS_MAX and all(levels) and "+" not in text and "#" not in text and not reserved
 
 
-_PREFIX: Final = CheckedText(
-    "a topic without wildcards or empty levels, outside spBv1.0, STATE and the $ topics", _is_prefix
-)
+_PREFIX: Final = Text("a topic without wildcards or empty levels, outside spBv1.0, STATE and the $ topics", _is_prefix)
 
 
 @dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)

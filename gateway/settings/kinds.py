@@ -9,7 +9,7 @@ import json
 import os
 import re
 import tomllib
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Protocol, final
 
@@ -270,26 +270,6 @@ class Choice:
             if isinstance(value, str) and value.lower() == word.lower():
                 return word
         raise ValueError
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
-
-
-@final
-class CheckedText:
-    """Printable text that ``valid`` accepts. ``valid`` may also raise ValueError."""
-
-    def __init__(self, allowed: str, valid: Callable[[str], bool]) -> None:
-        self.allowed = allowed
-        self._valid = valid
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or not value.isprintable() or not self._valid(value):
-            raise ValueError
-        return value
 
     def from_text(self, text: str) -> object:
         return text

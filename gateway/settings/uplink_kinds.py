@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Callable
 from typing import Final, NamedTuple, final
 from urllib.parse import urlsplit
 
@@ -38,16 +39,16 @@ class Remote(NamedTuple):
 
 @final
 class Text:
-    """Printable text; empty = none unless it is required."""
+    """Printable text; empty = none unless it is required. ``rule`` is a pattern or a predicate that it must satisfy."""
 
-    def __init__(self, allowed: str, pattern: re.Pattern[str] | None = None) -> None:
+    def __init__(self, allowed: str, rule: re.Pattern[str] | Callable[[str], bool] | None = None) -> None:
         self.allowed = allowed
-        self._pattern = pattern
+        self._valid = rule.fullmatch if isinstance(rule, re.Pattern) else rule
 
     def parse(self, value: object) -> str:
         if not isinstance(value, str) or not value.isprintable() or len(value.encode()) > 65_535:
             raise ValueError
-        if self._pattern is not None and not self._pattern.fullmatch(value):
+        if self._valid is not None and not self._valid(value):
             raise ValueError
         return value
 

@@ -11,7 +11,8 @@ import os
 import sqlite3
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, TypeVar, final
 
 T = TypeVar("T")
@@ -39,24 +40,15 @@ class ReadError(sqlite3.OperationalError):
         super().__init__(f"{READ_ERROR}: {os.strerror(number or errno.EIO)}")
 
 
-@final
-class _Reading:
-    """A class, because every commit uses it and a generator costs several times as much."""
-
-    def __enter__(self) -> None:
-        _errno()[0] = 0
-
-    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        if isinstance(error, sqlite3.Error):
-            raise_if_unreadable(error)
-
-
-_READING: Final = _Reading()
-
-
-def reading() -> _Reading:
+@contextmanager
+def reading() -> Iterator[None]:
     """Turn the SQLite errors that a failed read causes in this block into ReadError."""
-    return _READING
+    _errno()[0] = 0
+    try:
+        yield
+    except sqlite3.Error as error:
+        raise_if_unreadable(error)
+        raise
 
 
 def raise_if_unreadable(error: sqlite3.Error) -> None:
