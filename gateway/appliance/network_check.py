@@ -1,7 +1,9 @@
 """The second condition for confirming an update: the network came up as it did before."""
 
 import contextlib
+import ipaddress
 import json
+import re
 import time
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -12,6 +14,8 @@ from gateway.util.files import replace_durably
 FILE: Final = "network-before.json"  # beside the update journal
 FIREWALL_STATE: Final = "run/forebay-firewall.json"  # exists once the rules are loaded
 _LINKS: Final = "sys/class/net"
+_NETWORK_FILES: Final = "data/appliance/network/*.network"
+_WIFI_FILE: Final = "data/appliance/wifi/wpa_supplicant-wlan0.conf"
 
 
 class Link(NamedTuple):
@@ -21,6 +25,22 @@ class Link(NamedTuple):
     mac: str
     has_carrier: bool
     ip: str
+
+
+class Configured(NamedTuple):
+    """The stored network settings."""
+
+    static_ips: frozenset[str] = frozenset()
+    has_wifi: bool = False
+
+
+def configured(root: Path) -> Configured:
+    text = "\n".join(_read(path) for path in root.glob(_NETWORK_FILES))
+    ips = set()
+    for address in re.findall(r"^Address=(.+/\d+)$", text, re.MULTILINE):
+        with contextlib.suppress(ValueError):  # networkd ignores it too
+            ips.add(str(ipaddress.ip_interface(address).ip))
+    return Configured(frozenset(ips), (root / _WIFI_FILE).exists())
 
 
 def links(root: Path) -> list[Link]:
@@ -43,19 +63,17 @@ def wait_for_network(root: Path, folder: Path, boot_id: str, seconds: float) -> 
     if (root / "usr/sbin/nft").exists() and not (root / FIREWALL_STATE).exists():
         return "the firewall was not loaded"
     before, end = _recall(folder, boot_id), time.monotonic() + seconds
-    while (reason := problem(before, links(root))) and time.monotonic() < end:
+    while True:
+        reason = problem(before, links(root), configured(root), {address.ip for address in addresses()})
+        if not reason or time.monotonic() >= end:
+            return reason
         time.sleep(1)
-    return reason
 
 
-def problem(before: list[Link] | None, now: list[Link]) -> str:
-    """``before`` is None if the version that installed the update kept no record."""
+def problem(before: list[Link] | None, now: list[Link], stored: Configured, ips: set[str]) -> str:
+    """``before`` is None if the version that installed the update kept no record. ``ips`` has all current addresses."""
     if before is None:
-        if not now:
-            return "the network did not come up: no port was found"
-        if any(link.has_carrier for link in now) and not any(link.ip for link in now):
-            return "the network did not come up: no port has an address"
-        return ""
+        return _problem_without_record(now, stored, ips)
     names = {link.name for link in before}
     for old in (link for link in before if link.ip):
         # DHCP may give another address, and a driver may rename its port
@@ -63,6 +81,21 @@ def problem(before: list[Link] | None, now: list[Link]) -> str:
         if not any(link.ip and (":" in old.ip or ":" not in link.ip) for link in same):
             state = "has no address" if same else "is missing"
             return f"the network did not come up as before: {old.name} had {old.ip}, and now {state}"
+        if old.ip in stored.static_ips - ips:  # its entry no longer matches, so the port has fallen back to DHCP
+            return f"the network did not come up as before: {old.name} had the static address {old.ip}, and lost it"
+    return ""
+
+
+def _problem_without_record(now: list[Link], stored: Configured, ips: set[str]) -> str:
+    """Assume that everything that is configured was working."""
+    if not now:
+        return "the network did not come up: no port was found"
+    if not any(link.ip for link in now):
+        return "the network did not come up: no port has an address"
+    if missing := stored.static_ips - ips:
+        return f"the network did not come up: no port has the static address {min(missing)}"
+    if stored.has_wifi and not any(link.ip for link in now if link.name == "wlan0"):
+        return "the network did not come up: Wi-Fi is configured, but wlan0 has no address"
     return ""
 
 
@@ -77,5 +110,5 @@ def _recall(folder: Path, boot_id: str) -> list[Link] | None:
 def _read(path: Path) -> str:
     try:
         return path.read_text().strip()
-    except OSError:  # a port that is down reports no carrier
+    except (OSError, UnicodeDecodeError):  # a port that is down reports no carrier
         return ""

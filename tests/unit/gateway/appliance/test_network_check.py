@@ -2,7 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.network_check import Link, problem
+from gateway.appliance.network_check import Configured, Link, configured, problem
+from gateway.provisioning.host import Host, write_host
 
 UP, SPARE = Link("eth0", "aa", True, "192.0.2.5"), Link("eth1", "bb", True, "")
 VLAN = UP._replace(name="eth0.5")
@@ -19,14 +20,52 @@ VLAN = UP._replace(name="eth0.5")
         ([UP], [UP._replace(ip="2001:db8::5")], "now has no address"),
         ([UP, VLAN], [UP], "eth0.5 had"),
         (None, [UP, SPARE], ""),
-        (None, [SPARE._replace(has_carrier=False)], ""),
+        (None, [SPARE._replace(has_carrier=False)], "no port has an address"),
         (None, [SPARE], "no port has an address"),
         (None, [], "no port was found"),
     ],
 )
 def test_problem(before: list[Link] | None, now: list[Link], said: str) -> None:
-    found = problem(before, now)
+    found = problem(before, now, Configured(), {link.ip for link in now})
     assert said in found and bool(found) == bool(said)
+
+
+STATIC, WIFI = Configured(frozenset({UP.ip})), Configured(has_wifi=True)
+LEASED, RADIO = UP._replace(ip="192.0.2.77"), Link("wlan0", "cc", True, "10.0.0.2")
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "stored", "said"),
+    [
+        ([UP], [UP], STATIC, ""),
+        ([UP], [LEASED._replace(name="eth0np0")], STATIC, "eth0 had the static address 192.0.2.5, and lost it"),
+        ([UP._replace(ip=""), RADIO], [UP._replace(ip=""), RADIO], STATIC, ""),
+        ([UP], [UP], WIFI, ""),
+        (None, [UP, SPARE], STATIC, ""),
+        (None, [LEASED], STATIC, "no port has the static address 192.0.2.5"),
+        (None, [UP, RADIO], WIFI, ""),
+        (None, [UP, RADIO._replace(ip="")], WIFI, "wlan0 has no address"),
+        (None, [UP], WIFI, "wlan0 has no address"),
+    ],
+)
+def test_the_stored_settings_count(before: list[Link] | None, now: list[Link], stored: Configured, said: str) -> None:
+    found = problem(before, now, stored, {link.ip for link in now})
+    assert said in found and bool(found) == bool(said)
+
+
+def test_it_reads_what_provisioning_writes(tmp_path: Path) -> None:
+    assert configured(tmp_path) == Configured()
+    entries = [
+        {"interface": "eth0", "address": "192.0.2.5/255.255.255.0"},
+        {"interface": "eth1", "vlan": 5, "address": "2001:DB8:0::5/64"},
+        {"interface": "eth2"},
+    ]
+    own = tmp_path / "data/appliance"
+    own.mkdir(parents=True)
+    write_host(own, Host("a").changed({"network": entries, "wifi": {"ssid": "plant", "open": True}}), list)
+    (own / "network/20-forebay.network").write_bytes(b"\xff")
+    (own / "network/21-forebay.network").write_text("Address=1.2.3/24\n")
+    assert configured(tmp_path) == Configured(frozenset({"192.0.2.5", "2001:db8::5"}), has_wifi=True)
 
 
 @pytest.mark.parametrize(
