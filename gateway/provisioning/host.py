@@ -15,6 +15,7 @@ from gateway.provisioning.network import (
     CardError,
     Network,
     Wifi,
+    chosen_port,
     network_from_file,
     parse_hostname,
     parse_wifi,
@@ -83,10 +84,20 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
     if host.hostname != stored.hostname:
         files[HOSTNAME] = f"{host.hostname}\n"
     if host.networks != stored.networks:
-        files |= dict.fromkeys(_network_files(folder)) | topology.files_of(host.networks, ports)
+        files |= dict.fromkeys(_network_files(folder)) | topology.files_of(
+            host.networks, lambda: _chosen_first(folder, stored, host, ports())
+        )
     if host.wifi != stored.wifi:
         files[WIFI] = None if host.wifi is None else wifi_file(host.wifi)
     write_files(folder, files)
+
+
+def _chosen_first(folder: Path, stored: Host, host: Host, ports: list[str]) -> list[str]:
+    """Keep a static address on the port that was chosen for it while its subnet stays, whatever is cabled now."""
+    chosen = chosen_port(_text(folder / topology.FIRST) or "")
+    if chosen in ports and topology.subnets(stored.networks) == topology.subnets(host.networks):
+        return [chosen]
+    return ports
 
 
 def read_files(folder: Path) -> dict[str, str | None]:

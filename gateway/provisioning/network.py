@@ -106,7 +106,7 @@ def parse_network(table: Mapping[str, Any]) -> Network:
         if not _is_address(name):
             raise CardError(f'network.dns = "{name}": expected addresses such as "192.168.1.1"')
     for name in ntp:
-        if not (_is_address(name) or is_host(name)):
+        if not (_is_address(name) or (is_host(name) and not name.rpartition(".")[2].isdecimal())):
             raise CardError(f'network.ntp = "{name}": expected addresses or names of time servers')
     if gateway:
         _require_neighbour("gateway", gateway, address)
@@ -157,7 +157,8 @@ def _address(text: str) -> str:
             found = ipaddress.ip_interface(text.replace(" ", ""))
             subnet = found.network
             ends = (subnet[0], subnet[-1]) if found.version == 4 and subnet.prefixlen < 31 else ()
-            if subnet.prefixlen and found.ip not in ends and not (found.ip.is_multicast or found.ip.is_unspecified):
+            is_special = found.ip.is_multicast or found.ip.is_unspecified or found.ip.is_loopback
+            if subnet.prefixlen and found.ip not in ends and not is_special:
                 return found.with_prefixlen
     except ValueError:
         pass

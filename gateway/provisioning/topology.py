@@ -1,5 +1,6 @@
 """Several ``[[network]]`` entries: the checks between them, and their files for systemd-networkd."""
 
+import contextlib
 import ipaddress
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -41,6 +42,11 @@ def _require_compatible(one: Network, other: Network) -> None:
     if not one.interface or not other.interface:
         raise CardError("network.interface: expected in each entry when there are several")
     if one.link == other.link:
+        if one.vlan and other.vlan and one.interface != other.interface:
+            raise CardError(
+                f"network.vlan = {one.vlan}: {one.interface} and {other.interface} cannot both have it, because their "
+                "names are too long to tell the VLANs apart"
+            )
         raise CardError(f"network.interface: {one.link} appears twice")
     if DHCP in (one.address, other.address):
         return
@@ -70,6 +76,15 @@ def as_tables(networks: Sequence[Network]) -> dict[str, Any] | list[dict[str, An
 
 def static_addresses(networks: Sequence[Network]) -> list[str]:
     return [network.address.partition("/")[0] for network in networks if network.address != DHCP]
+
+
+def subnets(networks: Sequence[Network]) -> list[str]:
+    """Return the subnets of the static addresses, except damaged ones."""
+    found = []
+    for network in networks:
+        with contextlib.suppress(ValueError):
+            found.append(str(ipaddress.ip_interface(network.address).network))
+    return found
 
 
 def files_of(networks: Sequence[Network], ports: Callable[[], list[str]]) -> dict[str, str]:

@@ -9,9 +9,9 @@ import pytest
 
 from gateway.provisioning.applying import ERRORS, apply
 from gateway.provisioning.effects import Places
-from gateway.provisioning.host import read_files, read_host
-from gateway.provisioning.network import CardError
-from gateway.provisioning.topology import as_tables, files_of, from_files, parse_networks
+from gateway.provisioning.host import read_files, read_host, write_host
+from gateway.provisioning.network import CardError, chosen_port
+from gateway.provisioning.topology import FIRST, as_tables, files_of, from_files, parse_networks
 from gateway.system.clock import read_clocks
 
 MACHINES = {"interface": "eth0", "address": "192.0.2.5/24"}
@@ -53,6 +53,10 @@ def test_the_files_are_a_complete_record() -> None:
         ({"address": "10.0.0.0/24"}, "network.address"),
         ({"address": "10.0.0.255/24"}, "network.address"),
         ({"vlan": 4095}, "network.vlan = 4095: expected a number from 1 to 4094, without quotes (entry 2)"),
+        ({"address": "127.0.0.5/8"}, "network.address"),
+        ({"address": "::1/64"}, "network.address"),
+        ({"ntp": ["192.168.1.300"]}, 'network.ntp = "192.168.1.300": expected addresses or names'),
+        ({"ntp": ["192.168.1"]}, "network.ntp"),
         ({"vlan": True}, "network.vlan"),
         ({"allow": ["web"]}, 'network.allow = "web": expected any of mqtt, management, ssh, ntp'),
         ({"routes": ["10.2.0.0/16"]}, "expected a route such as"),
@@ -63,6 +67,29 @@ def test_a_bad_entry_is_named(other: dict[str, Any], said: str) -> None:
     with pytest.raises(CardError) as error:
         parse_networks([MACHINES | {"gateway": "192.0.2.1"}, other and {"interface": "eth1"} | other])
     assert said in str(error.value)
+
+
+def test_one_vlan_on_two_ports_with_long_names_is_explained() -> None:
+    with pytest.raises(CardError, match="vlan = 20: enx001122334455 and enx001122334466 cannot both have it"):
+        parse_networks([{"interface": name, "vlan": 20} for name in ("enx001122334455", "enx001122334466")])
+
+
+@pytest.mark.parametrize(
+    ("edit", "ports", "expected"),
+    [
+        ({"ntp": ["192.0.2.1"]}, ["eth0", "eth1"], "eth1"),
+        ({"address": "192.0.2.6/24"}, ["eth0", "eth1"], "eth1"),
+        ({"address": "10.0.0.2/8"}, ["eth0", "eth1"], "eth0"),
+        ({"ntp": ["192.0.2.1"]}, ["eth0"], "eth0"),
+    ],
+)
+def test_an_edit_does_not_move_a_subnet_to_a_port_that_was_cabled_later(
+    tmp_path: Path, edit: dict[str, Any], ports: list[str], expected: str
+) -> None:
+    entry = {"address": "192.0.2.5/24"}
+    write_host(tmp_path, read_host(tmp_path).changed({"network": entry}), lambda: ["eth1", "eth0"])
+    write_host(tmp_path, read_host(tmp_path).changed({"network": entry | edit}), lambda: ports)
+    assert chosen_port((tmp_path / FIRST).read_text()) == expected
 
 
 def test_a_bad_card_leaves_the_network_as_it_is(tmp_path: Path) -> None:
