@@ -1,6 +1,7 @@
 """Decide from the gateway's status which alarms are active."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
@@ -35,7 +36,7 @@ class Key(NamedTuple):
 
 class Observed(NamedTuple):
     status: Mapping[str, Any]
-    collectors: Mapping[str, Mapping[str, Any] | None]  # the session of each declared one
+    collectors: Mapping[str, Sequence[Mapping[str, Any]]]  # the sessions of each declared one
 
 
 @final
@@ -64,7 +65,7 @@ class Conditions:
         store = seen.status["store"]
         used = store["max_bytes"] if store["full"] or store["evicting"] else store["used_bytes"] - store["kept_bytes"]
         levels = {"the store": (used, store["max_bytes"])}
-        for row in (*seen.status["uplinks"], *filter(None, seen.collectors.values())):
+        for row in chain(seen.status["uplinks"], *seen.collectors.values()):
             if row.get("max_bytes"):
                 levels[row["client_id"]] = (row["queue_bytes"], row["max_bytes"])
         for subject, (used, most) in levels.items():
@@ -89,10 +90,8 @@ class Conditions:
                 yield Key(CERTIFICATE, row["name"]), f"the certificate {row['name']} {when}"
 
     def _offline(self, seen: Observed, settings: AlarmSettings, now: int) -> Iterator[tuple[Key, str]]:
-        away = [Key(COLLECTOR, name) for name, row in seen.collectors.items() if row is None or not row["connected"]]
-        down = [
-            row["name"] for row in seen.status["uplinks"] if row["state"] not in ("connected", "forwarding", "paused")
-        ]
+        away = [Key(COLLECTOR, name) for name, rows in seen.collectors.items() if not any(r["connected"] for r in rows)]
+        down = [row["name"] for row in seen.status["uplinks"] if self._is_down(row, seen.status)]
         away += [Key(UPLINK, name) for name in down]
         for row in seen.status["replays"]:
             if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
@@ -103,3 +102,9 @@ class Conditions:
             if key in self.active or now - since >= after_ms:
                 kind = "collector" if key.alarm == COLLECTOR else "uplink"
                 yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
+
+    def _is_down(self, uplink: Mapping[str, Any], status: Mapping[str, Any]) -> bool:
+        """The owner's pause neither raises nor ends an alarm. Safe mode and a read-only disk pause all uplinks."""
+        if uplink["state"] == "paused":
+            return bool(status["safe_mode"] or status["read_only"]) or Key(UPLINK, uplink["name"]) in self.active
+        return uplink["state"] not in ("connected", "forwarding")

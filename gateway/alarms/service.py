@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.alarms.conditions import RECOVERED, Conditions, Key, Observed
-from gateway.core.base.name_patterns import matches
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
 from gateway.util.files import replace
@@ -81,22 +80,11 @@ class Alarms:
         now, settings = self._turn.now(), self._settings()
         if self._conditions.dropped is None:
             self._changed.set()
-        seen = Observed(self._status(now), self._collectors(settings, now))
+        router = self._turn.router
+        collectors = {rule.name: router.sessions_of(rule.name, rule.client_id, now) for rule in settings.collector}
+        seen = Observed(self._status(now), collectors)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
-
-    def _collectors(self, settings: Settings, now: int) -> dict[str, dict[str, Any] | None]:
-        """Find each declared collector's session by its client id, or a connected one by the pattern or its user."""
-        router, found = self._turn.router, {}
-        for rule in settings.collector:
-            row = router.session(rule.client_id, now)
-            if row is None or not row["connected"]:
-                for s in (client.session for client in router.clients()):
-                    if s is not None and (s.user == rule.name or matches(s.client_id, rule.client_id)):
-                        row = router.session(s.client_id, now)
-                        break
-            found[rule.name] = row
-        return found
 
     def _tell(self, key: Key, state: str, text: str) -> None:
         gateway = socket.gethostname()

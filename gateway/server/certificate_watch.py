@@ -65,6 +65,7 @@ class CertificateWatch:
         if names is None:
             self._error = ""
         elif time.monotonic() >= self._retry_at:
+            self._rows = await in_thread(lambda: list(self._read(settings)))  # a renewal can take minutes
             self._error = await _renew(folder, str(path), names)
             self._retry_at = time.monotonic() + RETRY_S if self._error else 0.0
             if self._error:
@@ -92,6 +93,8 @@ class CertificateWatch:
                 not_after = min(certificate.not_after for certificate in chain)
                 error = self._error if own else ""
                 yield {"name": name, "file": str(path), "not_after": not_after, "renews": own, "error": error}
+            else:  # the certificate that was loaded is still in use
+                yield from (row for row in self._rows if row["name"] == name)
 
 
 def _configured(settings: Settings) -> Iterator[tuple[str, Path]]:

@@ -115,3 +115,22 @@ def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, fore
     ]
     assert base64.b64decode(notices[0]["login"].removeprefix("Basic ")) == b"ann:s@cret"
     assert "HTTP status 500" in shown and "t0ken" not in shown and "cret" not in shown
+
+
+def test_the_buffer_of_an_offline_collector_with_a_client_id_pattern(tmp_path: Path) -> None:
+    port = free_port()
+    settings = {
+        "alarms.webhook": f"http://127.0.0.1:{port}/in",
+        "collector": '[{ name = "h", client_id = "collector-*" }]',
+        "client_type": "collector-*=application;max_bytes=1MiB",
+    }
+    with webhook(port) as notices, Broker(tmp_path / "data", settings, env=DIRECT) as broker:
+        with Wire.connect(broker.port, "collector-7f3a", clean=False) as reader:
+            reader.subscribe("line/#", qos=1)
+        with Wire.connect(broker.port, "plc", timeout=PATIENCE_S) as plc:
+            for _ in range(9):
+                plc.publish_done("line/a", os.urandom(100_000))
+        until(lambda: notices, "the alarm does not arrive", PATIENCE_S)
+    assert [(one["alarm"], one["subject"], one["state"]) for one in notices] == [
+        ("buffer_filling", "collector-7f3a", "alarm")
+    ]

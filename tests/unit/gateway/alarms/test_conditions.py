@@ -17,8 +17,18 @@ MINUTE = 60_000
 
 
 def seen(store: dict | None = None, connected: bool = True, **status: Any) -> Observed:
-    usual = {"uplinks": [UPLINK], "replays": [HOST], "drops": {}, "certificates": [], "read_only": None}
-    return Observed({**usual, "store": STORE | (store or {}), **status}, {"historian": {"connected": connected}})
+    usual = {
+        "uplinks": [UPLINK],
+        "replays": [HOST],
+        "drops": {},
+        "certificates": [],
+        "read_only": None,
+        "safe_mode": None,
+    }
+    return Observed(
+        {**usual, "store": STORE | (store or {}), **status},
+        {"historian": [{"connected": False}, {"connected": connected}]},
+    )
 
 
 def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tuple[int, Key, bool]]:
@@ -38,6 +48,7 @@ def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tupl
         (seen(connected=False), ("collector_offline", "historian"), 16),
         (seen(replays=[HOST | {"state": "waiting_for_host"}]), ("collector_offline", "scada"), 16),
         (seen(uplinks=[UPLINK | {"state": "stalled"}]), ("uplink_offline", "cloud"), 16),
+        (seen(uplinks=[UPLINK | {"state": "paused"}], safe_mode={"crashes": 3}), ("uplink_offline", "cloud"), 16),
         (seen({"error": "disk I/O error"}), ("disk_error", ""), 1),
         (seen({"read_errors": True}), ("disk_error", ""), 1),
         (seen(read_only="read-only file system"), ("disk_error", ""), 1),
@@ -69,6 +80,12 @@ def test_drops_count_from_the_last_run_and_recover_after_five_quiet_minutes() ->
     assert run(Conditions({}, None, 0), seen(drops=old), seen(drops=old | {"qos0_offline": 9})) == []
     changes = run(Conditions({}, {"evicted": 5}, 0), *[seen(drops=old | {"damaged": 1})] * 8)
     assert [(minute, active) for minute, _, active in changes] == [(0, True), (5, False)]
+
+
+def test_a_pause_is_no_recovery() -> None:
+    key = Key("uplink_offline", "cloud")
+    paused = seen(uplinks=[UPLINK | {"state": "paused"}])
+    assert run(Conditions({key: "offline"}, {}, 0), paused, paused, seen()) == [(2, key, False)]
 
 
 def test_an_offline_alarm_outlives_a_restart() -> None:

@@ -7,8 +7,11 @@ import ssl
 import time
 from pathlib import Path
 
+import pytest
+
 from gateway.auth.ca import Authority
 from gateway.auth.certificates import read_chain
+from gateway.server import certificate_watch
 from gateway.server.certificate_watch import CertificateWatch
 from gateway.settings.table import Settings
 from gateway.system.clock import read_clocks
@@ -58,3 +61,20 @@ def test_a_new_address_is_added_and_a_failure_is_reported(tmp_path: Path) -> Non
     (tmp_path / "ca/ca.key").write_text("damaged")
     asyncio.run(watch.check())
     assert "ca.key" in watch.report()[0]["error"]
+    cert.write_text("damaged")
+    asyncio.run(watch.check())
+    assert [one["not_after"] for one in watch.report()] == [row["not_after"]], "the loaded certificate still expires"
+
+
+def test_the_certificate_is_reported_while_it_is_renewed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cert, key = issued(tmp_path, days_ago=31)
+    settings = Settings(data_dir=tmp_path, tls_cert=cert, tls_key=key)
+    watch, during = CertificateWatch(lambda: settings, Log(io.StringIO(), "info", "text"), list), []
+
+    async def renew(*_: object) -> str:
+        during.extend(watch.report())
+        return ""
+
+    monkeypatch.setattr(certificate_watch, "_renew", renew)
+    asyncio.run(watch.check())
+    assert [(row["name"], row["expires_in_s"] < 0) for row in during] == [("tls.cert", True)]
