@@ -127,9 +127,23 @@ def test_each_of_these_heals_by_itself(box: Box) -> None:
     box.ok(FAULTS + "restart kill freeze full remount")
 
 
-def test_the_first_sync_moves_the_clock_by_ten_years(box: Box) -> None:
+def test_a_clock_that_falls_behind_the_build_is_advanced(box: Box, built: Built) -> None:
+    """As after a late driver has read a hardware clock without a battery."""
+    box.ok("date -s 2010-01-01; systemctl restart forebay-time.service")
+    box.ok(f"until [ $(date +%s) -ge {built.manifest['epoch']} ]; do sleep 1; done", HELD_S)
+
+
+def test_a_time_server_that_has_lost_its_clock_is_not_trusted(box: Box, built: Built) -> None:
+    with time_server(built.manifest["epoch"] - TEN_YEARS_S):
+        box.ok("until chronyc waitsync 1 1; do chronyc burst 4/4; sleep 10; done; sleep 12")
+    assert int(box.ok("date +%s")) < built.manifest["epoch"]
+    assert box.ok("find /run/systemd/timesync /run/forebay-time -name synchronized -o -name serve.conf") == ""
+    box.ok("systemctl restart chrony.service")
+
+
+def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> None:
     """By a time server that chrony asks: expiry and sessions do not see it, nobody is cut off."""
-    was_s = int(box.ok("date -s 2016-11-30 >/dev/null; date +%s"))
+    was_s = int(box.ok(f"date -s @{built.manifest['epoch'] + HOUR_S - TEN_YEARS_S} >/dev/null; date +%s"))
     assert box.ok("ls /run/systemd/timesync").split() == []
     pid = box.ok("systemctl show -P MainPID forebay.service")
     with box.connect("reader") as wire:
