@@ -89,11 +89,6 @@ def update_status() -> dict[str, Any]:
     return _call("update_status")
 
 
-def update_confirm(wait_s: int = 300) -> dict[str, Any]:
-    """Confirm a trial version if it is healthy; otherwise the gateway reboots into the previous one."""
-    return _call("update_confirm", wait_s=wait_s)
-
-
 def update_rollback() -> dict[str, Any]:
     return _call("update_rollback")
 

@@ -30,7 +30,6 @@ VERBS: Final[Mapping[str, Callable[[Call], dict[str, Any]]]] = {
     "update_check": updates.check,
     "update_install": updates.install,
     "update_status": updates.status,
-    "update_confirm": updates.confirm,
     "update_rollback": updates.rollback,
     "machine_backup": network.backup,
     "restore": restoring.restore,

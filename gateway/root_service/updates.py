@@ -2,10 +2,9 @@
 
 from typing import Any
 
-from gateway.appliance import sources, systemd
+from gateway.appliance import sources
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.updater import Source, Updater
-from gateway.appliance.updating import LEAVE
 from gateway.root_service.call import Call
 
 
@@ -23,13 +22,6 @@ def status(call: Call) -> dict[str, Any]:
 
 def rollback(call: Call) -> dict[str, Any]:
     return _updater(call).rollback()
-
-
-def confirm(call: Call) -> dict[str, Any]:
-    verdict = _updater(call).confirm(call.number("wait_s", 0, 600))
-    if verdict.result == LEAVE:
-        call.afterwards = systemd.reboot
-    return {"result": verdict.result, "reason": verdict.reason}
 
 
 def _updater(call: Call) -> Updater:

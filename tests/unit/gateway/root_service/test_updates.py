@@ -44,7 +44,6 @@ def test_an_uploaded_bundle(system: System, top: Path, keys: Path) -> None:
             result = privileged.update_install(pipe.stdout.fileno(), progress=lambda _, step: steps.append(step))
         assert result == {"boots_next": "1.3.0"} and steps[0] == "fetching" and "verifying" in steps
         assert privileged.update_status()["boots_next"] == "b"
-        assert privileged.update_confirm(0)["result"] == "nothing to confirm"
     assert (system.root / "dev/sdx3").read_bytes().startswith(b"new root")
     assert not [name for name in os.listdir(system.own / "update") if "download" in name]
 
