@@ -15,7 +15,7 @@ from tests.image.laptop import Laptop, boot, fingerprint_on
 from tests.image.machine import BOOT_S, KINDS, machine
 from tests.wire import Wire
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = pytest.mark.timeout(3 * 3600)  # the USB network of an emulated Pi carries about 100 kB/s
 REPO = Path(__file__).parents[2]
 PASSWORD = "correct horse"
 CARD = f"""hostname = "line-4"
