@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from tests.image.machine import KINDS, Machine, machine
+from tests.system.netspace import Namespace, possible
 
 
 class Built(NamedTuple):
@@ -25,6 +26,15 @@ def built() -> Built:
     (image,) = folder.glob("forebay-*.img.zst")
     manifest = json.loads(next(folder.glob("forebay-*.manifest.json")).read_text())
     return Built(folder, image, manifest)
+
+
+@pytest.fixture(scope="module")
+def isolated() -> Iterator[None]:
+    """Run in a network namespace without routes: ``forebay network set`` also tries the address that it sets."""
+    if not possible():
+        pytest.skip("a network namespace needs root and iproute2")
+    with Namespace(os.getpid() % 16_000) as space, space.inside():
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -65,7 +65,7 @@ class Plant:
 
 
 @pytest.fixture(scope="module")
-def plant(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
+def plant(isolated: None, built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
     folder = tmp_path_factory.mktemp("plant")
     laptop, authority = Laptop(folder), trustme.CA()
     client, server = authority.issue_cert("line-4"), authority.issue_cert(CLOUD, "localhost")
@@ -215,8 +215,7 @@ def test_every_acknowledged_message_is_collected_and_forwarded(plant: Plant) -> 
 
 
 def test_an_unconfirmed_network_change_does_not_lock_the_owner_out(plant: Plant) -> None:
-    # The command also tries the new address, so the wrong one must be on loopback.
-    lost = plant.laptop.attempt("--gateway line-4 network set --address 127.0.0.2/32 --revert-after 30")
+    lost = plant.laptop.attempt("--gateway line-4 network set --address 192.0.2.9/24 --revert-after 30")
     assert lost.returncode, lost
     network = plant.laptop.until("--gateway line-4 network show", lambda network: network["trial"] is None)
     assert network["network"]["address"] == f"{GUEST}/24"

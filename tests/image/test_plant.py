@@ -99,7 +99,7 @@ class Plant:
 
 
 @pytest.fixture(scope="module")
-def plant(gateway: Machine) -> Iterator[Plant]:
+def plant(isolated: None, gateway: Machine) -> Iterator[Plant]:
     machines, frames = {port: free_port() for port in (22, 1883, 1884, 8443, 8883)}, free_port()
     forwards = [f"hostfwd=tcp:127.0.0.1:{own}-192.0.2.5:{port}" for port, own in machines.items()]
     gateway.ports[1884] = free_port()
