@@ -176,12 +176,12 @@ def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> 
 
 
 def test_a_damaged_file_system_takes_nothing_and_loses_nothing(box: Box) -> None:
-    """The kernel finds ext4 damaged and makes it read-only; so the gateway starts again, and serves what it can."""
+    """The kernel finds ext4 damaged and shuts it down. The gateway serves what it can, and then reboots by itself."""
+    since = len(box.vm.said())
     box.acknowledged = json.loads(box.ok(FAULTS + "readonly"))
     assert box.acknowledged
-    box.ok("systemctl restart forebay.service")
-    assert box.status()["read_only"]
-    keeps_nothing(box)
+    box.vm.wait(BOOT_S)
+    assert "the data partition has failed: rebooting to repair it" in box.vm.said()[since:]
 
 
 def keeps_nothing(box: Box, user: str = USER, password: str = PASSWORD) -> None:
