@@ -144,7 +144,8 @@ class Client:
             if isinstance(error, asyncio.CancelledError) and not _is_cancelled():
                 raise LostError(f"{self.where}: closed while connecting") from None
             if isinstance(error, OSError):
-                raise LostError(f"{self.where}: cannot connect: {error.strerror or error}") from None
+                reason = error.strerror or str(error) or "the connection was closed"  # during the TLS handshake
+                raise LostError(f"{self.where}: cannot connect: {reason}") from None
             raise
         finally:
             connecting.cancel()

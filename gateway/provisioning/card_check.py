@@ -12,7 +12,7 @@ from gateway.provisioning import card as cards
 from gateway.provisioning.applying import apply
 from gateway.provisioning.card_files import is_name, read_files
 from gateway.provisioning.effects import Places
-from gateway.provisioning.network import MANAGEMENT
+from gateway.provisioning.network import MANAGEMENT, MQTT
 from gateway.settings.collector import is_sparkplug
 from gateway.settings.table import TABLE
 from gateway.util import typed_toml
@@ -52,11 +52,11 @@ def companions(path: Path) -> list[str]:
 def warnings(path: Path) -> list[str]:
     """Return what is valid but probably not intended. Raises OSError."""
     card, found = cards.parse(read_card(path)), []
-    if card.networks and all(one.allow is not None and MANAGEMENT not in one.allow for one in card.networks):
-        found.append(
-            f'network.allow: no entry has "{MANAGEMENT}", so the web UI and forebay login work only on a port '
-            "without an entry, if there is one"
-        )
+    for service, effect in ((MANAGEMENT, "the web UI and forebay login work"), (MQTT, "clients can connect")):
+        if card.networks and all(one.allow is not None and service not in one.allow for one in card.networks):
+            found.append(
+                f'network.allow: no entry has "{service}", so {effect} only on a port without an entry, if there is one'
+            )
     return found + [
         f"collector {one.name}: {one.product} gets Sparkplug as binary data without metric names; for JSON, "
         'collect "uns/#" instead and set decoded.enabled = true in [settings]'

@@ -144,7 +144,9 @@ def _route(text: str, address: str) -> str:
 
 def _require_neighbour(key: str, router: str, address: str) -> None:
     own, other = ipaddress.ip_interface(address), ipaddress.ip_address(router)
-    if other == own.ip or not (other in own.network or (other.version == 6 and other.is_link_local)):
+    if other == own.ip:
+        raise CardError(f'network.{key} = "{router}": this is the port\'s own address; expected that of a router')
+    if not (other in own.network or (other.version == 6 and other.is_link_local)):
         raise CardError(f'network.{key} = "{router}": expected the address of a router in {own.network}')
 
 
@@ -152,17 +154,20 @@ def _address(text: str) -> str:
     """Normalize a dotted netmask to the prefix length that systemd-networkd needs."""
     if text.strip().lower() == DHCP:
         return DHCP
+    expected = 'expected "dhcp" or an address such as "192.168.1.5/24"'
     try:
-        if "/" in text and "%" not in text:
-            found = ipaddress.ip_interface(text.replace(" ", ""))
-            subnet = found.network
-            ends = (subnet[0], subnet[-1]) if found.version == 4 and subnet.prefixlen < 31 else ()
-            is_special = found.ip.is_multicast or found.ip.is_unspecified or found.ip.is_loopback
-            if subnet.prefixlen and found.ip not in ends and not is_special:
-                return found.with_prefixlen
+        found = ipaddress.ip_interface(text.replace(" ", ""))
     except ValueError:
-        pass
-    raise CardError(f'network.address = "{text}": expected "dhcp" or an address such as "192.168.1.5/24"')
+        raise CardError(f'network.address = "{text}": {expected}') from None
+    subnet = found.network
+    if "/" not in text or not subnet.prefixlen:
+        raise CardError(f'network.address = "{text}": {expected}: the prefix length or netmask is missing')
+    if found.version == 4 and subnet.prefixlen < 31 and found.ip in (subnet[0], subnet[-1]):
+        kind = "network" if found.ip == subnet[0] else "broadcast"
+        raise CardError(f'network.address = "{text}": this is the {kind} address of {subnet}; expected a host in it')
+    if "%" in text or found.ip.is_multicast or found.ip.is_unspecified or found.ip.is_loopback:
+        raise CardError(f'network.address = "{text}": a port cannot have this address; {expected}')
+    return found.with_prefixlen
 
 
 def parse_wifi(table: Mapping[str, Any]) -> Wifi:

@@ -15,6 +15,7 @@ from gateway.provisioning.network import (
     parse_network,
     table_of,
 )
+from gateway.system.addresses import Address
 
 FIRST: Final = "network/10-forebay.network"
 PATTERN: Final = "network/[1-4][0-9]-forebay*.net[wd]*[kv]"  # all our files; they sort before the image's DHCP default
@@ -66,6 +67,23 @@ def require_ports(networks: Sequence[Network], present: Collection[str]) -> None
         if present and network.interface and network.interface not in present:
             names = ", ".join(sorted(set(present) - {"lo"})) or "none"
             raise CardError(f'network.interface = "{network.interface}": no such port; this machine has {names}')
+
+
+def require_free_subnets(networks: Sequence[Network], before: Sequence[Network], current: Sequence[Address]) -> None:
+    """Raise CardError if a new static subnet contains an address that another wired link has from DHCP, and keeps."""
+    dhcp = {one.link for one in networks if one.address == DHCP}
+    leased = {name for _, name in current if name.startswith(("en", "eth"))} - {one.link for one in before if one.vlan}
+    leased = (leased - {name for one in networks for name in (one.interface, one.link)}) | dhcp
+    old, static = {(one.link, one.address) for one in before}, static_addresses(before)
+    for one in networks:
+        if one.interface and one.address != DHCP and (one.link, one.address) not in old:
+            subnet = ipaddress.ip_interface(one.address).network
+            for ip, name in current:
+                if name in leased and ip not in static and ipaddress.ip_address(ip) in subnet:
+                    raise CardError(
+                        f"network.address: {one.address} on {one.link} and {ip}, which {name} has from DHCP, overlap: "
+                        "expected a subnet of its own for each"
+                    )
 
 
 def as_tables(networks: Sequence[Network]) -> dict[str, Any] | list[dict[str, Any]] | None:

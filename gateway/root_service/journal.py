@@ -10,7 +10,10 @@ from gateway.root_service.call import Call
 
 MESSAGE_CHARS_MAX: Final = 2000
 _TIMEOUT_S: Final = 120
-_NETWORK_UNITS: Final = ("systemd-networkd", "systemd-resolved", "wpa_*", "forebay-firewall", "chrony", "forebay-time")
+_NETWORK_UNITS: Final = (
+    "systemd-networkd", "systemd-resolved", "wpa_*", "forebay-firewall", "chrony", "forebay-time",
+    "forebay-root",  # it reverts an unconfirmed change
+)  # fmt: skip
 _FILTERS: Final = {
     "gateway": ("--unit=forebay.service",),
     "update": ("--unit=forebay-confirm.service", "--unit=forebay-usb-update.service", "--unit=rauc.service"),

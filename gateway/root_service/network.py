@@ -42,6 +42,8 @@ def change(call: Call) -> dict[str, Any]:
     host = before.changed(call.value("changes", dict))
     if host.networks != before.networks:
         require_ports(system, host)
+        current = [address for address in addresses() if address.interface in _ports(system)]
+        topology.require_free_subnets(host.networks, before.networks, current)
     trial = network_trial.begin(system.own, host, wired_ports, seconds)
     call.afterwards = partial(_watch, system, before, trial)
     return {"id": trial, "revert_after_s": seconds}

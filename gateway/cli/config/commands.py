@@ -44,6 +44,8 @@ def check(
         problems = card_check.problems(config)
         for line in problems:
             print_error(f"{config}: {line}")
+        if any("has none stored" in line for line in problems):
+            print_error("an empty password is valid only on a gateway that has already read it from this card")
         if problems:
             raise typer.Exit(2)
         warnings = card_check.warnings(config)

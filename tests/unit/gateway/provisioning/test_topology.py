@@ -11,7 +11,8 @@ from gateway.provisioning.applying import ERRORS, apply
 from gateway.provisioning.effects import Places
 from gateway.provisioning.host import read_files, read_host, write_host
 from gateway.provisioning.network import CardError, chosen_port
-from gateway.provisioning.topology import FIRST, as_tables, files_of, from_files, parse_networks
+from gateway.provisioning.topology import FIRST, as_tables, files_of, from_files, parse_networks, require_free_subnets
+from gateway.system.addresses import Address
 from gateway.system.clock import read_clocks
 
 MACHINES = {"interface": "eth0", "address": "192.0.2.5/24"}
@@ -50,8 +51,10 @@ def test_the_files_are_a_complete_record() -> None:
         ({"address": "192.0.2.130/25"}, "192.0.2.5/24 on eth0 and 192.0.2.130/25 on eth1 overlap"),
         ({"address": "10.0.0.2/8", "gateway": "10.0.0.1"}, "eth0 and eth1 both have one"),
         ({"address": "10.0.0.2/24", "gateway": "10.0.1.1"}, "expected the address of a router in 10.0.0.0/24"),
-        ({"address": "10.0.0.0/24"}, "network.address"),
-        ({"address": "10.0.0.255/24"}, "network.address"),
+        ({"address": "10.0.0.0/24"}, "this is the network address of 10.0.0.0/24"),
+        ({"address": "10.0.0.255/24"}, "this is the broadcast address"),
+        ({"address": "10.0.0.2"}, "the prefix length or netmask is missing"),
+        ({"address": "10.0.0.2/24", "gateway": "10.0.0.2"}, "this is the port's own address"),
         ({"vlan": 4095}, "network.vlan = 4095: expected a number from 1 to 4094, without quotes (entry 2)"),
         ({"address": "127.0.0.5/8"}, "network.address"),
         ({"address": "::1/64"}, "network.address"),
@@ -67,6 +70,33 @@ def test_a_bad_entry_is_named(other: dict[str, Any], said: str) -> None:
     with pytest.raises(CardError) as error:
         parse_networks([MACHINES | {"gateway": "192.0.2.1"}, other and {"interface": "eth1"} | other])
     assert said in str(error.value)
+
+
+OFFICE = {"interface": "eth1", "address": "10.0.2.50/24"}
+
+
+@pytest.mark.parametrize(
+    ("before", "new", "holder", "refused"),
+    [
+        ([], [OFFICE], "eth0", True),
+        ([], [OFFICE, {"interface": "eth0"}], "eth0", True),
+        ([], [OFFICE, {"interface": "eth0", "vlan": 5}], "eth0.5", True),
+        ([], [OFFICE], "eth1", False),
+        ([], [OFFICE], "wlan0", False),
+        ([], [OFFICE | {"vlan": 5}], "eth1", False),
+        ([], [OFFICE, MACHINES], "eth0", False),
+        ([], [OFFICE | {"address": "10.0.3.50/24"}], "eth0", False),
+        ([], [{"address": "10.0.2.50/24"}], "eth0", False),
+        ([OFFICE], [OFFICE | {"ntp": "clock"}], "eth0", False),
+        ([{"interface": "eth0", "address": "10.0.2.15/24"}], [OFFICE], "eth0", False),
+        ([{"interface": "eth0", "vlan": 5}], [OFFICE], "eth0.5", False),
+    ],
+)
+def test_a_new_subnet_must_not_contain_another_ports_lease(before: list, new: list, holder: str, refused: bool) -> None:
+    current = [Address("10.0.2.15", holder), Address("2001:db8::5", holder)]
+    error = pytest.raises(CardError, match=f"10.0.2.15, which {holder} has from DHCP, overlap")
+    with error if refused else contextlib.nullcontext():
+        require_free_subnets(parse_networks(new), parse_networks(before), current)
 
 
 def test_one_vlan_on_two_ports_with_long_names_is_explained() -> None:

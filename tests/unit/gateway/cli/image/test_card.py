@@ -63,6 +63,15 @@ def test_config_check_warns_of_a_valid_but_unusable_card(forebay: Forebay, card:
     card.write_text(f'{text}password = "12345678"\ntopics = ["spBv1.0/#"]\n')
     code, _, error = forebay("config", "check", "--config", str(card))
     assert code == 0 and 'no entry has "management"' in error and "decoded.enabled" in error
+    card.write_text('[network]\ninterface = "eth0"\nallow = ["management"]\n')
+    code, _, error = forebay("config", "check", "--config", str(card))
+    assert code == 0 and 'no entry has "mqtt"' in error and "management" not in error
+
+
+def test_config_check_explains_an_erased_password(forebay: Forebay, card: Path) -> None:
+    card.write_text('[user]\nname = "admin"\npassword = ""\n')
+    code, _, error = forebay("config", "check", "--config", str(card))
+    assert code == 2 and "valid only on a gateway that has already read it" in error
 
 
 def test_the_documented_card_is_valid(card: Path) -> None:
