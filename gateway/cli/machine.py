@@ -33,7 +33,8 @@ def restart(config: ConfigOption = None, data_dir: DataDirOption = None, as_json
 def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Show the gateway's time, and whether it is synchronised."""
     clock = gateway_at(config, data_dir).call(machine.clock)
-    say(as_json, f"{time_of(clock['time_ms'])}, {'' if clock['synchronised'] else 'not '}synchronised", **clock)
+    state = "set by hand, not synchronised" if clock.get("set_by_hand") else "not synchronised"
+    say(as_json, f"{time_of(clock['time_ms'])}, {'synchronised' if clock['synchronised'] else state}", **clock)
 
 
 @app.command("set")

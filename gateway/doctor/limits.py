@@ -223,7 +223,8 @@ def _flush_and_clock(case: Case) -> Iterator[Finding]:
             "clock_unsynchronised", NOTE, "the clock of the gateway is not synchronised",
             "no messages are lost, but downtime during a reboot does not count towards expiry, and Sparkplug "
             "timestamps may be wrong",
-            "an NTP server (systemd-timesyncd or chrony)", GATEWAY, HERE,
+            "an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER",
+            GATEWAY, HERE,
         )  # fmt: skip
 
 

@@ -15,12 +15,13 @@ from gateway.provisioning.effects import hold_listeners
 from gateway.provisioning.machine import HELD
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
+from gateway.system.clock import SET_MARK
 
 _EARLIEST_MS: Final = 1_767_225_600_000  # 2026
 _LATEST_MS: Final = 4_102_444_800_000  # 2100
 _RTC_SET_TIME: Final = 0x4024700A
 _SAVED_CLOCK: Final = "var/lib/systemd/timesync/clock"  # at boot, systemd advances the clock to its mtime
-_WAS_SET: Final = ("run/forebay-time/set", "var/lib/forebay-root/time-set")  # the image's keep-time then serves NTP
+_WAS_SET: Final = (SET_MARK, "var/lib/forebay-root/time-set")  # the image's keep-time then serves NTP
 
 
 def reboot(call: Call) -> dict[str, Any]:

@@ -25,6 +25,7 @@ PROC_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 BOOT_ID: Final = "FOREBAY_BOOT_ID"  # environment
 SYNCHRONISED: Final = Path("/run/systemd/timesync/synchronized")  # made by systemd-timesyncd, or by the image
 
+SET_MARK: Final = "run/forebay-time/set"
 _TIME_ERROR: Final = 5  # adjtimex: the clock is not synchronised
 _STA_UNSYNC: Final = 0x0040
 
@@ -73,6 +74,11 @@ class _Timex(ctypes.Structure):
     _fields_ = [("modes", ctypes.c_uint), ("offset", ctypes.c_long), ("freq", ctypes.c_long),
                 ("maxerror", ctypes.c_long), ("esterror", ctypes.c_long), ("status", ctypes.c_int),
                 ("rest", ctypes.c_byte * 512)]  # fmt: skip
+
+
+def was_set() -> bool:
+    """Return whether the owner of a flashed gateway has set the clock, and it has kept running since."""
+    return Path("/", SET_MARK).exists()
 
 
 def ntp_synchronised() -> bool:

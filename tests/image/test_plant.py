@@ -162,6 +162,7 @@ def test_the_clock_starts_at_the_build_and_is_served_once_it_is_set(plant: Plant
     eventually(lambda: plant.ntp_time(20))
     assert 0 <= plant.ntp_time(20) - built.manifest["epoch"] - 86_400 < BOOT_S
     assert not plant.ntp_time(30)
+    assert "set by hand" in plant.cli("time show")
 
 
 def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
@@ -178,6 +179,8 @@ def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
 def test_changes_through_the_api(plant: Plant) -> None:
     refused = plant.laptop.attempt("--gateway line network set --interface enp0s7 --allow mqtt")
     assert refused.returncode and "no such port" in refused.stderr, refused
+    refused = plant.laptop.attempt("--gateway line network set --interface enp0s8 --address 10.0.2.50/24")
+    assert refused.returncode and "which enp0s2 has from DHCP" in refused.stderr, refused
     plant.cli("network set --interface enp0s9 --vlan 20 --remove")
     plant.cli("network set --interface enp0s9 --vlan 21 --address 198.51.100.5/24 --allow ntp")
     eventually(lambda: plant.resolve(21))

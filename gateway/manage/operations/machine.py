@@ -11,7 +11,7 @@ from gateway.manage.operation import Range, operation
 from gateway.settings.board import defaults_of, found
 from gateway.settings.table import TABLE
 from gateway.system import boards
-from gateway.system.clock import read_clocks
+from gateway.system.clock import read_clocks, was_set
 from gateway.system.disk_info import disk_of, model
 
 
@@ -54,9 +54,9 @@ def restart(gateway: Gateway) -> dict[str, Any]:
 
 @operation("GET", "/time", READ_ONLY)
 def clock(gateway: Gateway) -> dict[str, Any]:
-    """Return the time in milliseconds since 1970, and whether the clock is synchronised."""
+    """Return the time in milliseconds since 1970, and whether the clock is synchronised or was set by hand."""
     now = read_clocks()
-    return {"time_ms": now.wall_ms, "synchronised": now.synced}
+    return {"time_ms": now.wall_ms, "synchronised": now.synced, "set_by_hand": was_set()}
 
 
 @operation("POST", "/time", ADMIN)

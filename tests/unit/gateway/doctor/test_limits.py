@@ -59,7 +59,8 @@ def test_nothing_is_said_of_sizes_without_a_rate() -> None:
          "run forebay backup, then replace the storage"),
         ({"flash_left": 0.9, "flash_years": 0.5, "flash_day_bytes": 1 << 34}, "flash_wear", "warning",
          "a higher store.paced_interval_ms, or storage with more endurance"),
-        ({"synchronised": False}, "clock_unsynchronised", "note", "an NTP server (systemd-timesyncd or chrony)"),
+        ({"synchronised": False}, "clock_unsynchronised", "note",
+         "an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER"),
     ],
 )  # fmt: skip
 def test_the_gateway_itself(gateway: dict[str, Any], code: str, severity: str, setting: str) -> None:
