@@ -72,7 +72,10 @@ class Conditions:
             key = Key(BUFFER, subject)
             percent = settings.alarms_buffer_percent * (RECOVERY_SHARE if key in self.active else 1)
             if most and 100 * used >= percent * most:
-                yield key, f"the buffer of {subject} is {min(100 * used // most, 100)}% full ({size(most)})"
+                yield (
+                    key,
+                    f"the buffer of {subject} is {min(100 * used // most, 100)}% full (its limit is {size(most)})",
+                )
 
     def _faults(self, status: Mapping[str, Any]) -> Iterator[tuple[Key, str]]:
         known = self.dropped
