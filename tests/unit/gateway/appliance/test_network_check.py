@@ -2,8 +2,10 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance import network_check
 from gateway.appliance.network_check import Configured, Link, configured, problem
 from gateway.provisioning.host import Host, write_host
+from gateway.system.addresses import Address
 
 UP, SPARE = Link("eth0", "aa", True, "192.0.2.5"), Link("eth1", "bb", True, "")
 VLAN = UP._replace(name="eth0.5")
@@ -51,6 +53,17 @@ LEASED, RADIO = UP._replace(ip="192.0.2.77"), Link("wlan0", "cc", True, "10.0.0.
 def test_the_stored_settings_count(before: list[Link] | None, now: list[Link], stored: Configured, said: str) -> None:
     found = problem(before, now, stored, {link.ip for link in now})
     assert said in found and bool(found) == bool(said)
+
+
+def test_the_trial_compares_stored_and_current_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("sys/class/net/eth0", "data/appliance"):
+        (tmp_path / name).mkdir(parents=True)
+    write_host(tmp_path / "data/appliance", Host("a").changed({"network": {"address": f"{UP.ip}/24"}}), list)
+    current = [Address(LEASED.ip, "eth0")]
+    monkeypatch.setattr(network_check, "addresses", lambda: current)
+    assert f"no port has the static address {UP.ip}" in network_check.wait_for_network(tmp_path, tmp_path, "boot", 0)
+    current[:] = [Address(UP.ip, "eth0")]
+    assert network_check.wait_for_network(tmp_path, tmp_path, "boot", 0) == ""
 
 
 def test_it_reads_what_provisioning_writes(tmp_path: Path) -> None:

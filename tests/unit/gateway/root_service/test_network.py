@@ -1,6 +1,7 @@
 """A network change stays only if it is confirmed."""
 
 import contextlib
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,7 +10,10 @@ from gateway.appliance.privileged import PrivilegedError, socket_path
 from gateway.cli.network import _entries
 from gateway.provisioning.applying import apply
 from gateway.provisioning.host import read_files, read_host
+from gateway.provisioning.network import CardError
+from gateway.root_service import network
 from gateway.root_service.call import System
+from gateway.system.addresses import Address
 from gateway.system.clock import read_clocks
 from tests.command import Forebay
 from tests.root_service import commands, root_service, wait_for
@@ -39,6 +43,16 @@ def test_a_confirmed_change_stays(service: System) -> None:
     machine = privileged.machine_backup()
     assert machine is not None and machine["network"] is None
     assert (machine["wifi"]["ssid"], machine["wifi"]["password"]) == ("hall", 'radio "secret"')
+
+
+def test_an_overlap_with_a_lease_changes_nothing(system: System, monkeypatch: pytest.MonkeyPatch) -> None:
+    for port in ("enp1s0", "enp2s0"):
+        (system.root / "sys/class/net" / port).mkdir(parents=True, exist_ok=True)
+    monkeypatch.setattr(network, "addresses", lambda: [Address("192.0.2.77", "enp2s0")])
+    before = read_files(system.own)
+    with pytest.raises(CardError, match="which enp2s0 has from DHCP"):
+        network.change(SimpleNamespace(system=system, number=lambda *_: 60, value=lambda *_: CHANGES))
+    assert read_files(system.own) == before
 
 
 def test_an_unconfirmed_change_is_reverted(service: System) -> None:
