@@ -73,6 +73,22 @@ def process_cpu_s(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def answers(port: int, timeout: float) -> bool:
+    """Whether a server on loopback reacts to a connection that ends at once.
+
+    A successful connect proves only that this port listens: the kernel completes it while the server may still be
+    opening its other ports. A reaction comes from its main loop.
+    """
+    try:
+        with socket.create_connection(("127.0.0.1", port), 1) as sock, contextlib.suppress(ConnectionError):
+            sock.settimeout(timeout)
+            sock.shutdown(socket.SHUT_WR)
+            sock.recv(1)
+    except OSError:
+        return False
+    return True
+
+
 class Server:
     """One server process on a fixed loopback port; subclasses say how it is started."""
 
@@ -94,7 +110,7 @@ class Server:
         return self.command(), self.environment()
 
     def start(self, wait: bool = True) -> Self:
-        """Start the process; with ``wait`` return once it accepts connections (RuntimeError with its log if not)."""
+        """Start the process; with ``wait`` return once it serves connections (RuntimeError with its log if not)."""
         assert self.process is None or self.process.poll() is not None, "already running"
         self.log_file.parent.mkdir(parents=True, exist_ok=True)
         command, env = self._prepare()
@@ -109,18 +125,13 @@ class Server:
     def wait_ready(self, timeout: float = START_TIMEOUT_S) -> None:
         assert self.process is not None
         deadline = time.monotonic() + timeout
-        while True:
-            try:
-                socket.create_connection(("127.0.0.1", self.port), 1).close()
-                return
-            except OSError:
-                pass
+        while not answers(self.port, timeout):
             status = self.process.poll()
             if status is not None:
                 raise RuntimeError(f"ended with {status} at the start:\n{self.log()[-4000:]}")
             if time.monotonic() > deadline:
                 self.kill9()
-                raise RuntimeError(f"does not listen after {timeout} s:\n{self.log()[-4000:]}")
+                raise RuntimeError(f"does not answer after {timeout} s:\n{self.log()[-4000:]}")
             time.sleep(0.02)
 
     @property

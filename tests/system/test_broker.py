@@ -27,6 +27,11 @@ from tests.wire import Wire
 
 SERVER_SHUTTING_DOWN = 0x8B
 PACKET_TOO_LARGE = 0x95
+SLOW_LISTEN = """
+import socket, time
+listen = socket.socket.listen
+socket.socket.listen = lambda *arguments: (time.sleep(0.3), listen(*arguments))
+"""
 
 
 def wait_until(true: object, what: str, timeout: float = 30.0) -> None:
@@ -46,6 +51,12 @@ def refusal(broker: Broker, log: Path, status: int = 1) -> str:
     lines = broker.log().splitlines()
     assert len(lines) == 1, lines
     return lines[0]
+
+
+def running_first(folder: Path, code: str) -> dict[str, str]:
+    """An environment in which Python runs ``code`` at startup, also after ``forebay run`` has exec'd the broker."""
+    (folder / "sitecustomize.py").write_text(code)
+    return {"PYTHONPATH": str(folder)}
 
 
 @pytest.fixture(scope="module")
@@ -68,10 +79,17 @@ def impatient(tmp_path: Path) -> Iterator[Broker]:
 
 
 def test_the_ready_line_says_where_and_how(broker: Broker) -> None:
-    wait_until(lambda: "listening" in broker.log(), "no ready line")
     line = broker.log().splitlines()[0]
     wanted = rf"INFO forebay [\d.]+ listening on 127\.0\.0\.1:{broker.port} \((compiled|interpreted)\), data in .*data"
     assert re.fullmatch(wanted, line)
+
+
+def test_every_listener_is_open_once_one_has_answered(tmp_path: Path) -> None:
+    """The harness relies on this. The delay stands for a process that is preempted between two listeners."""
+    env, port = running_first(tmp_path, SLOW_LISTEN), free_port()
+    with Broker(tmp_path / "data", env=env, arguments=["--listen", f"127.0.0.1:{port}"]):
+        with Wire.connect(port, "second") as wire:
+            wire.ping()
 
 
 def test_what_only_payloads_need_is_loaded_with_the_first_of_them(broker: Broker) -> None:
@@ -108,8 +126,9 @@ def test_an_address_of_another_machine_is_one_line(tmp_path: Path) -> None:
 
 
 def test_without_uvloop_it_serves_all_the_same(tmp_path: Path) -> None:
-    entry = ("-c", "import sys; sys.modules['uvloop'] = None; from gateway.cli.main import main; main()")
-    with Broker(tmp_path / "data", entry=entry) as broker:
+    env = running_first(tmp_path, "import sys; sys.modules['uvloop'] = None")
+    with Broker(tmp_path / "data", env=env) as broker:
+        assert "/uvloop/" not in Path(f"/proc/{broker.pid}/maps").read_text()
         with Wire.connect(broker.port, "plain", version=5) as wire:
             wire.subscribe("t", qos=1)
             wire.publish_done("t", b"x" * 300_000)
