@@ -30,7 +30,7 @@ def built() -> Built:
 
 @pytest.fixture(scope="module")
 def isolated() -> Iterator[None]:
-    """Run in a network namespace without routes: ``forebay network set`` also tries the address that it sets."""
+    """Run in a network namespace without routes, for a time server on port 123 and addresses that the CLI tries."""
     assert possible(), "this test needs a network namespace: run it as root, with iproute2 installed"
     with Namespace(os.getpid() % 16_000) as space, space.inside():
         yield

@@ -19,16 +19,11 @@ from tests.image.agent import Agent, with_agent
 from tests.image.conftest import Built
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
 from tests.image.timeserver import time_server
-from tests.system.netspace import Namespace, possible
 from tests.wire import Wire
 from tests.wire_format import WireError
 
-pytestmark = [
-    pytest.mark.timeout(2400),
-    pytest.mark.skipif(not possible(), reason="a time server of its own needs a network namespace, and that root"),
-]
+pytestmark = pytest.mark.timeout(2400)
 REPO: Final = Path(__file__).parents[2]
-NAMESPACE: Final = 16_000
 USER, PASSWORD = "admin", "correct horse"
 CARD: Final = f"""[user]
 name = "{USER}"
@@ -94,16 +89,12 @@ class Box:
 
 
 @pytest.fixture(scope="module")
-def box(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Box]:
+def box(built: Built, isolated: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Box]:
     folder = tmp_path_factory.mktemp("machine")
     agent = Agent(folder / "agent.sock")
     programs = {name: (REPO / name).read_text() for name in IN_GUEST}
     init = (REPO / "images/initramfs/init").read_text()
-    with (
-        Namespace(NAMESPACE) as space,
-        space.inside(),
-        machine(folder, built.image, KINDS[built.manifest["board"]], built.manifest) as vm,
-    ):
+    with machine(folder, built.image, KINDS[built.manifest["board"]], built.manifest) as vm:
         vm.grow(DISK_BYTES)
         vm.write(
             "a/initrd.img", with_agent((built.folder / "slot/initrd.img").read_bytes(), init, {}, programs), "boot"
