@@ -22,6 +22,7 @@ from tests.drill.node import Node, utc_ms
 from tests.drill.record import RECORD, first, read
 from tests.drill.verdict import Told
 from tests.harness import Broker, beside_env
+from tests.wire import Wire
 
 HOUR_MS: Final = 3_600_000
 WAIT_S: Final = 120.0
@@ -199,6 +200,7 @@ class Drill:
             losing.skip = 2
             while losing.skip or not (await self._facts(losing))["missing"]:
                 await self._step()
+            await asyncio.to_thread(self._commit)  # the status shows a gap before the message after it is on disk
         for _ in range(3):
             self._round += 1
             now = self.started_ms + int(self._round * self.plan.interval_s * 1000)
@@ -215,6 +217,11 @@ class Drill:
             await asyncio.sleep(DOWN_S)
         await restarting
         await self._until(self._all_born, "all births after the kill")
+
+    def _commit(self) -> None:
+        """Wait until all that the gateway has received is on disk: it acknowledges a retained message only then."""
+        with Wire.connect(self._broker.port, "commit") as wire:
+            wire.publish_done("drill/commit", b"now", retain=True)
 
     async def _half_open(self, node: Node) -> None:
         """Its link takes all and delivers nothing, until the gateway has given it up; then the node notices too."""
