@@ -1,9 +1,11 @@
 """The model of ``forebay size`` against a real broker: bytes on disk, bytes written, RAM. No times."""
 
 import os
+import sqlite3
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +25,7 @@ from gateway.doctor.size import (
     written_bytes,
 )
 from gateway.manage.control import ask
+from gateway.store.db.connection import DATABASE
 from tests import wire_format as mqtt
 from tests.bench.plant.sensors import Sensors
 from tests.harness import Broker
@@ -40,9 +43,16 @@ def store(broker: Broker) -> dict[str, Any]:
     return found
 
 
+def pages_in_use(broker: Broker) -> int:
+    with closing(sqlite3.connect(f"file:{broker.data_dir / DATABASE}?mode=ro", uri=True)) as database:
+        query = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count"
+        return int(database.execute(query).fetchone()[0])
+
+
 def settled(broker: Broker) -> dict[str, Any]:
-    """Once the gauges have been read after the last commit."""
+    """Once the gauges have been read after the last commit: after an idle second, or later on a busy machine."""
     time.sleep(1.3)
+    wait_until(lambda: store(broker)["used_bytes"] == pages_in_use(broker) * PAGE, "the gauges are current")
     return store(broker)
 
 
