@@ -9,7 +9,7 @@ import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from gateway.alarms.conditions import RECOVERED, Conditions, Key, Observed
 from gateway.net.connection import Turn
@@ -17,6 +17,9 @@ from gateway.settings.table import Settings
 from gateway.util.files import replace
 from gateway.util.log import Log
 from gateway.util.threads import in_thread
+
+if TYPE_CHECKING:
+    from gateway.alarms.webhook import Webhook
 
 FILE: Final = "alarms.json"  # in the data folder; written only when an alarm or a delivery changes it
 CHECK_S: Final = 5.0
@@ -41,6 +44,7 @@ class Alarms:
         self._changed, self._due = asyncio.Event(), asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self._saving = False
+        self._webhook: Webhook | None = None
 
     def start(self) -> None:
         self._due.set()
@@ -53,6 +57,10 @@ class Alarms:
                 await asyncio.sleep(0.05)
         for task in self._tasks:
             task.cancel()
+
+    def reload(self) -> None:
+        """Read the webhook's files again, and retry a pending notice."""
+        self._due.set()
 
     def report(self) -> dict[str, Any]:
         webhook = {"pending": len(self._pending), "dropped": self._undelivered, "error": self._error or None}
@@ -110,6 +118,7 @@ class Alarms:
         while True:
             if not self._pending:
                 self._due.clear()
+                await self._preload()
                 await self._due.wait()
                 continue
             notice = self._pending[0]
@@ -127,15 +136,21 @@ class Alarms:
                 self._changed.set()
                 wait_s = RETRY_S
 
+    async def _preload(self) -> None:
+        settings = self._settings()
+        if self._has_webhook():
+            await in_thread(lambda: self._webhook_of(settings).preload())
+
     async def _post(self, notice: Notice) -> str:
         settings = self._settings()
+        return await in_thread(lambda: self._webhook_of(settings).post(notice))
 
-        def post() -> str:
-            from gateway.alarms import webhook  # urllib takes memory that most gateways do not need
+    def _webhook_of(self, settings: Settings) -> "Webhook":
+        from gateway.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
 
-            return webhook.post(settings, notice)
-
-        return await in_thread(post)
+        if self._webhook is None or self._webhook.settings is not settings:
+            self._webhook = Webhook(settings)
+        return self._webhook
 
     async def _save(self) -> None:
         while True:

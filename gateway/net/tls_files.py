@@ -50,7 +50,7 @@ def load_trust(context: ssl.SSLContext, path: Path, what: str = "CA") -> None:
         try:
             context.load_verify_locations(path)
         except OSError:
-            raise error from None
+            raise error from error.__cause__
         return
     if not bundle.certificates and not bundle.crls:
         raise TlsError(f"TLS {what} {path}: the file contains only a private key")

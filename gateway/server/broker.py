@@ -416,6 +416,7 @@ class Broker:
         self._log.info("reloaded: settings, users, certificates")
         self._systemd.ready("reloaded")
         self._page.configure(new)
+        self._alarms.reload()
         return later
 
     def _reload_users(self) -> None:

@@ -15,10 +15,12 @@ from typing import Any, Final, final
 import pytest
 
 from tests import wire_format as mqtt
+from tests.harness import free_port
 from tests.image.agent import Agent, with_agent
 from tests.image.conftest import Built
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
 from tests.image.timeserver import time_server
+from tests.webhook import webhook
 from tests.wire import Wire
 from tests.wire_format import WireError
 
@@ -167,11 +169,18 @@ def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> 
 
 
 def test_a_damaged_file_system_takes_nothing_and_loses_nothing(box: Box) -> None:
-    """The kernel finds ext4 damaged and shuts it down. The gateway serves what it can, and then reboots by itself."""
-    since = len(box.vm.said())
-    box.acknowledged = json.loads(box.ok(FAULTS + "readonly"))
-    assert box.acknowledged
-    box.vm.wait(BOOT_S)
+    """The kernel finds ext4 damaged and shuts it down. The gateway serves what it can, and then reboots by itself.
+
+    Its alarm arrives first, although the webhook's URL is in a file on that partition.
+    """
+    since, port = len(box.vm.said()), free_port()
+    box.ok(f"echo http://10.0.2.2:{port}/in >/var/lib/forebay/url")
+    box.ok("forebay config set alarms.webhook_file=/var/lib/forebay/url")
+    with webhook(port) as notices:
+        box.acknowledged = json.loads(box.ok(FAULTS + "readonly"))
+        assert box.acknowledged
+        box.vm.wait(BOOT_S)
+    assert [one["state"] for one in notices if one["alarm"] == "disk_error"] == ["alarm"]
     assert "the data partition has failed: rebooting to repair it" in box.vm.said()[since:]
 
 

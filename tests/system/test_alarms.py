@@ -3,49 +3,23 @@
 import base64
 import json
 import os
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
+import ssl
 from pathlib import Path
-from typing import Any
+
+import pytest
+import trustme
 
 from tests import wire_format as mqtt
 from tests.command import Forebay
 from tests.harness import Broker, free_port
 from tests.system.disks import until
 from tests.unit.gateway.cli.conftest import forebay as forebay
+from tests.webhook import webhook
 from tests.wire import Wire
 
 TOPIC = "$SYS/forebay/alarms"
 DIRECT = {"no_proxy": "127.0.0.1"}
 PATIENCE_S = 90.0
-
-
-@contextmanager
-def webhook(port: int, *first_statuses: int) -> Iterator[list[dict[str, Any]]]:
-    """Yield the notices that it has accepted, each with the header Authorization."""
-    accepted, statuses = [], list(first_statuses)
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            notice = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            status = statuses.pop(0) if statuses else 204
-            if status == 204:
-                accepted.append(notice | {"login": self.headers["Authorization"]})
-            self.send_response(status)
-            self.send_header("Location", "/elsewhere")
-            self.end_headers()
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    with HTTPServer(("127.0.0.1", port), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield accepted
-        finally:
-            server.shutdown()
 
 
 def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, forebay: Forebay) -> None:
@@ -115,6 +89,37 @@ def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, fore
     ]
     assert base64.b64decode(notices[0]["login"].removeprefix("Basic ")) == b"ann:s@cret"
     assert "HTTP status 500" in shown and "t0ken" not in shown and "cret" not in shown
+
+
+@pytest.mark.parametrize("reloaded", [False, True])
+@pytest.mark.parametrize("failing", ["url", "ca.pem"])
+def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
+    tmp_path: Path, forebay: Forebay, failing: str, reloaded: bool
+) -> None:
+    """No notice came before the failure. A file that its owner removes is not used any more."""
+    port, authority, tls = free_port(), trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert("127.0.0.1").configure_cert(tls)
+    url, ca, config = tmp_path / "url", tmp_path / "ca.pem", tmp_path / "forebay.toml"
+    url.write_text(f"https://127.0.0.1:{port}/in\n")
+    os.mkfifo(ca)  # writing to it returns once the gateway has opened it, which it does after the URL
+    settings = f'[alarms]\nwebhook_file = "{url}"\nwebhook_ca = "{ca}"\n'
+    config.write_text("" if reloaded else settings)
+    broker = Broker(tmp_path / "data", env=DIRECT, arguments=["--config", str(config)])
+    with webhook(port, tls=tls) as notices, broker:
+        if reloaded:
+            config.write_text(settings)
+            broker.hangup()
+        ca.write_bytes(authority.cert_pem.bytes())
+        ca.unlink()
+        ca.write_bytes(authority.cert_pem.bytes())
+        (tmp_path / failing).unlink()
+        (tmp_path / failing).symlink_to("/proc/self/mem")  # reading it fails with EIO
+        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+        until(lambda: notices, "the notice does not arrive", PATIENCE_S)
+        (tmp_path / failing).unlink()
+        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+        until(lambda: "No such file" in broker.log(), "the removed file is not reported", PATIENCE_S)
+    assert [one["state"] for one in notices] == ["test"]
 
 
 def test_the_buffer_of_an_offline_collector_with_a_client_id_pattern(tmp_path: Path) -> None:
