@@ -80,7 +80,7 @@ def answers(port: int, timeout: float) -> bool:
     opening its other ports. A reaction comes from its main loop.
     """
     try:
-        with socket.create_connection(("127.0.0.1", port), 1) as sock, contextlib.suppress(ConnectionError):
+        with socket.create_connection(("127.0.0.1", port), 1) as sock:
             sock.settimeout(timeout)
             sock.shutdown(socket.SHUT_WR)
             sock.recv(1)

@@ -118,15 +118,12 @@ class Alarms:
         while True:
             if not self._pending:
                 self._due.clear()
-                await self._preload()
+                await self._attempt(None)
                 await self._due.wait()
                 continue
             notice = self._pending[0]
-            error = await self._post(notice) if self._has_webhook() else ""
-            if error and error != self._error:
-                self._log.warning(f"the alarm webhook fails, and is retried: {error}")
-            self._error = error
-            if error:
+            await self._attempt(notice)
+            if self._error:
                 self._due.clear()
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._due.wait(), wait_s)
@@ -136,21 +133,25 @@ class Alarms:
                 self._changed.set()
                 wait_s = RETRY_S
 
-    async def _preload(self) -> None:
-        settings = self._settings()
-        if self._has_webhook():
-            await in_thread(lambda: self._webhook_of(settings).preload())
+    async def _attempt(self, notice: Notice | None) -> None:
+        """Post the notice, or without one read the webhook's files ahead, and record the result."""
+        settings, error = self._settings(), ""
+        if self._has_webhook() and (notice or settings.alarms_webhook_file or settings.alarms_webhook_ca):
+            try:
+                error = await in_thread(lambda: self._call_webhook(settings, notice))
+            except Exception as fault:  # out of threads or descriptors: delivery must resume afterwards
+                error = f"{type(fault).__name__}: {fault}"
+        if error and error != self._error:
+            self._log.warning(f"the alarm webhook fails, and is retried: {error}")
+        elif notice and self._error and not error and self._has_webhook():
+            self._log.info("the alarm webhook works again")
+        self._error = error
 
-    async def _post(self, notice: Notice) -> str:
-        settings = self._settings()
-        return await in_thread(lambda: self._webhook_of(settings).post(notice))
-
-    def _webhook_of(self, settings: Settings) -> "Webhook":
+    def _call_webhook(self, settings: Settings, notice: Notice | None) -> str:
         from gateway.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
 
-        if self._webhook is None or self._webhook.settings is not settings:
-            self._webhook = Webhook(settings)
-        return self._webhook
+        self._webhook = self._webhook or Webhook()
+        return self._webhook.post(settings, notice) if notice else self._webhook.preload(settings)
 
     async def _save(self) -> None:
         while True:

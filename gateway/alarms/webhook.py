@@ -1,15 +1,15 @@
 """Post a notice to the webhook. No message shows the URL, which may be a secret."""
 
 import base64
-import contextlib
 import errno
 import http.client
 import json
 import ssl
 import urllib.error
 import urllib.request
-from collections.abc import Mapping
-from typing import Any, Final, final
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final, Generic, TypeVar, final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from gateway import __version__
@@ -19,6 +19,8 @@ from gateway.util.text import decode
 
 TIMEOUT_S: Final = 10
 _FILE_BYTES_MAX: Final = 16_384
+_DISK_ERRORS: Final = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)  # the last two: a corrupt file system
+T = TypeVar("T")
 
 
 class _NoRedirects(urllib.request.HTTPRedirectHandler):
@@ -29,26 +31,42 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
 
 @final
-class Webhook:
-    """The webhook of one version of the settings. Its methods block.
+class _File(Generic[T]):
+    """Read for each notice. It may be on the failed disk that the notice is about: its last content counts then."""
 
-    Its files are read for each notice, but may be on the failed disk that the notice is about. Their last content
-    is used then.
-    """
+    def __init__(self, read: Callable[[Path], T]) -> None:
+        self._read = read
+        self._last: dict[Path, T] = {}  # at most one
 
-    def __init__(self, settings: AlarmSettings) -> None:
-        self.settings = settings
-        self._last: tuple[SplitResult, ssl.SSLContext | None] | None = None
-
-    def preload(self) -> None:
-        """Read the files while the disk works. ``post`` reports what is wrong with them."""
-        with contextlib.suppress(OSError, ValueError, TlsError):
-            self._load()
-
-    def post(self, notice: Mapping[str, Any]) -> str:
-        """Return why the notice was not accepted, "" if it was."""
+    def content(self, path: Path) -> T:
         try:
-            parts, context = self._load()
+            self._last = {path: self._read(path)}
+        except (ValueError, TlsError) as error:
+            cause = error.__cause__
+            if path not in self._last or not (isinstance(cause, OSError) and cause.errno in _DISK_ERRORS):
+                self._last = {}
+                raise
+        return self._last[path]
+
+
+@final
+class Webhook:
+    """Its methods block, and return what went wrong, or ""."""
+
+    def __init__(self) -> None:
+        self._url, self._ca = _File(_read_url), _File(trusting)
+
+    def preload(self, settings: AlarmSettings) -> str:
+        """Read the files while the disk works."""
+        try:
+            self._target(settings)
+        except (ValueError, TlsError) as error:
+            return str(error)
+        return ""
+
+    def post(self, settings: AlarmSettings, notice: Mapping[str, Any]) -> str:
+        try:
+            parts, context = self._target(settings)
             headers = {"Content-Type": "application/json", "User-Agent": f"forebay/{__version__}"}
             login, _, host = parts.netloc.rpartition("@")
             if login:
@@ -67,23 +85,21 @@ class Webhook:
             return str(error)
         return ""
 
-    def _load(self) -> tuple[SplitResult, ssl.SSLContext | None]:
-        try:
-            parts = urlsplit(_url(self.settings))
-            self._last = parts, trusting(self.settings.alarms_webhook_ca) if parts.scheme == "https" else None
-        except (OSError, TlsError) as error:
-            cause = error.__cause__ or error
-            if self._last is None or not (isinstance(cause, OSError) and cause.errno == errno.EIO):
-                raise
-        return self._last
+    def _target(self, settings: AlarmSettings) -> tuple[SplitResult, ssl.SSLContext | None]:
+        file, ca = settings.alarms_webhook_file, settings.alarms_webhook_ca
+        parts = urlsplit(self._url.content(file) if file else settings.alarms_webhook)
+        if parts.scheme != "https":
+            return parts, None
+        return parts, self._ca.content(ca) if ca else trusting(None)
 
 
-def _url(settings: AlarmSettings) -> str:
-    path = settings.alarms_webhook_file
-    if path is None:
-        return settings.alarms_webhook
-    with path.open("rb") as file:
-        url = decode(file.read(_FILE_BYTES_MAX)).content.strip()
+def _read_url(path: Path) -> str:
+    """Raises ValueError."""
+    try:
+        with path.open("rb") as file:
+            url = decode(file.read(_FILE_BYTES_MAX)).content.strip()
+    except OSError as error:
+        raise ValueError(f"alarms.webhook_file {path.absolute()}: {error.strerror}") from error
     if not is_webhook(url):
-        raise ValueError(f"{path}: expected one http:// or https:// URL")
+        raise ValueError(f"alarms.webhook_file {path.absolute()}: expected one http:// or https:// URL")
     return url

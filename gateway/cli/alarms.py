@@ -16,7 +16,7 @@ def alarms(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """List the active alarms. Exit code 1 if the webhook has not accepted every notice."""
+    """List the active alarms. Exit code 1 if the webhook is not usable or has not accepted every notice."""
     found = gateway_at(config, data_dir).call(broker.test_alarm if test else broker.alarms)
     webhook = found["webhook"]
     if as_json:
@@ -27,8 +27,10 @@ def alarms(
         if webhook is None:
             typer.echo("webhook: none; set alarms.webhook")
         elif webhook["pending"]:
-            typer.echo(f"webhook: {webhook['pending']} notices wait: {shown(webhook['error'] or 'no response yet')}")
+            typer.echo(f"webhook: {webhook['pending']} undelivered: {shown(webhook['error'] or 'no response yet')}")
+        elif webhook["error"]:
+            typer.echo(f"webhook: not usable: {shown(webhook['error'])}")
         else:
             typer.echo("webhook: all notices were accepted")
-    if webhook is not None and webhook["pending"]:
+    if webhook is not None and (webhook["pending"] or webhook["error"]):
         raise typer.Exit(1)

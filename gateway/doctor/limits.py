@@ -52,8 +52,8 @@ def check(case: Case) -> Iterator[Finding]:
     webhook = case.snapshot.webhook
     if webhook and webhook["error"]:
         yield Finding(
-            "webhook_fails", WARNING, f"{webhook['pending']} alarm notices wait for the webhook", webhook["error"],
-            "alarms.webhook, then: forebay alarms --test", GATEWAY, HERE,
+            "webhook_fails", WARNING, f"the alarm webhook fails ({webhook['pending']} undelivered)", webhook["error"],
+            "check the receiver and the alarms.webhook* settings, then: forebay alarms --test", GATEWAY, HERE,
         )  # fmt: skip
     yield from progress.check(case)
     yield from replays.check(case.snapshot.replays)

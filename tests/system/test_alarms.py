@@ -22,6 +22,12 @@ DIRECT = {"no_proxy": "127.0.0.1"}
 PATIENCE_S = 90.0
 
 
+def fail_reads(path: Path) -> None:
+    """From now on, reading that path fails with EIO."""
+    path.unlink(missing_ok=True)
+    path.symlink_to("/proc/self/mem")
+
+
 def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, forebay: Forebay) -> None:
     """The webhook is unreachable at first, also across a crash of the gateway, and then fails once."""
     port, count = free_port(), 40
@@ -42,7 +48,7 @@ def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, foreb
         until(lambda: "the alarm webhook fails" in broker.log(), "no attempt", PATIENCE_S)
         until(lambda: raised["id"] in (broker.data_dir / "alarms.json").read_text(), "not saved", PATIENCE_S)
         listed = forebay("alarms", "--data-dir", str(broker.data_dir))
-        assert (listed.code, "buffer_filling" in listed.out, "1 notices wait" in listed.out) == (1, True, True)
+        assert (listed.code, "buffer_filling" in listed.out, "1 undelivered" in listed.out) == (1, True, True)
         assert "webhook_fails" in forebay("doctor", "--data-dir", str(broker.data_dir)).out
         broker.kill9()
         broker.start()
@@ -96,7 +102,7 @@ def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, fore
 def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
     tmp_path: Path, forebay: Forebay, failing: str, reloaded: bool
 ) -> None:
-    """No notice came before the failure. A file that its owner removes is not used any more."""
+    """No notice came before the failure. A reload keeps the content, but a removed file is forgotten."""
     port, authority, tls = free_port(), trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(tls)
     url, ca, config = tmp_path / "url", tmp_path / "ca.pem", tmp_path / "forebay.toml"
@@ -112,13 +118,29 @@ def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
         ca.write_bytes(authority.cert_pem.bytes())
         ca.unlink()
         ca.write_bytes(authority.cert_pem.bytes())
-        (tmp_path / failing).unlink()
-        (tmp_path / failing).symlink_to("/proc/self/mem")  # reading it fails with EIO
+        fail_reads(tmp_path / failing)
+        broker.hangup()
+        until(lambda: broker.log().count("INFO reloaded") == 1 + reloaded, "no reload", PATIENCE_S)
         forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
         until(lambda: notices, "the notice does not arrive", PATIENCE_S)
         (tmp_path / failing).unlink()
         forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
-        until(lambda: "No such file" in broker.log(), "the removed file is not reported", PATIENCE_S)
+        until(lambda: f"{failing}: No such file" in broker.log(), "the removed file is not reported", PATIENCE_S)
+        fail_reads(tmp_path / failing)
+        until(lambda: f"{failing}: Input/output error" in broker.log(), "the old content is used", PATIENCE_S)
+    assert [one["state"] for one in notices] == ["test"]
+
+
+def test_an_unusable_url_file_is_reported_before_a_notice_is_due(tmp_path: Path, forebay: Forebay) -> None:
+    port, file = free_port(), tmp_path / "url"
+    with webhook(port) as notices, Broker(tmp_path / "data", {"alarms.webhook_file": file}, env=DIRECT) as broker:
+        until(lambda: "the alarm webhook fails" in broker.log(), "no warning", PATIENCE_S)
+        listed = forebay("alarms", "--data-dir", str(broker.data_dir))
+        assert (listed.code, f"not usable: alarms.webhook_file {file}: No such file" in listed.out) == (1, True)
+        file.write_text(f"http://127.0.0.1:{port}/in")
+        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+        until(lambda: "the alarm webhook works again" in broker.log(), "no recovery", PATIENCE_S)
+        assert forebay("alarms", "--data-dir", str(broker.data_dir)).code == 0
     assert [one["state"] for one in notices] == ["test"]
 
 
