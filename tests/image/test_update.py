@@ -109,7 +109,7 @@ def test_a_good_one_stays_and_goes_on_request(tmp_path: Path, bundles: Bundles, 
         from_the_web(box)
         found = box.boots_into("b")
         assert found["ended"][-1]["outcome"] == "confirmed"
-        assert box.ok("ls /data/appliance/update").split() == ["rauc.status", "state.json"]
+        assert box.ok("ls /data/appliance/update").split() == ["network-before.json", "rauc.status", "state.json"]
         box.drain()
 
 
