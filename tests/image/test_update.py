@@ -216,6 +216,7 @@ def test_a_second_disk_with_the_same_labels_is_never_touched(tmp_path: Path, bun
         box.vm.extra += ["-drive", f"if=none,id=second,format=raw,file={second}"]
         box.vm.extra += ["-device", "virtio-blk-pci,drive=second"]
         box.start()
+        box.status()  # the agent answers long before the system has booted
         assert box.ok("lsblk -ndo NAME | grep -c ^vd").strip() == "2"
         box.install(GOOD)
         assert box.boots_into("b")["ended"][-1]["outcome"] == "confirmed"
