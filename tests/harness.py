@@ -67,6 +67,12 @@ def beside_env() -> dict[str, str]:
     return {**os.environ, "PYTHONPATH": os.pathsep.join([str(gateway_root()), str(REPO)])}
 
 
+def running_first(folder: Path, code: str) -> dict[str, str]:
+    """An environment in which Python runs ``code`` at startup, also after ``forebay run`` has exec'd the broker."""
+    (folder / "sitecustomize.py").write_text(code)
+    return {"PYTHONPATH": str(folder)}
+
+
 def process_cpu_s(pid: int) -> float:
     """CPU seconds, user and system, that a process and its threads have used."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()

@@ -47,7 +47,6 @@ class Alarms:
         self._webhook: Webhook | None = None
 
     def start(self) -> None:
-        self._due.set()
         self._tasks = [asyncio.create_task(work()) for work in (self._watch, self._deliver, self._save)]
 
     async def stop(self) -> None:
@@ -113,25 +112,23 @@ class Alarms:
         self._changed.set()
 
     async def _deliver(self) -> None:
-        """Post the notices in order, each until it is accepted."""
+        """Post the notices in order, each until it is accepted. Between them, keep the webhook's files read."""
         wait_s = RETRY_S
         while True:
-            if not self._pending:
-                self._due.clear()
-                await self._attempt(None)
-                await self._due.wait()
-                continue
-            notice = self._pending[0]
+            self._due.clear()
+            notice = self._pending[0] if self._pending else None
             await self._attempt(notice)
             if self._error:
-                self._due.clear()
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._due.wait(), wait_s)
                 wait_s = min(2 * wait_s, RETRY_S_MAX)
-            else:
+                continue
+            wait_s = RETRY_S
+            if notice:
                 self._pending = [one for one in self._pending if one is not notice]
                 self._changed.set()
-                wait_s = RETRY_S
+            else:
+                await self._due.wait()
 
     async def _attempt(self, notice: Notice | None) -> None:
         """Post the notice, or without one read the webhook's files ahead, and record the result."""
@@ -143,7 +140,7 @@ class Alarms:
                 error = f"{type(fault).__name__}: {fault}"
         if error and error != self._error:
             self._log.warning(f"the alarm webhook fails, and is retried: {error}")
-        elif notice and self._error and not error and self._has_webhook():
+        elif self._error and not error and self._has_webhook():
             self._log.info("the alarm webhook works again")
         self._error = error
 

@@ -11,7 +11,7 @@ import trustme
 
 from tests import wire_format as mqtt
 from tests.command import Forebay
-from tests.harness import Broker, free_port
+from tests.harness import Broker, free_port, running_first
 from tests.system.disks import until
 from tests.unit.gateway.cli.conftest import forebay as forebay
 from tests.webhook import webhook
@@ -20,6 +20,15 @@ from tests.wire import Wire
 TOPIC = "$SYS/forebay/alarms"
 DIRECT = {"no_proxy": "127.0.0.1"}
 PATIENCE_S = 90.0
+FIRST_IMPORT_FAILS = """
+import sys
+class Once:
+    def find_spec(self, name, *_):
+        if name == "gateway.alarms.webhook":
+            sys.meta_path.remove(self)
+            raise OSError(24, "Too many open files")
+sys.meta_path.insert(0, Once())
+"""
 
 
 def fail_reads(path: Path) -> None:
@@ -118,6 +127,7 @@ def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
         ca.write_bytes(authority.cert_pem.bytes())
         ca.unlink()
         ca.write_bytes(authority.cert_pem.bytes())
+        url.write_text(f"https://new:login@127.0.0.1:{port}/in\n")
         fail_reads(tmp_path / failing)
         broker.hangup()
         until(lambda: broker.log().count("INFO reloaded") == 1 + reloaded, "no reload", PATIENCE_S)
@@ -129,6 +139,16 @@ def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
         fail_reads(tmp_path / failing)
         until(lambda: f"{failing}: Input/output error" in broker.log(), "the old content is used", PATIENCE_S)
     assert [one["state"] for one in notices] == ["test"]
+    assert bool(notices[0]["login"]) == (failing != "url"), "a file that can be read counts as it is now"
+
+
+def test_delivery_resumes_after_an_exception(tmp_path: Path, forebay: Forebay) -> None:
+    port, env = free_port(), DIRECT | running_first(tmp_path, FIRST_IMPORT_FAILS)
+    settings = {"alarms.webhook": f"http://127.0.0.1:{port}/in"}
+    with webhook(port) as notices, Broker(tmp_path / "data", settings, env=env) as broker:
+        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+        until(lambda: notices, "the notice does not arrive", PATIENCE_S)
+    assert "Too many open files" in broker.log()
 
 
 def test_an_unusable_url_file_is_reported_before_a_notice_is_due(tmp_path: Path, forebay: Forebay) -> None:
@@ -138,9 +158,11 @@ def test_an_unusable_url_file_is_reported_before_a_notice_is_due(tmp_path: Path,
         listed = forebay("alarms", "--data-dir", str(broker.data_dir))
         assert (listed.code, f"not usable: alarms.webhook_file {file}: No such file" in listed.out) == (1, True)
         file.write_text(f"http://127.0.0.1:{port}/in")
-        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
         until(lambda: "the alarm webhook works again" in broker.log(), "no recovery", PATIENCE_S)
         assert forebay("alarms", "--data-dir", str(broker.data_dir)).code == 0
+        fail_reads(file)
+        forebay("alarms", "--test", "--data-dir", str(broker.data_dir))
+        until(lambda: notices, "the repaired file was not kept", PATIENCE_S)
     assert [one["state"] for one in notices] == ["test"]
 
 

@@ -21,7 +21,7 @@ from gateway.manage.control import ask
 from gateway.manage.errors import RefusedError
 from tests import wire_format as mqtt
 from tests.crash.shimlog import build_shim, shim_env
-from tests.harness import Broker, free_port
+from tests.harness import Broker, free_port, running_first
 from tests.spb_bytes import metric, nbirth
 from tests.wire import Wire
 
@@ -51,12 +51,6 @@ def refusal(broker: Broker, log: Path, status: int = 1) -> str:
     lines = broker.log().splitlines()
     assert len(lines) == 1, lines
     return lines[0]
-
-
-def running_first(folder: Path, code: str) -> dict[str, str]:
-    """An environment in which Python runs ``code`` at startup, also after ``forebay run`` has exec'd the broker."""
-    (folder / "sitecustomize.py").write_text(code)
-    return {"PYTHONPATH": str(folder)}
 
 
 @pytest.fixture(scope="module")
