@@ -1,10 +1,24 @@
+import functools
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from tests.compat.release import extract
+from tests.compat.release import RELEASES, extract
 
 
 @pytest.fixture(scope="session")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(tmp_path_factory.mktemp("released"))
+def source_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Path]:
+    """Map a released version to the folder with its code."""
+    return functools.cache(lambda version: extract(tmp_path_factory.mktemp("released"), version))
+
+
+@pytest.fixture(params=RELEASES)
+def version(request: pytest.FixtureRequest) -> str:
+    """Run a test for each release. ``parametrize("version", [...])`` selects some."""
+    return request.param
+
+
+@pytest.fixture
+def released(source_of: Callable[[str], Path], version: str) -> Path:
+    return source_of(version)

@@ -1,6 +1,6 @@
 """Describe the public interface, one item per line, as ``NAME`` or ``NAME = DETAIL``.
 
-``python -m tests.compat.interface`` rewrites interface.txt from the released code.
+``python -m tests.compat.interface VERSION`` writes interface-VERSION.txt from the code of that release.
 """
 
 import os
@@ -8,12 +8,13 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Final
 
 from tests.compat.release import extract
 from tests.harness import REPO
 
-PINNED: Final = Path(__file__).with_name("interface.txt")
+
+def pinned_file(version: str) -> Path:
+    return Path(__file__).with_name(f"interface-{version}.txt")
 
 
 def describe(root: Path, project: Path, released: Path) -> str:
@@ -45,5 +46,5 @@ def broken(pinned: str, current: str) -> list[str]:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        source = extract(Path(temporary))
-        PINNED.write_text(describe(source, source, source))
+        source = extract(Path(temporary), sys.argv[1])
+        pinned_file(sys.argv[1]).write_text(describe(source, source, source))

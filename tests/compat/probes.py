@@ -50,6 +50,8 @@ PYTHON: Final = {
     "sparkplug.republish": "Republisher",
     "sparkplug.sequence": "*",
 }
+PUBLIC_PACKAGES: Final = ("sparkplug", "gateway/consumer", "gateway/client", "gateway/mqtt")
+NOT_ASKED: Final = ("/logs", "/time", "/network")  # their answers depend on the machine
 ROUTES: Final = {
     "GET": """/ /metrics /healthz /readyz /sessions /session /session/end /flows /uplinks /sparkplug /node /settings
         /log /live /login /static/app.css""",
@@ -120,8 +122,10 @@ JSON_COMMANDS: Final = (
     "service uninstall --root root --dry-run",
     "backup backup.tar",
 )
-# These appear only with certain hardware, an external log engine or a drain in progress.
-CONDITIONAL_METRICS: Final = re.compile(r"forebay_(engine_.*|disk_(life.*|spares_low|.*per_day)|drain_eta_seconds)")
+# These appear only with certain hardware, an external log engine, or a store that fills or drains.
+CONDITIONAL_METRICS: Final = re.compile(
+    r"forebay_(engine_.*|disk_(life.*|spares_low|.*per_day)|(drain_eta|store_full_in|store_lasts)_seconds)"
+)
 # Objects whose keys are data, not field names.
 JSON_MAPS: Final = (".asked", ".drops", ".members", ".subscriptions")
 JSON_TYPES: Final = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
@@ -212,15 +216,46 @@ def python_object(name: str, value: Any) -> Iterator[str]:
                     yield from python_object(f"{name}.{member}", getattr(value, member, None))
 
 
+def defined_in(file: Path) -> list[str]:
+    return re.findall(r"^(?:class|def|async def) ([^_]\w*)", file.read_text(), re.MULTILINE)
+
+
 def python_names(released: Path) -> Iterator[str]:
     for path, listed in PYTHON.items():
         module = importlib.import_module(path)
         yield f"python {path}"
-        source = (released / f"{path.replace('.', '/')}.py").read_text()
-        names = re.findall(r"^(?:class|def) ([^_]\w*)", source, re.MULTILINE) if listed == "*" else listed.split()
+        names = defined_in(released / f"{path.replace('.', '/')}.py") if listed == "*" else listed.split()
         for name in names:
             if hasattr(module, name):
                 yield from python_object(f"python {path}.{name}", getattr(module, name))
+
+
+def import_paths(released: Path) -> Iterator[str]:
+    """Every module of the public packages, with the classes and functions that it defined."""
+    if not (released / "docs/reference").exists():  # promised from 0.2.0 on
+        return
+    for package in PUBLIC_PACKAGES:
+        for file in (released / package).rglob("*.py"):
+            path = ".".join(file.relative_to(released).with_suffix("").parts).removesuffix(".__init__")
+            with contextlib.suppress(ModuleNotFoundError):
+                module = importlib.import_module(path)
+                yield f"import {path}"
+                yield from (f"import {path}.{name}" for name in defined_in(file) if hasattr(module, name))
+
+
+def operations(gateway: Gateway, admin: str) -> Iterator[str]:
+    """The routes of the management API with their roles and arguments, and the JSON of those that only read."""
+    from gateway.manage.catalog import catalog
+
+    for one in catalog():
+        name = f"operation {one.method} {one.path}"
+        yield f"{name} = {one.role}"
+        yield from (f"{name} ({key}) = {value['type']}" for key, value in one.schema["properties"].items())
+        yield requires(name, one.schema["required"])
+        if one.method == "GET" and not one.schema["required"] and not one.downloads and one.path not in NOT_ASKED:
+            answer = gateway.page.ask("GET", f"/api/v1{one.path}", None, {"authorization": f"Bearer {admin}"})
+            if answer.status == 200:
+                yield from fields(f"api {one.path}", json.loads(answer.text))
 
 
 def packaging(project: Path) -> Iterator[str]:
@@ -305,10 +340,13 @@ def json_output(gateway: Gateway) -> Iterator[str]:
 
 def everything(project: Path, released: Path) -> Iterator[str]:
     yield from commands(typer.main.get_command(app), "cli forebay")
-    yield from settings(released / "docs")
+    has_api = (released / "gateway/manage").exists()
+    docs = released / ("docs/reference" if has_api else "docs")
+    yield from settings(docs)
+    yield from import_paths(released)
     yield from python_names(released)
     yield from packaging(project)
-    yield from literals(released / "docs")
+    yield from literals(docs)
     gateway = Gateway(gateway_root(), configure(Path("site").absolute()), web=True)
     gateway.broker.settings |= {"http.login": "always", "http.metrics_open": True}
     with gateway, contextlib.chdir(gateway.folder):
@@ -316,6 +354,9 @@ def everything(project: Path, released: Path) -> Iterator[str]:
         gateway.page.wait()
         yield from metrics(gateway)
         yield from routes(gateway)
+        if has_api:
+            admin = json.loads(gateway.cli("token add pin-admin --role admin --json -c forebay.toml"))["token"]
+            yield from operations(gateway, admin)
         yield from control_commands(gateway, token)
         yield from json_output(gateway)
 

@@ -15,7 +15,10 @@ from tests.conformance.peer import Peer, TcpHost
 from tests.harness import REPO, Broker, free_port
 from tests.page import Page
 
-COMMIT: Final = "bfbcfc2da2eb865de1d4c37a55550ef5bb99dadd"
+RELEASES: Final = {
+    "0.1.0": "bfbcfc2da2eb865de1d4c37a55550ef5bb99dadd",
+    "0.2.0": "7d020178309c9acce60f209236ec2d77812ca475",  # calls itself 0.1.0
+}
 SETTINGS: Final = """
 data_dir = "data"
 tls = {{ cert = "cert.pem", key = "cert.pem" }}
@@ -33,12 +36,12 @@ rules = [{{ direction = "out", filter = "uplink/#", qos = 1 }}]
 """
 
 
-def extract(folder: Path) -> Path:
+def extract(folder: Path, version: str) -> Path:
     """Write the released sources and docs into ``folder``."""
     if not (REPO / ".git").exists():
         pytest.skip("the released code comes from the git history")
     parts = ["gateway", "sparkplug", "firmware_profiles", "systemd", "docs", "pyproject.toml"]
-    archive = subprocess.run(["git", "archive", COMMIT, *parts], cwd=REPO, capture_output=True, check=False)
+    archive = subprocess.run(["git", "archive", RELEASES[version], *parts], cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"these tests need a full clone (git fetch --unshallow): {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return folder

@@ -63,10 +63,10 @@ def flashed(released: Path, folder: Path) -> None:
         (folder / name).mkdir()
     (folder / "own/machine-id").write_text("0" * 32)
     (folder / "fat/forebay.toml").write_text(CARD)
-    assert boot(released, folder) == [[], True, False]
+    assert boot(released, folder)[:2] == [[], True]
 
 
-def test_update_card_edit_and_rollback(released: Path, tmp_path: Path) -> None:
+def test_update_card_edit_and_rollback(released: Path, version: str, tmp_path: Path) -> None:
     flashed(released, tmp_path)
     card, network = tmp_path / "fat/forebay.toml", tmp_path / "own/network/10-forebay.network"
     before, authority = network.read_text(), read_chain(tmp_path / "data/ca/ca.crt")
@@ -75,7 +75,7 @@ def test_update_card_edit_and_rollback(released: Path, tmp_path: Path) -> None:
     assert read_chain(tmp_path / "data/ca/issued/gateway.crt")[1:] == authority
     card.write_text(card.read_text().replace("line-4", "line-5"))
     assert boot(gateway_root(), tmp_path) == [[], True, True]
-    assert boot(released, tmp_path) == [[], False, False]
+    assert boot(released, tmp_path) == [[], False, version != "0.1.0"]  # which knew no admin
     assert "line-5.local" in run(released, tmp_path, "-m", "gateway", "cert", "list", "--json", "--dir", "data/ca")
     assert boot(gateway_root(), tmp_path) == [[], False, True]
     assert network.read_text() == before

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.interface import PINNED, broken, describe
+from tests.compat.interface import broken, describe, pinned_file
 from tests.harness import REPO, gateway_root
 
 
-def test_released_interface_still_exists(released: Path) -> None:
-    missing = broken(PINNED.read_text(), describe(gateway_root(), REPO, released))
+def test_released_interface_still_exists(released: Path, version: str) -> None:
+    missing = broken(pinned_file(version).read_text(), describe(gateway_root(), REPO, released))
     assert not missing, "\n".join(["removed or changed since the release:", *missing])
 
 

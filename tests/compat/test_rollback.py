@@ -41,6 +41,7 @@ def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: st
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.1.0"])
 def test_the_release_refuses_a_compressed_store_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
@@ -98,6 +99,7 @@ def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) 
         drain(again, [b"rollback"])
 
 
+@pytest.mark.parametrize("version", ["0.1.0"])
 def test_the_release_does_not_start_with_imported_rules_that_it_would_ignore(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     (folder / "acl").write_text("topic deny secret\npattern read #\n")  # it has no role for anonymous clients

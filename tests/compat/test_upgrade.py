@@ -37,11 +37,12 @@ def test_backup(released: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.1.0"])
 @pytest.mark.parametrize(("retained", "delayed"), [(50, 50), (95, 5), (5, 95)])
 def test_quota_mostly_taken_by_retained_and_delayed(
     released: Path, tmp_path: Path, retained: int, delayed: int
 ) -> None:
-    """The release had no shares of the quota, so its data can be far above them."""
+    """Version 0.1.0 had no shares of the quota, so its data can be far above them."""
     folder = configure(tmp_path / "site")
     large = [bytes([number]) * 30_000 for number in range(100)]
     queued = [bytes([number]) for number in range(100)]

@@ -13,6 +13,7 @@ from typing import Final
 
 import pytest
 
+from gateway import __version__
 from tests.image.appliance import STICK, Appliance, appliance
 from tests.image.bundles import GOOD, Bundles
 from tests.image.machine import unpack
@@ -92,7 +93,7 @@ def test_a_good_one_stays_and_goes_on_request(tmp_path: Path, bundles: Bundles, 
             assert said in box.refused(f"install {STICK}/{name}.raucb")
         done = box.run(f"forebay update check {STICK}/board.raucb")
         assert done.code == 1 and REFUSED["board"] in done.out
-        assert "version 99.0.0; this system runs 0.1.0" in box.ok(f"forebay update check {STICK}/{GOOD}")
+        assert f"version 99.0.0; this system runs {__version__}" in box.ok(f"forebay update check {STICK}/{GOOD}")
         assert "version 99.0.0" in box.ok(f"forebay update check {STICK}")
         box.ok(f"umount {STICK}")
         assert "version 99.0.0" in box.ok("forebay update check")
