@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 
+from gateway.alarms.collectors import sessions_by_collector
 from gateway.alarms.conditions import RECOVERED, Conditions, Key, Observed
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
@@ -87,8 +88,8 @@ class Alarms:
         now, settings = self._turn.now(), self._settings()
         if self._conditions.dropped is None:
             self._changed.set()
-        router = self._turn.router
-        collectors = {rule.name: router.sessions_of(rule.name, rule.client_id, now) for rule in settings.collector}
+        declared = [(rule.name, rule.client_id) for rule in settings.collector]
+        collectors = sessions_by_collector(declared, self._turn.router.core.sessions.values())
         seen = Observed(self._status(now), collectors)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)

@@ -481,10 +481,6 @@ class Router:
         """Iterate over the sessions; safe across event-loop iterations."""
         return report.session_rows(self.core, now)
 
-    def sessions_of(self, user: str, pattern: str, now: int) -> list[dict[str, object]]:
-        """Summarize the sessions of that user, and those whose client id matches that pattern."""
-        return report.sessions_of(self.core, user, pattern, now)
-
     def longest(self, most: int, now: int) -> list[dict[str, object]]:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)

@@ -6,7 +6,6 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.log.priority_queues import drops
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
@@ -155,16 +154,6 @@ def longest(core: Core, most: int, now: i64) -> list[Row]:
         else:
             rows.append(session_row(core, core.sessions[name], now, True))
     return rows
-
-
-def sessions_of(core: Core, user: str, pattern: str, now: i64) -> list[Row]:
-    has_wildcard = not is_plain(pattern)
-    return [
-        session_row(core, s, now, True)
-        for s in core.sessions.values()
-        if s.uplink is None
-        and (s.user == user or (matches(s.client_id, pattern) if has_wildcard else s.client_id == pattern))
-    ]
 
 
 def session_rows(core: Core, now: i64) -> Iterator[Row]:

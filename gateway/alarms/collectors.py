@@ -1,0 +1,45 @@
+"""Find the sessions of the declared collectors in one pass over all sessions."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from gateway.core.base.name_patterns import is_plain, matches
+from gateway.core.model.session import Session
+from gateway.core.status.report import queued_bytes
+
+WILDCARDS: Final = "*?"
+
+
+def sessions_by_collector(
+    collectors: Sequence[tuple[str, str]], sessions: Iterable[Session]
+) -> dict[str, list[dict[str, Any]]]:
+    """Summarize the sessions of each collector, given as its user name and client id pattern."""
+    found: dict[str, list[dict[str, Any]]] = {name: [] for name, _ in collectors}
+    if not collectors:
+        return found
+    # A session is compared only with the patterns whose literal start and end it has.
+    index: dict[tuple[int, int], dict[tuple[str, str], list[tuple[str, str]]]] = {}
+    for name, pattern in collectors:
+        start, end = _literal_ends(pattern)
+        index.setdefault((len(start), len(end)), {}).setdefault((start, end), []).append((name, pattern))
+    for s in sessions:
+        if s.uplink is not None:
+            continue
+        client_id = s.client_id
+        names = {s.user} if s.user in found else set()
+        for (head, tail), patterns in index.items():
+            for name, pattern in patterns.get((client_id[:head], client_id[-tail:] if tail else ""), ()):
+                if matches(client_id, pattern):
+                    names.add(name)
+        for name in names:
+            size = queued_bytes(s) if s.max_bytes else 0
+            row = {"client_id": client_id, "connected": s.client is not None}
+            found[name].append(row | {"max_bytes": s.max_bytes, "queue_bytes": size})
+    return found
+
+
+def _literal_ends(pattern: str) -> tuple[str, str]:
+    if is_plain(pattern):
+        return pattern, ""
+    at = [at for at, char in enumerate(pattern) if char in WILDCARDS]
+    return pattern[: at[0]], pattern[at[-1] + 1 :]
