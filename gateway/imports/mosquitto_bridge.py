@@ -16,9 +16,13 @@ _PLAIN: Final = {  # their keys whose value is ours as it stands
     "bridge_cafile": "ca", "bridge_certfile": "cert", "bridge_keyfile": "key", "notification_topic": "status_topic",
     "remote_password": "password", "password": "password",
 }  # fmt: skip
-_SWITCHES: Final = {"bridge_insecure": "insecure", "bridge_outgoing_retain": "retain", "try_private": "try_private"}
+_SWITCHES: Final = {
+    "bridge_insecure": "insecure",
+    "bridge_outgoing_retain": "retain",
+    "try_private": "try_private",
+    "cleansession": "clean_session",
+}
 _WHY: Final = {
-    "cleansession": "outgoing messages are always queued on disk; session_expiry applies to incoming ones",
     "local_cleansession": "outgoing messages are always queued on disk",
     "restart_timeout": "reconnects use exponential backoff from 100 ms to 30 s",
     "start_type": "an uplink always stays connected; forebay uplink pause stops it",

@@ -82,6 +82,9 @@ class UplinkRow:
     proxy: str = ""
     proxy_user: str = ""
     proxy_password_file: Path | None = None
+    clean_session: bool = False
+    connect_timeout_ms: int = 10_000
+    connack_timeout_ms: int = 10_000
 
 
 class Field(NamedTuple):
@@ -162,6 +165,22 @@ FIELDS: Final[dict[str, Field]] = {
         Duration(0, words={"never": NEVER}),
         "7d",
         "Session expiry interval requested from the remote broker, for incoming messages. MQTT 5 only.",
+    ),
+    "clean_session": Field(
+        "clean_session",
+        Boolean(),
+        False,
+        "Ask for a remote session that ends with the connection, so that no incoming message waits there during an "
+        "outage. Outgoing messages are still queued.",
+    ),
+    "connect_timeout": Field(
+        "connect_timeout_ms",
+        Duration(1, 3600, ms=True),
+        "10s",
+        "Time limit of each step of opening a connection: DNS, TCP, proxy, TLS and WebSocket.",
+    ),
+    "connack_timeout": Field(
+        "connack_timeout_ms", Duration(1, 3600, ms=True), "10s", "Time limit for the remote broker's CONNACK."
     ),
     "max_rate": Field(
         "max_rate", Integer(0, 1_000_000, _UNLIMITED), "unlimited", "Maximum messages per second sent from the queue."

@@ -22,7 +22,8 @@ class Preset(NamedTuple):
     uncounted: tuple[str, ...] = ()  # prefixes that, with the next level, do not count against the topic limits
     alpn_443: tuple[str, ...] = ()  # for mqtts:// on port 443
     publish_prefix: str = ""  # of the only topics that take telemetry, with {client_id}
-    fixed_client_id: bool = False  # the credentials are valid for one client id only
+    fixed_client_id: bool = False  # the credentials allow one client id or one session only
+    user: str = ""  # the user name unless one is set, with {host} and {client_id}
 
     def defaults(self) -> dict[str, object]:
         return {fact.key: fact.value for fact in self.facts if fact.key}
@@ -84,7 +85,8 @@ PRESETS: Final[dict[str, Preset]] = {
         Fact("heartbeat", "every topic needs a topic space", _GRID_MQTT, "heartbeat", 0),
         Fact("CONNECT", "fails with user properties", _GRID_MQTT, "origin_property", False),
         Fact("bridge", "only standard protocol levels are assumed", _GRID_MQTT, "try_private", False),
-    )),
+        Fact("sessions", "one per authentication name by default, including offline ones", _GRID_MQTT),
+    ), fixed_client_id=True),
     "azure-iot-hub": Preset((
         Fact("version", "MQTT 3.1.1", _HUB_MQTT, "version", "3.1.1"),
         Fact("size", "messages of 256 KiB", _HUB, "max_payload", "256KiB"),
@@ -94,7 +96,9 @@ PRESETS: Final[dict[str, Preset]] = {
         Fact("reserved topics", "only the device's own are allowed", _HUB_MQTT, "status_topics", "local"),
         Fact("heartbeat", "messages are not routed back to a device", _HUB_MQTT, "heartbeat", 0),
         Fact("bridge", "only standard protocol levels are assumed", _HUB_MQTT, "try_private", False),
-    ), reserved="$", open=("$iothub/",), publish_prefix="devices/{client_id}/messages/events/", fixed_client_id=True),
+        Fact("user name", "HOST/DEVICE/?api-version=2021-04-12, with certificates too", _HUB_MQTT),
+    ), reserved="$", open=("$iothub/",), publish_prefix="devices/{client_id}/messages/events/", fixed_client_id=True,
+       user="{host}/{client_id}/?api-version=2021-04-12"),
 }  # fmt: skip
 NO_PRESET: Final = Preset(())
 

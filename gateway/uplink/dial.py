@@ -2,21 +2,24 @@
 
 import asyncio
 import contextlib
+import fcntl
 import os
 import socket
 import ssl
+import sys
+import termios
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, cast, final
+from typing import Any, cast, final
 from urllib.parse import urlsplit
 
 from gateway.net.tls import TlsError, client_context
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.uplink.resolver import Candidate, resolve
 from gateway.util.text import first_line
-
-STEP_TIMEOUT_S: Final = 10.0
+from gateway.util.threads import in_thread
 
 StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
@@ -39,6 +42,8 @@ class OpenConnection(asyncio.Protocol):
         self.error: Exception | None = None
         self.transport: asyncio.Transport | None = None
         self.socket: Any = None  # the transport's view of it
+        self.candidate: Candidate | None = None  # the IP address that it leads to
+        self.received = 0  # bytes
         self._user: asyncio.Protocol | None = None
         self._early = bytearray()
 
@@ -58,6 +63,16 @@ class OpenConnection(asyncio.Protocol):
             with contextlib.suppress(OSError):  # already closed
                 self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
 
+    def unacknowledged(self) -> int:
+        """Count the written bytes that the TCP peer has not acknowledged yet."""
+        if self.transport is None or self.lost:
+            return 0
+        size = self.transport.get_write_buffer_size()
+        if self.socket is not None:
+            with contextlib.suppress(OSError, ValueError):  # already closed
+                size += int.from_bytes(fcntl.ioctl(self.socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        return size
+
     def close(self) -> None:
         """Flush and close."""
         if self.transport is not None:
@@ -67,6 +82,7 @@ class OpenConnection(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
 
     def data_received(self, data: bytes) -> None:
+        self.received += len(data)
         if self._user is not None:
             self._user.data_received(data)
         else:
@@ -77,6 +93,8 @@ class OpenConnection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.lost, self.error = True, exc
+        if not self.received and self.candidate is not None:
+            self.candidate.failed()
         if self._user is not None:
             self._user.connection_lost(exc)
 
@@ -89,14 +107,16 @@ class OpenConnection(asyncio.Protocol):
             self._user.resume_writing()
 
 
-def why(error: BaseException) -> str:
-    """Describe the error in one line."""
+def why(error: BaseException, limit_s: float = 0) -> str:
+    """Describe the error in one line. ``limit_s`` is the time limit that applied, if any."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the broker's certificate is refused: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:
         return error.reason.replace("_", " ").lower()
     if isinstance(error, TimeoutError):
-        return f"no answer within {STEP_TIMEOUT_S:g} s"
+        return f"no answer within {limit_s:g} s" if limit_s else "timed out"
+    if isinstance(error, socket.gaierror):  # its codes are not those of errno
+        return str(error.strerror)
     # event loops replace the system's error text
     text = os.strerror(error.errno) if isinstance(error, OSError) and error.errno else str(error)
     return " ".join(text.split()) or type(error).__name__
@@ -108,9 +128,42 @@ async def dial(
     told: StepReporter = lambda step, what: None,
     shared: ssl.SSLContext | None = None,
 ) -> OpenConnection:
-    """Connect to one address, with the ``shared`` TLS context if given. Raises DialError; the socket is closed then."""
-    context = (shared or tls_context(uplink, remote)) if remote.tls else None
-    sock = await (_tunnelled if uplink.proxy else _connected)(uplink, remote, told)
+    """Connect to one address, with the ``shared`` TLS context if given. Raises DialError; the socket is closed then.
+
+    Each IP address of the host, or of the proxy, is tried until one completes all steps.
+    """
+    context = (shared or await in_thread(lambda: tls_context(uplink, remote))) if remote.tls else None
+    limit_s = uplink.connect_timeout_ms / 1000
+    proxy = urlsplit(uplink.proxy)
+    host, port = (proxy.hostname or "", proxy.port or 80) if uplink.proxy else (remote.host, remote.port)
+    try:
+        async with asyncio.timeout(limit_s):
+            candidates = await resolve(host, port)
+    except (OSError, UnicodeError) as e:
+        raise DialError("proxy" if uplink.proxy else "DNS", f"{host}: {why(e, limit_s)}") from None
+    if not uplink.proxy:
+        told("DNS", ", ".join(one.ip for one in candidates))
+    errors: list[DialError] = []
+    for candidate in candidates:
+        try:
+            sock = await (_tunnelled if uplink.proxy else _connected)(uplink, remote, candidate, told)
+            held = await _opened(uplink, remote, sock, context, told)
+        except DialError as e:
+            candidate.failed()
+            errors.append(e)
+        else:
+            held.candidate = candidate
+            return held
+    # The attempt that came furthest says most.
+    error = next((e for e in errors if e.step != "TCP"), errors[-1])
+    raise DialError(error.step, error.why, all(e.refused for e in errors if e.step != "TCP") and error.refused)
+
+
+async def _opened(
+    uplink: UplinkRow, remote: Remote, sock: socket.socket, context: ssl.SSLContext | None, told: StepReporter
+) -> OpenConnection:
+    """Run the TLS and WebSocket handshakes on a connected socket."""
+    limit_s = uplink.connect_timeout_ms / 1000
     held = OpenConnection()
     protocol: asyncio.Protocol = held
     if remote.websocket:
@@ -122,13 +175,13 @@ async def dial(
         protocol = ClientWebSocket(held, named, remote.path)
     try:
         name = (uplink.server_name or remote.host) if context is not None else None
-        timeout = STEP_TIMEOUT_S if context is not None else None
+        timeout = limit_s if context is not None else None
         transport, _ = await asyncio.get_running_loop().create_connection(
             lambda: protocol, sock=sock, ssl=context, server_hostname=name, ssl_handshake_timeout=timeout
         )
     except (OSError, ValueError) as e:
         sock.close()
-        raise DialError("TLS", why(e), isinstance(e, ssl.SSLCertVerificationError | ValueError)) from None
+        raise DialError("TLS", why(e, limit_s), isinstance(e, ssl.SSLCertVerificationError | ValueError)) from None
     except asyncio.CancelledError:
         sock.close()
         raise
@@ -136,69 +189,59 @@ async def dial(
     if context is not None:
         told("TLS", _secured(transport))
     if protocol is not held:
-        await _upgraded(protocol, transport, remote, told)
+        await _upgraded(protocol, transport, remote, limit_s, told)
     return held
 
 
-async def _upgraded(protocol: Any, transport: asyncio.BaseTransport, remote: Remote, told: StepReporter) -> None:
+async def _upgraded(
+    protocol: Any, transport: asyncio.BaseTransport, remote: Remote, limit_s: float, told: StepReporter
+) -> None:
     try:
-        async with asyncio.timeout(STEP_TIMEOUT_S):
+        async with asyncio.timeout(limit_s):
             await protocol.opened
     except (OSError, TimeoutError) as e:
         cast(asyncio.Transport, transport).abort()
-        raise DialError("WebSocket", why(e), "HTTP status 4" in str(e)) from None
+        raise DialError("WebSocket", why(e, limit_s), "HTTP status 4" in str(e)) from None
     except asyncio.CancelledError:
         cast(asyncio.Transport, transport).abort()
         raise
     told("WebSocket", remote.path)
 
 
-async def _connected(uplink: UplinkRow, remote: Remote, told: StepReporter) -> socket.socket:
-    """A connected socket to the first of the host's addresses that answers."""
-    loop = asyncio.get_running_loop()
-    try:
-        async with asyncio.timeout(STEP_TIMEOUT_S):
-            found = await loop.getaddrinfo(remote.host, remote.port, type=socket.SOCK_STREAM)
-    except (OSError, TimeoutError, UnicodeError) as e:
-        raise DialError("DNS", f"{remote.host}: {why(e)}") from None
-    told("DNS", ", ".join(dict.fromkeys(str(address[4][0]) for address in found)))
-    last = DialError("TCP", "no address")
-    for family, kind, proto, _, address in found:
-        sock = socket.socket(family, kind, proto)
+async def _connected(uplink: UplinkRow, remote: Remote, candidate: Candidate, told: StepReporter) -> socket.socket:
+    limit_s = uplink.connect_timeout_ms / 1000
+    where = f"{candidate.ip} port {remote.port}"
+    with contextlib.ExitStack() as on_failure:
         try:
+            sock = on_failure.enter_context(socket.socket(candidate.family, socket.SOCK_STREAM))
             sock.setblocking(False)
             _tune(sock, uplink.keep_alive_s)
-            async with asyncio.timeout(STEP_TIMEOUT_S):
-                await loop.sock_connect(sock, address)
-        except (OSError, TimeoutError) as e:
-            sock.close()
-            last = DialError("TCP", f"{address[0]} port {remote.port}: {why(e)}")
-        except asyncio.CancelledError:
-            sock.close()
-            raise
-        else:
-            told("TCP", f"{address[0]} port {remote.port}")
-            return sock
-    raise last
+            async with asyncio.timeout(limit_s):
+                await asyncio.get_running_loop().sock_connect(sock, candidate.address)
+        except OSError as e:
+            raise DialError("TCP", f"{where}: {why(e, limit_s)}") from None
+        on_failure.pop_all()
+    told("TCP", where)
+    return sock
 
 
-async def _tunnelled(uplink: UplinkRow, remote: Remote, told: StepReporter) -> socket.socket:
+async def _tunnelled(uplink: UplinkRow, remote: Remote, candidate: Candidate, told: StepReporter) -> socket.socket:
     """Return a socket that the proxy has connected to the broker. The proxy resolves the broker's name."""
     from python_socks import ProxyError, ProxyType  # imported on demand
     from python_socks.async_.asyncio import Proxy
 
-    address = urlsplit(uplink.proxy)
+    limit_s = uplink.connect_timeout_ms / 1000
     file = uplink.proxy_password_file
     try:
         password = read_password(file).decode() if file is not None else None
-        proxy = Proxy(ProxyType.HTTP, address.hostname or "", address.port or 80, uplink.proxy_user or None, password)
-        sock: socket.socket = await proxy.connect(remote.host, remote.port, STEP_TIMEOUT_S)
+        proxy = Proxy(ProxyType.HTTP, candidate.ip, candidate.address[1], uplink.proxy_user or None, password)
+        sock: socket.socket = await proxy.connect(remote.host, remote.port, limit_s)
     except ProxyError as e:
         raise DialError("proxy", f"{uplink.proxy}: {why(e)}", e.error_code in (401, 403, 405, 407)) from None
     except UnicodeError:
         raise DialError("proxy", "its user name or password has characters that cannot be sent", True) from None
     except (OSError, ValueError) as e:
-        raise DialError("proxy", f"{uplink.proxy}: {why(e)}") from None
+        raise DialError("proxy", f"{uplink.proxy}: {why(e, limit_s)}") from None
     _tune(sock, uplink.keep_alive_s)
     told("proxy", f"{uplink.proxy} to {remote.host} port {remote.port}")
     return sock

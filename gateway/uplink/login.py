@@ -82,12 +82,16 @@ def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
     login = Login(row.name, f"{remote.host}:{remote.port}", client_id)
     login.version = row.version
     login.keep_alive_s = row.keep_alive_s
-    login.session_expiry_s = row.session_expiry_s if row.version == V5 else 0
+    login.session_expiry_s = row.session_expiry_s if row.version == V5 and not row.clean_session else 0
+    login.clean = row.clean_session
+    login.connack_timeout_ms = row.connack_timeout_ms
     login.announces = row.origin_property
     login.bridge = row.try_private and row.version != V5 and any(rule.direction != OUT for rule in row.rules)
     if row.user:
         login.username = row.user
         login.password = password_of(row)
+    elif user := PRESETS.get(row.preset, NO_PRESET).user:
+        login.username = user.format(host=row.server_name or remote.host, client_id=row.client_id)
     if row.status_topics == "both":
         login.status_topic = status_topic_of(row, client_id)
     if row.heartbeat_ms:

@@ -11,6 +11,14 @@ FILE: Final = "uplinks.json"  # in the data folder
 _ID_BYTES: Final = 6
 
 
+def stored_id(folder: Path) -> str:
+    """Return the gateway ID without changing anything, "" if there is none."""
+    try:
+        return str(json.loads((folder / FILE).read_bytes())["id"])
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        return ""
+
+
 @final
 class SavedState:
     """``note`` is a warning if the file could not be used; an unreadable file is moved aside.

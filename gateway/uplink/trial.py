@@ -28,21 +28,25 @@ from gateway.settings.uplink_kinds import Remote
 from gateway.uplink.dial import DialError, OpenConnection, StepReporter, dial
 from gateway.uplink.login import NO_HEARTBEAT, NO_STATUS, login_of, refusal, rule_problem, uplink_of
 
-WAIT_S: Final = 10.0
 SETTLE_S: Final = 0.3  # for a broker that disconnects only after it has answered the PINGREQ
 
 
 async def trial(
-    row: UplinkRow, remote: Remote, client_id: str, report: StepReporter, topics: Sequence[str] = ()
+    row: UplinkRow,
+    remote: Remote,
+    client_id: str,
+    report: StepReporter,
+    topics: Sequence[str] = (),
+    shared: bool = False,
 ) -> None:
     """Report each successful step, and raise DialError for the one that fails.
 
-    ``client_id`` should differ from the uplink's, which may be connected. An empty message is published on each of the
-    local ``topics``; without them, no data topic is touched.
+    ``client_id`` should differ from the uplink's, which may be connected; ``shared`` says that it does not. An empty
+    message is published on each of the local ``topics``; without them, no data topic is touched.
     """
     if problem := rule_problem(row):
         raise DialError("rules", problem)
-    one = _Trial(row, remote, login_of(row, remote, client_id), report)
+    one = _Trial(row, remote, login_of(row, remote, client_id), report, shared or client_id == row.client_id)
     try:
         await one.log_in()
         await one.heartbeat()
@@ -58,11 +62,11 @@ async def trial(
 
 @final
 class _Trial:
-    def __init__(self, row: UplinkRow, remote: Remote, login: Login, report: StepReporter) -> None:
+    def __init__(self, row: UplinkRow, remote: Remote, login: Login, report: StepReporter, shared: bool) -> None:
         self._row, self._remote, self._login, self._report = row, remote, login, report
         self._uplink = uplink_of(row)
-        self._own_session = login.client_id != row.client_id  # otherwise it is the uplink's, and must stay as it is
-        self._client = CheckClient(row.version, WAIT_S)
+        self._own_session = not shared or row.clean_session  # otherwise it is the uplink's, and must stay as it is
+        self._client = CheckClient(row.version, row.connack_timeout_ms / 1000)
         self._held: OpenConnection | None = None
         self._connected = False
 
@@ -79,7 +83,7 @@ class _Trial:
     async def _connect(self, report: StepReporter) -> Connack:
         self.close()
         self._held = await dial(self._row, self._remote, report)
-        self._client = CheckClient(self._row.version, WAIT_S)
+        self._client = CheckClient(self._row.version, self._row.connack_timeout_ms / 1000)
         self._held.take(self._client)
         connect = connect_packet(self._uplink, self._login, Limits(), "test", self._own_session)
         if connect.will is not None and self._row.status_topic:

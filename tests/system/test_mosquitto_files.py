@@ -351,7 +351,7 @@ CASES: Final = {
         "listener P 127.0.0.1\nallow_anonymous true\n\nconnection headquarters\naddress 127.0.0.1:R\n"
         "bridge_cafile ca.crt\ncleansession false\nstart_type automatic\nnotifications false\n"
         'topic line/# out 1 "" site1/\ntopic orders/# in 1\n',
-        ("cleansession", "start_type"), bridge, remote=True,
+        ("start_type",), bridge, remote=True,
     ),
     "the old way": Case(
         "port P\nbind_address 127.0.0.1\nmax_connections 2\nallow_anonymous true\nlog_type all\nmemory_limit 1000\n",

@@ -130,6 +130,8 @@ class Login:
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
         self.session_expiry_s: int = NEVER  # 5.0: how long the remote queues messages for "in" rules
+        self.clean: bool = False  # the remote session starts and ends with the connection
+        self.connack_timeout_ms: int = 10_000
         self.announces: bool = True  # 5.0: send the gateway's id as a user property of CONNECT
         self.bridge: bool = False  # 3.1.1: set mosquitto's bridge bit in the protocol level
         self.status_topic: str = ""  # remote, retained: "1" while connected, "0" as the will; "" = none

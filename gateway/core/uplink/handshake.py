@@ -103,7 +103,7 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
 def connect(core: Core, s: Session, uplink: Uplink, login: Login) -> Connect:
     """Build the CONNECT. With QoS 2, start clean after a failover: the old session may hold reused packet ids."""
     qos2 = uplink.max_qos == 2 and bool([rule for rule in uplink.out_rules() if rule.qos == 2])
-    clean = qos2 and s.user not in ("", login.remote)
+    clean = login.clean or (qos2 and s.user not in ("", login.remote))
     return connect_packet(uplink, login, core.limits, core.uplinks.origin, clean)
 
 
@@ -273,14 +273,13 @@ def closed(core: Core, c: Client, remote: Remote) -> None:
 
 def check(core: Core, now: i64) -> None:
     """Send PINGREQs, run the timeouts and end pauses; runs once a second."""
-    late: i64 = core.limits.connect_timeout_ms
     for c in list(core.uplinks.calls.values()):
         remote = c.remote
         s = c.session
         if remote is None or c.closing:
             continue
         if s is None:
-            if now - c.opened > late:
+            if now - c.opened > remote.login.connack_timeout_ms:
                 close(core, c, "timed out waiting for CONNACK", KEEP_ALIVE_TIMEOUT, now)
             continue
         if remote_commands.begin_proof(core, c, remote, now) or (

@@ -92,8 +92,8 @@ def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[d
     if topics and not gateway.caller.is_admin:
         raise ForbiddenError("publishing test messages requires the admin role")
     row = uplink_named(gateway.settings.uplink, name)
-    client_id = _client_id(gateway, row)
-    return [_trial(row, number, client_id, topics or []) for number in range(len(row.addresses))]
+    client_id, shared = _client_id(gateway, row)
+    return [_trial(row, number, client_id, shared, topics or []) for number in range(len(row.addresses))]
 
 
 def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
@@ -130,21 +130,35 @@ def _sparkplug_backlog(gateway: Gateway, name: str) -> int:
     return sum(row["sparkplug"]["backlog"] for row in rows if row["name"] == name and row.get("sparkplug"))
 
 
-def _client_id(gateway: Gateway, row: UplinkRow) -> str:
-    """Extend the uplink's client id, so that the same ACLs apply without a session takeover."""
+def _client_id(gateway: Gateway, row: UplinkRow) -> tuple[str, bool]:
+    """Return the test's client id, and whether it is the uplink's. An extended id gets its ACLs without a takeover."""
     try:
         rows = gateway.ask("uplinks")
     except (NoBrokerError, RefusedError):
         rows = []
-    if row.client_id and PRESETS.get(row.preset, NO_PRESET).fixed_client_id:
+    ours: str = next((one["remote_client_id"] for one in rows if one["name"] == row.name), row.client_id)
+    if _has_one_session(row):
         if any(one["name"] == row.name and one["address"] for one in rows):
             raise RefusedError(f"{row.name} is connected, and {row.preset} allows one connection: pause it first")
-        return row.client_id
-    ours = next((one["remote_client_id"] for one in rows if one["name"] == row.name), row.client_id)
-    return f"{ours or f'forebay-{row.name}'}-test-{secrets.token_hex(3)}"
+        if ours := ours or _derived_client_id(gateway, row):
+            return ours, True
+    return f"{ours or f'forebay-{row.name}'}-test-{secrets.token_hex(3)}", False
 
 
-def _trial(row: UplinkRow, number: int, client_id: str, topics: list[str]) -> dict[str, Any]:
+def _has_one_session(row: UplinkRow) -> bool:
+    return PRESETS.get(row.preset, NO_PRESET).fixed_client_id
+
+
+def _derived_client_id(gateway: Gateway, row: UplinkRow) -> str:
+    """Return the client id that a stopped gateway would use, "" if it has never run an uplink."""
+    from gateway.uplink.login import client_id_of
+    from gateway.uplink.remembered import stored_id
+
+    gateway_id = stored_id(gateway.settings.data_dir)
+    return client_id_of(row, gateway_id) if gateway_id else ""
+
+
+def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: list[str]) -> dict[str, Any]:
     from gateway.uplink.dial import DialError
     from gateway.uplink.trial import trial
 
@@ -155,7 +169,7 @@ def _trial(row: UplinkRow, number: int, client_id: str, topics: list[str]) -> di
         steps.append({"step": step, "result": what})
 
     try:
-        asyncio.run(trial(row, remote, client_id, report, topics))
+        asyncio.run(trial(row, remote, client_id, report, topics, shared))
     except DialError as error:
         return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}

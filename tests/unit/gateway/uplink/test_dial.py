@@ -173,7 +173,7 @@ async def test_alpn_is_offered(start: Start, ca: trustme.CA, tmp_path: Path) -> 
 
 
 def test_errors_are_one_line() -> None:
-    assert why(TimeoutError()) == "no answer within 10 s"
+    assert why(TimeoutError(), 10) == "no answer within 10 s"
     assert why(ConnectionResetError(104, "Connection reset by peer")) == "Connection reset by peer"
     assert why(ValueError("a\nb")) == "a b"
     assert why(ValueError()) == "ValueError"

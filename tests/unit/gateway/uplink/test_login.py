@@ -75,3 +75,19 @@ def test_what_a_connack_says() -> None:
     assert refusal(5, 4) == ("not authorized (return code 5)", True)
     assert not refusal(3, 4)[1]
     assert refusal(77, 4) == ("unknown reason (return code 77)", False)
+
+
+def login_with(**keys: object):  # type: ignore[no-untyped-def]
+    table = {"name": "u", "addresses": ["mqtts://hub.example"], "rules": [{"direction": "out", "filter": "#"}]}
+    made = parsed(table | keys, "")
+    return login_of(made, made.addresses[0], "gw1")
+
+
+def test_iot_hub_gets_its_user_name_unless_one_is_set() -> None:
+    assert login_with(preset="azure-iot-hub", client_id="gw1").username == "hub.example/gw1/?api-version=2021-04-12"
+    assert login_with(preset="azure-iot-hub", client_id="gw1", user="mine").username == "mine"
+
+
+def test_a_clean_session_does_not_outlast_the_connection() -> None:
+    made = login_with(clean_session=True)
+    assert (made.clean, made.session_expiry_s) == (True, 0)

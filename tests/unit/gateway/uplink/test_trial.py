@@ -41,15 +41,16 @@ async def test_a_websocket_is_a_step_of_its_own() -> None:
         assert steps == ["DNS", "TCP", "WebSocket", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status"]
 
 
-async def test_each_failure_has_its_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.uplink.trial.WAIT_S", 0.2)
+async def test_each_failure_has_its_step() -> None:
     async with FakeRemote() as remote:
         remote.connack = 0x86
         assert (await tried(remote))[-1] == "CONNECT failed: bad user name or password (0x86)"
         remote.connack, remote.silent = 0, True
-        assert (await tried(remote))[-1] == "CONNECT failed: no answer within 0.2 s"
+        assert (await tried(remote, connack_timeout="200ms"))[-1] == "CONNECT failed: no answer within 0.2 s"
         remote.silent, remote.forwards = False, False
-        assert (await tried(remote))[-1] == f"heartbeat failed: no answer within 0.2 s: {NO_HEARTBEAT}"
+        assert (await tried(remote, connack_timeout="200ms"))[
+            -1
+        ] == f"heartbeat failed: no answer within 0.2 s: {NO_HEARTBEAT}"
         remote.denies = {"h"}
         assert (await tried(remote, heartbeat_topic="h"))[-1].startswith("SUBSCRIBE failed: h: not authorized (0x87)")
     remote.port = free_port()
