@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
 from gateway.settings.alarms import AlarmSettings
+from gateway.system.commit_pacer import life_text
 from gateway.util.units import size, span
 
 BUFFER: Final = "buffer_filling"
@@ -13,6 +14,7 @@ DROPS: Final = "messages_dropped"
 COLLECTOR: Final = "collector_offline"
 UPLINK: Final = "uplink_offline"
 DISK: Final = "disk_error"
+PACING: Final = "commit_pacing"
 CERTIFICATE: Final = "certificate_expiry"
 
 RECOVERED: Final = {
@@ -21,6 +23,7 @@ RECOVERED: Final = {
     COLLECTOR: "the collector {subject} is no longer offline",
     UPLINK: "the uplink {subject} is no longer offline",
     DISK: "the disk works again",
+    PACING: "commits are no longer paced",
     CERTIFICATE: "the certificate {subject} no longer expires soon",
 }
 QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
@@ -86,6 +89,8 @@ class Conditions:
         store = status["store"]
         if error := status["read_only"] or store["error"] or ("read errors" if store["read_errors"] else ""):
             yield Key(DISK, ""), f"the disk is failing: {error}"
+        if (pacing := store.get("pacing", {})).get("paced"):
+            yield Key(PACING, ""), f"the flash wear allowance is spent: commits are paced{life_text(pacing['life_s'])}"
         for row in status["certificates"]:
             left = row["expires_in_s"]
             if left < CERTIFICATE_S:

@@ -10,6 +10,7 @@ from gateway.cli.common.terminal import JsonOption as JsonOption
 from gateway.cli.common.terminal import say as say
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.watch import WatchOption, show
+from gateway.doctor.pacing import check as pacing_findings
 from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
 from gateway.util.units import hours
@@ -85,7 +86,8 @@ def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
         rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {ends}"))
     if answer["read_only"]:
         rows.append(("READ-ONLY", f"messages cannot be stored: {answer['read_only']}"))
-    return rows + [(finding.severity.upper(), finding.what) for finding in store_findings(answer["store"])]
+    findings = (*store_findings(answer["store"]), *pacing_findings(answer["store"]))
+    return rows + [(finding.severity.upper(), finding.what) for finding in findings]
 
 
 def _wear(wear: dict[str, Any]) -> str:

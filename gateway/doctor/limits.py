@@ -135,7 +135,8 @@ def _flash(case: Case) -> Iterator[Finding]:
             "flash_wear", WARNING, f"the storage will wear out in {span(years * 365 * 86400)} at this rate",
             f"{_size(gateway.flash_day_bytes)} a day are written to it; bursts and longer commits write less "
             "(docs/how-to/size-storage.md)",
-            "a higher store.paced_interval_ms, or storage with more endurance", GATEWAY, HERE,
+            pacing.RETAINED_REMEDY if pacing.is_retained_traffic(case.snapshot.store)
+            else "a higher store.paced_interval_ms, or storage with more endurance", GATEWAY, HERE,
         )  # fmt: skip
 
 

@@ -1,27 +1,44 @@
-"""The finding about publishers that commit pacing slows down."""
+"""The finding about commit pacing. ``forebay status`` shows it too."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from gateway.doctor.finding import GATEWAY, WARNING, Finding
 from gateway.doctor.store import HERE
+from gateway.system.commit_pacer import life_text
 from gateway.util.units import size
 
 NAMES_SHOWN: Final = 5
+RETAINED_SHARE: Final = 0.5  # of the commits, from which retained traffic counts as the cause
+RETAINED_REMEDY: Final = 'store.retained_interval = "10s", if a crash may cost the last 10 s of retained values'
+
+
+def is_retained_traffic(store: Mapping[str, Any]) -> bool:
+    """Tell whether retained messages cause most commits."""
+    return bool((store.get("pacing") or {}).get("retained_share", 0) >= RETAINED_SHARE)
 
 
 def check(store: Mapping[str, Any]) -> Iterator[Finding]:
-    """Judge the ``store`` object of a status. An older gateway sends no ``pacing``."""
+    """Judge the ``store`` object of a status. An older gateway sends no ``pacing``, or only a part of it."""
     pacing = store.get("pacing")
-    if not pacing or not pacing["limited"] or not pacing["interval_ms"]:
+    if not pacing:
         return
-    names = ", ".join(pacing["limited"][:NAMES_SHOWN]) + (" and others" if pacing["limited"][NAMES_SHOWN:] else "")
-    what = f"commit pacing limits {names} to one inflight window per {pacing['interval_ms']} ms"
+    if pacing["limited"] and pacing["interval_ms"]:
+        names = ", ".join(pacing["limited"][:NAMES_SHOWN]) + (" and others" if pacing["limited"][NAMES_SHOWN:] else "")
+        what = f"commit pacing limits {names} to one inflight window per {pacing['interval_ms']} ms"
+    elif pacing.get("paced"):
+        what = "commits are paced to save the flash"
+    else:
+        return
     remedy = "keep collectors connected, give the publisher a larger inflight window, or "
     if pacing["fixed"]:
         why = "store.commit_interval_ms is set"
         remedy += "remove store.commit_interval_ms"
     else:
+        what += life_text(pacing.get("life_s"))
         why = f"the flash wear allowance is spent; {size(pacing['earned_day_bytes'])} a day are added to it"
         remedy += "use storage with more endurance and set store.endurance"
+    if is_retained_traffic(store):
+        why += "; most commits save retained messages"
+        remedy = RETAINED_REMEDY
     yield Finding("commit_pacing", WARNING, what, why, remedy, GATEWAY, HERE)

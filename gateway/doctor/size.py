@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from gateway.system.boards import Board
-from gateway.system.commit_pacer import STARTING_SHARE, earned_per_s
+from gateway.system.commit_pacer import LIFE_MS, RESERVE_SHARE, STARTING_SHARE, earned_per_s
 from gateway.system.partition_quota import quota_for
 
 PAGE: Final = 4096
@@ -136,7 +136,7 @@ def costs(load: Load, interval_ms: float) -> Costs:
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     """Estimate for an outage that starts with this wear ``allowance`` in bytes; None = that of a new disk."""
     fast, paced = costs(load, board.commit_ms), costs(load, max(board.commit_ms, board.paced_interval_ms))
-    earned = earned_per_s(board)
+    earned, reserve = earned_per_s(board), board.lifetime_bytes * RESERVE_SHARE
     quiet = (STAMP_PAGES * FRAME + JOURNAL) / STAMP_S
     deferred = load.prompt and not (load.sparkplug and load.collectors > 1)
     idle = quiet + ids_bytes_s(load)
@@ -145,11 +145,11 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
         """Return the long-run write rate: pacing holds it down to what is earned, as far as it can."""
         share = away_share if deferred else 1.0
         least, most = (share * (one.written + quiet) + (1 - share) * idle for one in (paced, fast))
-        return min(most, max(least, earned))
+        return min(most, max(least, earned + (reserve * 1000 / LIFE_MS if away_share else 0)))
 
     online = lasting(0)
     if allowance is None:
-        allowance = board.lifetime_bytes * STARTING_SHARE if online < earned else 0
+        allowance = reserve + (board.lifetime_bytes * STARTING_SHARE if online < earned else 0)
     unpaced_s = load.outage_s if fast == paced else min(load.outage_s, allowance / max(fast.written - earned, 1))
     unpaced = unpaced_s / load.outage_s
     together = load.rate / (unpaced * fast.commits + (1 - unpaced) * paced.commits)

@@ -42,7 +42,7 @@ class BoardSettings:
         Size(0, words={"auto": AUTO_ALLOWANCE}),
         "auto",
         'Most writes that can be saved up for unpaced commits; "auto" = a twentieth of what the storage endures, '
-        "0 = always pace.",
+        "0 = always pace. It also limits the reserve for outages.",
     )
     store_endurance: int = setting(
         "store.endurance",

@@ -312,6 +312,14 @@ class Settings(CollectorSettings):
         "How long a write is deferred, in ms. It is skipped if all subscribers acknowledge in time; 0 = always write.",
         "commit_window_ms",
     )
+    store_retained_interval: int = setting(
+        "store.retained_interval",
+        Duration(0, 3600, ms=True),
+        "0s",
+        "Save retained values at this interval, to reduce flash wear; a crash then brings back values up to this "
+        "old. Queues stay durable. 0 = save before each PUBACK.",
+        "retained_interval_ms",
+    )
     store_error_hold_s: int = setting(
         "store.error_hold_s",
         Duration(0, 86400, ms=True),

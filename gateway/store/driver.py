@@ -100,7 +100,7 @@ class StoreDriver:
         if self.pacer.interval_ms:
             waited = now < self._next_at + self.pacer.interval_ms // 2
             self.pacer.delayed(self._router.awaiting_commit() if waited else (), now)
-        self._next_at = self.pacer.started(now)
+        self._next_at = self.pacer.started(now, batch.outage, batch.awaited and bool(batch.retained))
         self._store.submit(batch)
 
     def finish(self) -> None:
@@ -115,7 +115,9 @@ class StoreDriver:
         self._answered()
 
     def tick(self, now: int) -> None:
-        """Report disk usage to the router about once a second."""
+        """Report disk usage to the router about once a second, and log when pacing begins or ends."""
+        if notice := self.pacer.take_notice(now):
+            self._log.warning(notice)
         if now >= self._usage_at:
             self._report_usage(now)
 

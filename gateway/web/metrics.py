@@ -94,6 +94,12 @@ WEAR_GAUGES: Final = (
     ("disk_life_left_years", "Remaining disk life at the recent write rate.", "years_left"),
     ("disk_spares_low", "1 when most of the disk's spare blocks are used.", "spares_low"),
 )
+PACING_GAUGES: Final = (
+    ("store_paced", "1 while commits are paced because the wear allowance is spent.", "paced"),
+    ("store_wear_allowance_bytes", "Wear allowance that is left for steady traffic.", "allowance_bytes"),
+    ("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
+    ("disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"),
+)
 UPLINK_UP: Final = ("connected", "forwarding")
 UPLINK_GAUGES: Final = (
     ("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages", 1),
@@ -301,6 +307,10 @@ class Exposition(Collector):
         yield CounterMetricFamily(
             PREFIX + "disk_written_bytes", "Bytes written to the data disk by all processes.", value=wear["total_bytes"]
         )
+        pacing = status["store"].get("pacing", {})
+        for name, help, key in PACING_GAUGES:
+            if pacing.get(key) is not None:
+                yield GaugeMetricFamily(PREFIX + name, help, value=pacing[key])
         for name, help, key in WEAR_GAUGES:
             if wear[key] is not None:
                 yield GaugeMetricFamily(PREFIX + name, help, value=wear[key])

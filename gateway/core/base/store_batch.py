@@ -33,6 +33,8 @@ class Batch:
         self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
         self.freed: int = 0  # bytes that the dead and compacted segments give up, roughly
         self.measure: bool = False  # the store's size must be up to date when this commit is reported
+        self.outage: bool = False  # it has messages for a subscriber that is offline
+        self.awaited: bool = False  # an acknowledgement waits for it
         self.sessions: list[SessionRow] = []  # insert or replace
         self.gone: list[int] = []  # sids: delete session, cursor and subscriptions (before the inserts of this batch)
         self.cursors: dict[int, bytes] = {}  # sid -> packed state, insert or replace

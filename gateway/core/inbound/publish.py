@@ -26,6 +26,7 @@ from gateway.core.routing.fanout import (
     forget_retained,
     lose,
     retain,
+    retain_at_interval,
 )
 from gateway.core.routing.route_cache import local_route, resolve
 from gateway.core.sparkplug.births import store_birth
@@ -156,9 +157,10 @@ def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, no
         if p.payload and no_room(core) and not needs_no_room(core, route, p):
             core.ledger.drop(0, DISK, 1)  # QoS 0 may be discarded, which clears the topic [MQTT-3.3.1-5]
             forget_retained(core, route)
-        else:
+            core.commit_lazily(now)
+        elif not retain_at_interval(core, route, m, now):
             retain(core, route, m)
-        core.commit_lazily(now)
+            core.commit_lazily(now)
     if source is not None and ingested:
         ingest(core, c, s, route, source, p, m, now)
     elif _forwards_frame(core, route, p):
@@ -403,7 +405,8 @@ def _route_acknowledged(
     core: Core, c: Client, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64
 ) -> None:
     """Deliver and acknowledge ``m``. ``plain`` is the version to retain, without ingest properties."""
-    if p.retain:
+    saves_retained = p.retain and not retain_at_interval(core, route, plain, now)
+    if saves_retained:
         retain(core, route, plain)
     elif p.qos == 1 and route.durable:
         publish_durable(core, c, s, route, m, p.packet_id, now)
@@ -414,7 +417,7 @@ def _route_acknowledged(
         core.ledger.no_subscriber += 1
         if c.version == V5 and c.remote is None:  # only servers send this code [MQTT-3.4.2-1]
             reason = NO_MATCHING_SUBSCRIBERS
-    acknowledge(core, c, s, p, m.seq != 0 or p.retain, reason)
+    acknowledge(core, c, s, p, m.seq != 0 or saves_retained, reason)
 
 
 def publish_durable(core: Core, c: Client, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:

@@ -5,6 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
+from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.broker_state import Commit, Core
 from gateway.core.model.inflight import RELEASING, SENT
 from gateway.core.model.message import Message
@@ -362,6 +363,15 @@ def stored(core: Core, sid: int) -> bool:
     return g is not None and g.backlog is not None
 
 
+def is_offline(t: Target) -> bool:
+    """Tell whether a queue's subscriber is offline. The gateway's own stream readers never connect."""
+    s = t.owner
+    if s is not None:
+        return s.client is None and not s.client_id.startswith(STREAM_PREFIX)
+    g = t.group
+    return g is not None and all(member.client is None for member in g.members)
+
+
 def pack(open: Commit) -> Batch:
     batch = Batch(open.number)
     segment = open.segment
@@ -372,6 +382,8 @@ def pack(open: Commit) -> Batch:
         batch.targets = pack_segment_targets(sets, segment.first, segment.time, segment.expires)
         batch.records = pack_segment_records(sets, segment.first, open.records)
         segment.bytes = len(batch.records) + len(batch.targets)
+        batch.outage = any(is_offline(t) for one in sets for t in one.targets)
+    batch.awaited = len(open.acks) > 0
     batch.dead_segments = open.dead
     if open.compacted:
         dead = set(open.dead)

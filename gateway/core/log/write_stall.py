@@ -9,6 +9,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
 from gateway.core.log.group_commit import close, offset_of, pack, prune, schedule_puback, sid_of, snapshot_state
+from gateway.core.log.retained_saves import save_due
 from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
@@ -57,6 +58,8 @@ def take_batch(core: Core, now: i64) -> Batch | None:
         open.submitted = True
         open.since = now
         return pack(open)
+    if core.retained.unsaved or core.retained.saving:
+        save_due(core, now)
     open = core.commit
     lazy = open.lazy_at != 0 and now >= open.lazy_at
     if not open.urgent and not lazy:

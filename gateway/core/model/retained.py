@@ -66,6 +66,10 @@ class Retained:
         self.bytes: int = 0
         self.disk = Usage()
         self.ram = Usage()
+        # topics whose values wait for store.retained_interval, and those that are due (core/log/retained_saves.py)
+        self.unsaved: dict[str, bool] = {}
+        self.unsaved_since: int = 0
+        self.saving: list[str] = []
         self._order: int = 0
         self._ordered: list[_Entry] = []  # with some that were removed
         self._entries: dict[str, _Entry] = {}

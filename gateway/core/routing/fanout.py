@@ -8,6 +8,7 @@ from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
+from gateway.core.log.retained_saves import retain_unsaved
 from gateway.core.log.write_stall import must_wait, overdrawn
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
@@ -177,6 +178,17 @@ def retain(core: Core, route: Route, m: Message) -> None:
         if core.limits.stands_in:
             return
     store_retained(core, route, m)
+
+
+def retain_at_interval(core: Core, route: Route, m: Message, now: i64) -> bool:
+    """Retain a value without a commit if ``store.retained_interval`` is set. False: it needs ``retain``."""
+    limits = core.limits
+    if not limits.retained_interval_ms or not m.payload or route.source is not None or route.name in limits.host_topics:
+        return False
+    if not admits_retained(core, route.name, m.size):
+        return False
+    retain_unsaved(core, route.name, m, now)
+    return True
 
 
 def store_retained(core: Core, route: Route, m: Message) -> None:

@@ -7,8 +7,12 @@ import pytest
 
 from gateway.doctor import pacing
 from gateway.manage.control import ask
+from gateway.system.commit_pacer import KEY_ALLOWANCE
 from tests import wire_format as mqtt
 from tests.harness import Broker
+from tests.system.disks import leave_behind, until
+from tests.system.test_pressure import forebay
+from tests.unit.gateway.store.plant import query
 from tests.wire import Wire
 
 
@@ -39,8 +43,26 @@ def test_doctor_names_the_publisher_that_pacing_limits(tmp_path: Path, settings:
     with Broker(tmp_path / "data", {"board": "pi-4", **settings}) as broker, Wire.connect(broker.port, "plc") as plc:
         for _ in range(100):
             publish(plc, 7)
-            if findings := list(pacing.check(store_of(broker))):
+            if (store := store_of(broker))["pacing"]["limited"] and pacing.is_retained_traffic(store):
                 break
-        [finding] = findings
-        assert finding.what == "commit pacing limits plc to one inflight window per 100 ms"
-        assert why in finding.why
+        [finding] = pacing.check(store)
+        assert finding.what.startswith("commit pacing limits plc to one inflight window per 100 ms")
+        assert why in finding.why and finding.setting.startswith("store.retained_interval")
+
+
+def test_pacing_is_announced_and_spares_an_outage(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    with Broker(data, {"board": "pi-4"}) as broker:
+        leave_behind(broker, "queued")
+        assert broker.sigterm() == 0
+    query(data / "forebay.db", "UPDATE meta SET value = ? WHERE key = ?", -(10**12), KEY_ALLOWANCE)
+    with Broker(data, {"board": "pi-4"}) as broker, Wire.connect(broker.port, "plc") as plc:
+        publish(plc, 3)
+        until(lambda: "wear allowance is spent" in broker.log(), "a log line")
+        assert "pac" in forebay(broker, "status")
+        until(lambda: "commit_pacing" in forebay(broker, "alarms"), "the alarm")
+        intervals = []
+        for _ in range(10):
+            plc.publish_done("queued", b"x")
+            intervals.append(store_of(broker)["pacing"]["interval_ms"])
+        assert intervals.count(0) > 5 and store_of(broker)["pacing"]["allowance_bytes"] < 0

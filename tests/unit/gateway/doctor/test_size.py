@@ -85,7 +85,9 @@ def test_commits_are_paced_once_the_allowance_is_spent() -> None:
     assert (spent.per_commit, spent.unpaced_s) == (100, 0)
     assert spent.written_per_message < 4 * 200 < fresh.written_per_message
     long = size(dataclasses.replace(load, outage_s=86_400), pi)
-    assert long.unpaced_s * fresh.written_s_away == pytest.approx(37.5e9, rel=0.02)
+    assert long.unpaced_s * fresh.written_s_away == pytest.approx(
+        37.5e9 + 37.5e9, rel=0.02
+    )  # the allowance and the reserve
 
 
 def test_bursts_leave_the_card_ten_years_but_a_steady_load_may_not() -> None:

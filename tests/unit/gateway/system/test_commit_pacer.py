@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from gateway.system.boards import board
-from gateway.system.commit_pacer import AUTO_ALLOWANCE, LIFE_MS, LIMITED_MS, STREAK, Allowance, CommitPacer
+from gateway.system.commit_pacer import AUTO_ALLOWANCE, LIFE_MS, LIMITED_MS, PACED_MS, STREAK, Allowance, CommitPacer
 from gateway.system.flash_wear import DAY_MS
 from tests.unit.gateway.system.test_flash_wear import GB, Card
 
@@ -27,11 +27,11 @@ class Gateway:
     def save(self) -> None:
         self.meta.update({**self.wear.rows(self.now), **self.pacer.rows(self.now)})
 
-    def commit(self, size: int, after_ms: int = 1000) -> int:
+    def commit(self, size: int, after_ms: int = 1000, outage: bool = False) -> int:
         """Return the time until the next commit may start."""
         self.card.write(size)
         self.now += after_ms
-        wait_ms = self.pacer.started(self.now) - self.now
+        wait_ms = self.pacer.started(self.now, outage) - self.now
         if self.pacer.must_save():
             self.save()
         return wait_ms
@@ -59,9 +59,9 @@ def test_the_interval_is_the_time_that_earns_a_commit(card: Card) -> None:
 def test_bursts_whenever_they_are_allowed_leave_the_card_ten_years(card: Card) -> None:
     gateway = Gateway(card, {})
     wait_ms = 0
-    for _ in range(1000):
-        wait_ms = gateway.commit(4096 if wait_ms else 20 * GB, LIFE_MS // 1000)
-    assert card.written == pytest.approx(PI.lifetime_bytes, abs=25 * GB)
+    for _ in range(4000):
+        wait_ms = gateway.commit(4096 if wait_ms else 2 * GB, LIFE_MS // 4000)
+    assert card.written + gateway.allowance.reserve == pytest.approx(PI.lifetime_bytes, abs=25 * GB)
 
 
 def test_idle_years_save_only_so_much(card: Card) -> None:
@@ -113,3 +113,46 @@ def test_the_allowance_follows_weaker_flash_and_the_owners_endurance() -> None:
     assert board("pi-5", 0, "sd").lifetime_bytes == PI.lifetime_bytes < board("pi-5", 0, "nvme").lifetime_bytes
     assert board("pi-4", 0, "emmc") == PI
     assert board("pi-5", 2 * PI.endurance_bytes, "sd").lifetime_bytes == 2 * PI.lifetime_bytes
+
+
+def test_steady_traffic_leaves_the_reserve_to_an_outage(card: Card) -> None:
+    meta: dict[str, int | str] = {}
+    gateway = Gateway(card, meta)
+    assert [gateway.commit(100 * GB) for _ in range(3)] == [100] * 3
+    assert gateway.commit(8192, outage=True) == 0
+    assert gateway.commit(30 * GB, outage=True) == 0
+    assert gateway.commit(8192) == 100
+    gateway = Gateway(card, meta)
+    assert gateway.allowance.reserve == pytest.approx(7.5 * GB, rel=0.01)
+    assert gateway.commit(8192, outage=True) == 0
+    assert gateway.commit(8 * GB, outage=True) == 100
+
+
+def test_the_reserve_refills_under_steady_traffic(card: Card) -> None:
+    gateway = Gateway(card, {})
+    gateway.commit(0, outage=True)
+    assert gateway.commit(80 * GB, outage=True) == 100
+    gateway.commit(8192)
+    for _ in range(80):
+        assert gateway.commit(20 * GB, DAY_MS) == 100
+    assert gateway.allowance.reserve == PI.lifetime_bytes / 100
+
+
+def test_any_debt_is_repaid_within_a_day(card: Card) -> None:
+    gateway = Gateway(card, {})
+    assert gateway.commit(1000 * GB) == 100
+    assert gateway.commit(8192, DAY_MS + 60_000) == 0
+
+
+def test_pacing_is_announced_once_with_the_expected_life(card: Card) -> None:
+    gateway = Gateway(card, {})
+    pacer = gateway.pacer
+    assert pacer.take_notice(gateway.now) == ""
+    pacer.configure(None, 100, 0)
+    for _ in range(10):
+        gateway.commit(512_000)
+    report = pacer.report(gateway.now)
+    assert report["paced"] and report["life_s"] == pytest.approx(PI.lifetime_bytes / 512_000, rel=0.01)
+    assert pacer.take_notice(gateway.now).endswith("100 ms apart; at this rate the storage lasts 84 d 18 h")
+    assert pacer.take_notice(gateway.now + PACED_MS - 1) == ""
+    assert pacer.take_notice(gateway.now + PACED_MS) == "commits are no longer paced"

@@ -58,6 +58,10 @@ def report(**more: Any) -> dict[str, Any]:
             "evicting": False, "full_in_s": 70, "lasts_s": 97_200, "read_errors": False, "unreadable_messages": 0,
             "free_bytes": 9_000_000, "file_bytes": 300_000, "commits": 30, "failed_commits": 1,
             "bytes_written": 800_000, "damaged": 0, "commit_ms_p50": 1.0, "commit_ms_p99": 4.0, "commit_ms_max": 5.5,
+            "pacing": {
+                "interval_ms": 0, "fixed": False, "paced": False, "allowance_bytes": 30_000_000, "limited": [],
+                "reserve_bytes": 37_000_000, "earned_day_bytes": 1_000_000, "life_s": 9_000_000, "retained_share": 0.0,
+            },
         },
         "counters": {name: number + 100 for name, number in before.items()},
         "drops": {"expired": 25, "queue_full": 3}, "version": "9.8.7", "compiled": True, "uptime_s": 7200,

@@ -1,0 +1,71 @@
+"""Retained values with ``store.retained_interval``."""
+
+import pytest
+
+from gateway.core.log.retained_saves import COMMIT_BYTES
+from tests import wire_format as mqtt
+from tests.memory import MemoryBroker, entries
+from tests.station import Station
+
+
+@pytest.fixture
+def broker() -> MemoryBroker:
+    return MemoryBroker({"store.retained_interval": "10s"})
+
+
+@pytest.fixture
+def plc(broker: MemoryBroker) -> Station:
+    return Station(broker, "plc", 5, persistent=False)
+
+
+def test_only_the_latest_value_is_saved_after_the_interval(broker: MemoryBroker, plc: Station) -> None:
+    collector = Station(broker, "collector", 5)
+    collector.subscribe("t/#", qos=1)
+    broker.advance(2000)
+    broker.hold()
+    for value in (b"first", b"second"):
+        plc.publish("t/a", value, retain=True)
+        assert collector.take() == [value]
+    assert len(plc.pids(mqtt.PUBACK)) == 2
+    broker.release()
+    broker.advance(9000)
+    assert not broker.store.retained and not broker.store.segments
+    broker.advance(2000)
+    assert broker.store.retained["t/a"].endswith(b"second")
+
+
+def test_a_queued_message_is_still_stored_before_its_puback(broker: MemoryBroker, plc: Station) -> None:
+    collector = Station(broker, "collector", 5)
+    collector.subscribe("t/#", qos=1)
+    broker.crash()
+    plc = Station(broker, "plc", 5, persistent=False)
+    broker.advance(2000)
+    broker.hold()
+    plc.publish("t/a", b"value", retain=True)
+    assert not plc.pids(mqtt.PUBACK)
+    broker.release()
+    assert len(plc.pids(mqtt.PUBACK)) == 1
+    assert [one.message.payload for row in broker.store.segments.values() for one in entries(row[2])] == [b"value"]
+
+
+def test_a_delete_is_stored_at_once_and_no_unsaved_value_follows_it(broker: MemoryBroker, plc: Station) -> None:
+    plc.publish("t/a", b"saved", retain=True)
+    broker.advance(11_000)
+    assert "t/a" in broker.store.retained
+    plc.publish("t/a", b"unsaved", retain=True)
+    plc.publish("t/a", b"", retain=True)
+    assert not broker.store.retained
+    broker.advance(11_000)
+    assert not broker.store.retained
+
+
+def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: MemoryBroker, plc: Station) -> None:
+    for number in range(30):
+        plc.publish(f"t/{number}", bytes(COMMIT_BYTES // 10), retain=True)
+    before = len(broker.store.numbers)
+    broker.advance(11_000)
+    assert len(broker.store.retained) == 30 and len(broker.store.numbers) - before >= 3
+    plc.publish("t/last", b"value", retain=True)
+    broker.router.shutdown(broker.now)
+    broker.pump()
+    assert "t/last" in broker.store.retained
