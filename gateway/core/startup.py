@@ -24,7 +24,7 @@ from gateway.core.log.priority_queues import enable, find, restored
 from gateway.core.log.readahead import target_of
 from gateway.core.log.segments import RECORD_BYTES, absorb, can_merge, part_of, retire
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
-from gateway.core.model.inflight import SENT
+from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import (
@@ -47,6 +47,7 @@ from gateway.core.session.subscribe import end_group, new_group, withdraw
 from gateway.core.session.wills import publish_will
 from gateway.core.sparkplug.births import load_births
 from gateway.core.sparkplug.ingest import IDS_KEY
+from gateway.core.uplink import remote_session
 
 
 def load(core: Core, snapshot: Snapshot, now: int) -> None:
@@ -60,6 +61,7 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
     stored_state.restore_counters(core, snapshot)
     load_states(core, snapshot)
     stored_state.restore(core, snapshot, now)
+    remote_session.load(core, snapshot.meta)
     load_subscriptions(core, snapshot)
     load_segments(core, snapshot)
     priority_queues.load(core, snapshot, now)
@@ -364,10 +366,10 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
         e = same[0]
         d = delivery(core, e.message, t.qos, t.retain_as_published, t.identifiers, b)
         d.qos = 2 if packet_id > 0 else 1  # see stored_state.restore_inflight
-        d.state = SENT
         d.packet_id = abs(packet_id)
+        d.state = RELEASED if packet_id in s.inflight.by_id else SENT  # an uplink keeps the message until PUBCOMP
         s.inflight.add(d)
-        if b.session is s:
+        if b.session is s and d.state == SENT:
             await_reload(b, d)
         else:
             b.held.add(d)

@@ -1,5 +1,7 @@
 """The inbound PUBLISH path: topic alias, route, admission, Sparkplug ingest, fan-out and acknowledgement."""
 
+from zlib import crc32
+
 from mypy_extensions import i64
 
 from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
@@ -65,8 +67,10 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
     c.routed += len(route.targets)
     if p.qos:
         publish_acknowledged(core, c, s, route, p, now)
-        if p.qos == 2 and core.limits.await_rel_ms and p.packet_id in s.awaiting:
-            s.awaiting_since.setdefault(p.packet_id, int(now))
+        if p.qos == 2 and p.packet_id in s.awaiting:
+            note_content(s, route, p)
+            if core.limits.await_rel_ms:
+                s.awaiting_since.setdefault(p.packet_id, int(now))
     elif p.retain or p.alias or route.special:
         publish_qos0(core, c, s, route, p, now)
         c.qos0_commit = core.commit.number
@@ -308,11 +312,30 @@ def refuse(core: Core, c: Client, s: Session, p: Publish, why: str) -> None:
     acknowledge(core, c, s, p, False, QUOTA_EXCEEDED)
 
 
+def crc_of(route: Route, p: Publish) -> int:
+    return crc32(p.payload, crc32(route.topic))
+
+
+def is_retransmission(s: Session, route: Route, p: Publish) -> bool:
+    """Compare a QoS 2 PUBLISH with the one that holds its packet id. After a restart, only the DUP flag can tell."""
+    known = s.awaiting_crcs.get(p.packet_id) if s.awaiting_crcs is not None else None
+    return p.dup if known is None else known == crc_of(route, p)
+
+
+def note_content(s: Session, route: Route, p: Publish) -> None:
+    if s.awaiting_crcs is None:
+        s.awaiting_crcs = {}
+    s.awaiting_crcs[p.packet_id] = crc_of(route, p)
+
+
 def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
     """Admit a QoS 1 or 2 PUBLISH. Return False if it was already acknowledged, refused or paused."""
     if p.qos == 2 and p.packet_id in s.awaiting:
-        repeat_pubrec(core, c, s, p.packet_id)
-        return False
+        if is_retransmission(s, route, p):
+            repeat_pubrec(core, c, s, p.packet_id)
+            return False
+        del s.awaiting[p.packet_id]  # the sender has lost its state, and uses the id again
+        s.awaiting_since.pop(p.packet_id, 0)
     limit = core.limits.receive_maximum
     if c.version == V5:
         if c.unacked + len(s.awaiting) >= limit:
@@ -446,6 +469,8 @@ def on_pubrel(core: Core, c: Client, s: Session, p: Ack) -> None:
             core.send(c, unknown)
         return
     del s.awaiting[p.packet_id]
+    if s.awaiting_crcs is not None:
+        s.awaiting_crcs.pop(p.packet_id, 0)
     if s.awaiting_since:
         s.awaiting_since.pop(p.packet_id, 0)
     answer = encode_ack(PUBCOMP, p.packet_id, 0, c.version)

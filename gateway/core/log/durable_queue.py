@@ -87,8 +87,8 @@ def open_restored(b: Backlog) -> None:
     b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
     b.loaded = b.cursor
     b.read_to = 0  # a will may have moved it
-    b.live = b.count == len(b.held)
-    b.ordered = b.group is None
+    b.live = b.count == (len(b.held) if b.session is None else 0)  # an uplink may requeue what it holds
+    b.ordered = b.group is None and not b.held  # an uplink's released messages may follow restored ones
 
 
 def await_reload(b: Backlog, d: Delivery) -> None:
@@ -262,7 +262,7 @@ def restore_released(s: Session, packet_id: int) -> None:
 
 def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
     """Stop retransmitting a delivery that holds no window slot. QoS 2 still gets its PUBREL, which frees the id."""
-    if d.qos == 2 and d.state == SENT:
+    if d.qos == 2 and d.state >= SENT:
         restore_released(s, d.packet_id)
         s.matched += 1  # its PUBCOMP will count as an acknowledgement
         if s.client is not None and s.client.connected:

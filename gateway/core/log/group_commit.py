@@ -157,7 +157,9 @@ def state_of(core: Core, s: Session) -> bytes:
         if d.qos == 2:
             if d.state >= RELEASING or (d.state == SENT and d.backlog is not None and d.backlog.sid == 0):  # or evicted
                 row.released.append(d.packet_id)
-            elif d.backlog is not None and d.message.segment is not None:
+                if not d.held:  # an uplink keeps the message until PUBCOMP, and lists the id as sent too
+                    continue
+            if d.backlog is not None and d.message.segment is not None:
                 row.sent.append((d.packet_id, d.backlog.sid, d.message.seq))
     # not what is held back with its message, see write_stall.py
     row.awaiting = [packet_id for packet_id, held in s.awaiting.items() if held != core.commit.number]

@@ -14,7 +14,7 @@ from gateway.core.base.token_bucket import DrainLimit, Meter
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import Uplink
 from gateway.core.model.client_history import ClientHistory
-from gateway.core.model.inflight import WAITING, Inflight, QueueInflight
+from gateway.core.model.inflight import SENT, WAITING, Inflight, QueueInflight
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, PendingAck, Segment
 from gateway.core.model.packet_ids import PacketIds
@@ -126,6 +126,10 @@ class Delivery:
         self.sent_at: i64 = 0  # time of the last PUBLISH or PUBREL
         self.held: bool = False  # is in ``Backlog.held``
         self.counted: bool = False  # holds a slot of the window of this connection
+
+    def is_unsettled(self) -> bool:
+        """Tell whether an inflight message is still queued: until PUBREC, or on an uplink until PUBCOMP."""
+        return self.state <= SENT or self.held
 
 
 @final
@@ -268,6 +272,7 @@ class Session:
         self.packet_ids = PacketIds()
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
         self.awaiting_since: dict[int, int] = {}  # their arrival times, if the PUBREL timeout is on
+        self.awaiting_crcs: dict[int, int] | None = None  # of their messages, unless they were restored
         self.incomplete: bool = False  # its client must subscribe: stored rows were lost, or it has never connected
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk

@@ -31,7 +31,10 @@ class Remote:
         self.window: i64 = 0  # inflight window when not paused
         self.there: bytes = b""  # remote topic of the message being sent
         self.received: int = 0  # messages
-        self.present: bool = False  # Session Present
+        self.present: bool = False  # Session Present, at the address of the last connection
+        self.trusted: bool = False  # Session Present 1 will mean the session of the last connection
+        self.doubted_before: bool = False  # ``RemoteSessions.doubted`` before the CONNECT
+        self.knows_qos2: bool = True
         self.keep_alive_ms: i64 = 0
         self.pinged: i64 = 0  # monotonic ms
         self.asked: dict[int, list[str]] = {}  # filters of pending SUBSCRIBEs, by packet id

@@ -62,6 +62,7 @@ class Progress:
         self.why: str = ""  # of the last failure
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
         self.accepted: int = 0  # messages
+        self.delivered: int = 0  # messages whose handshake has ended
         self.accepted_offset: i64 = 0  # the last of them
         self.largest: i64 = 0  # size of the largest of them
         self.topics: set[int] = set()  # hashes of their topics, up to TOPICS_MAX

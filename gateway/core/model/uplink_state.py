@@ -6,6 +6,7 @@ from gateway.core.base.uplink_config import BEAT, Event
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_progress import Progress
+from gateway.core.model.uplink_sessions import RemoteSessions
 
 
 @final
@@ -34,6 +35,7 @@ class Uplinks:
 
         self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
         self.progress: dict[str, Progress] = {}  # by client id of the session
+        self.sessions: dict[int, RemoteSessions] = {}  # by sid
 
     def progress_of(self, s: Session) -> Progress:
         found = self.progress.get(s.client_id)

@@ -100,6 +100,7 @@ def complete_on_uplink(core: Core, s: Session, d: Delivery, now: i64) -> None:
     complete(core, s, d, now)
     c = s.client
     if c is not None and c.remote is not None:
+        c.remote.progress.delivered += 1
         uplink_isolation.advance(core, s, c, c.remote, now)
 
 
@@ -119,7 +120,10 @@ def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
         if p.reason >= 0x80:
             on_refusal(core, s, d, p.reason, now)
             return
-        settled(core, d, now)
+        if s.uplink is None:
+            settled(core, d, now)
+        elif not d.held and d.backlog is not None and not d.backlog.ended:
+            return  # restored, and about to be retransmitted
         note_accepted(core, s, d)
         if s.backlog is not None or d.backlog is not None:
             d.state = RELEASING
@@ -156,4 +160,20 @@ def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
     if d.state == RELEASED and s.uplink is None:
         complete(core, s, d, now)
     elif d.state == RELEASED:
+        on_uplink_pubcomp(core, s, d, p.reason, now)
+
+
+def on_uplink_pubcomp(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
+    """An uplink keeps a message until here, since a remote broker may forward it only at the PUBREL."""
+    b = d.backlog
+    if b is not None and d.held and not (reason >= 0x80 and d.counted):
+        settle(core, b, d, now)
         complete_on_uplink(core, s, d, now)
+        return
+    c = s.client
+    if b is not None and d.held and c is not None and c.remote is not None:  # forgotten since its PUBREC
+        core.uplinks.sessions[s.sid].duplicates += 1
+        refused(core, s, c, c.remote, d, reason, now)
+        return
+    s.matched -= 1  # only the packet id was left
+    free_slot(core, s, d, now)

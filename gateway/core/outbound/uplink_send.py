@@ -23,8 +23,11 @@ def accepts(c: Client, remote: Remote, d: Delivery, now: i64) -> bool:
 
 
 def stays_qos2(remote: Remote | None, d: Delivery) -> bool:
-    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2."""
-    if remote is not None and remote.qos_max < 2:
+    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2.
+
+    A command is downgraded too: the remote would hold it until the PUBREL, which may come after its expiry.
+    """
+    if remote is not None and (remote.qos_max < 2 or (d.message.deadline != 0 and is_command(d.message.topic))):
         d.qos = 1
     return d.qos == 2
 

@@ -121,7 +121,8 @@ def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
     for s in h.members:
         for d in list(s.inflight.by_id.values()):
             queue = d.backlog
-            if size <= 0 or queue is None or queue not in h.queues or d.state != SENT or d.message.segment is None:
+            sent = d.state >= SENT and d.is_unsettled()
+            if size <= 0 or queue is None or queue not in h.queues or not sent or d.message.segment is None:
                 continue
             if not d.counted or now - d.sent_at >= ACK_MS:
                 size -= d.message.size

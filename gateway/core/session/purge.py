@@ -7,7 +7,6 @@ from mypy_extensions import i64
 from gateway.core.base.counters import DISCARDED
 from gateway.core.log.durable_queue import end, forget_inflight, reopen
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Session
 
 NO_QUEUE: Final = -1
@@ -20,13 +19,13 @@ def discard(core: Core, s: Session, now: i64) -> int:
     A QoS 2 message past its PUBREC still gets its PUBREL. Shared-subscription messages belong to the group and stay.
     """
     dropped = 0
+    sent = [d for d in s.inflight.by_id.values() if d.is_unsettled() and d.group is None]
     for b in s.backlogs():
         dropped += end(core, b, DISCARDED, now)
         reopen(core, b)
         core.cursor_advanced(b, now)
-    for d in list(s.inflight.by_id.values()):
-        if d.state <= SENT and d.group is None:
-            forget_inflight(core, s, d)
+    for d in sent:
+        forget_inflight(core, s, d)
     core.dirty_session(s)
     core.commit.lazy_at = now  # a crash would bring them back
     if core.paused_clients:

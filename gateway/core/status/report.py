@@ -8,7 +8,6 @@ from mypy_extensions import i64
 from gateway.core.base.limits import NEVER
 from gateway.core.log.priority_queues import drops
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Group, Session
 from gateway.core.outbound.drain_stats import eta_s, rate_of
@@ -103,7 +102,7 @@ def queued_bytes(s: Session) -> int:
 
 def in_flight(s: Session, of: list[Backlog]) -> list[Delivery]:
     """Return the unacknowledged deliveries from these queues."""
-    return [d for d in s.inflight.by_id.values() if d.state <= SENT and d.backlog in of]
+    return [d for d in s.inflight.by_id.values() if d.is_unsettled() and d.backlog in of]
 
 
 def group_bytes(b: Backlog) -> int:

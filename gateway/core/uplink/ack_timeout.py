@@ -25,7 +25,7 @@ def ping(core: Core, c: Client, remote: Remote, now: i64) -> None:
 
 def oldest(s: Session) -> Delivery | None:
     for d in s.inflight.by_id.values():
-        if (d.state == SENT and d.counted) or d.state == RELEASED:
+        if (d.state == SENT and d.counted) or (d.state == RELEASED and d.held):
             return d
     return None
 

@@ -23,19 +23,17 @@ from gateway.core.base.uplink_config import (
     Uplink,
 )
 from gateway.core.inbound import remote_commands
-from gateway.core.log.durable_queue import forget_id, requeue
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.session import APPLICATION, Client, Session
 from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import SILENT, Progress
+from gateway.core.model.uplink_progress import SILENT
 from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import detach, disconnect, resume_session
-from gateway.core.uplink import ack_timeout, side_traffic
+from gateway.core.uplink import ack_timeout, remote_session, side_traffic
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
@@ -93,18 +91,15 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     c.remote.progress = uplinks.progress_of(s)
     c.remote.topic_limits = uplink.topic_limits
     c.simple = False
-    c.connect = connect(core, s, uplink, login)
+    c.connect = connect_packet(uplink, login, core.limits, uplinks.origin, login.clean)
     core.clients[c] = True
     uplinks.calls[uplink.name] = c
-    core.send(c, encode(c.connect, login.version))
+    data = encode(c.connect, login.version)
+    if remote_session.connecting(core, s, c.remote):
+        core.send_after_commit(c, data)
+    else:
+        core.send(c, data)
     return c
-
-
-def connect(core: Core, s: Session, uplink: Uplink, login: Login) -> Connect:
-    """Build the CONNECT. With QoS 2, start clean after a failover: the old session may hold reused packet ids."""
-    qos2 = uplink.max_qos == 2 and bool([rule for rule in uplink.out_rules() if rule.qos == 2])
-    clean = login.clean or (qos2 and s.user not in ("", login.remote))
-    return connect_packet(uplink, login, core.limits, core.uplinks.origin, clean)
 
 
 def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, clean: bool) -> Connect:
@@ -131,11 +126,13 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
         raise ProtocolError("the first packet from the server is not CONNACK")
     assert isinstance(p, Connack)
     name = remote.login.uplink
+    s = core.sessions.get(SESSION_PREFIX + name)
     if p.reason:
+        if s is not None:
+            remote_session.doubt(core, s, remote.doubted_before)
         text = reason_name(p.reason) if c.version == V5 else RETURN_CODES[p.reason]
         refuse(core, c, p.reason, text)
         return
-    s = core.sessions.get(SESSION_PREFIX + name)
     if s is None or s.uplink is None:
         close(core, c, "the uplink was removed", 0, now)
         return
@@ -172,6 +169,7 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
     remote.retains = uplink.retain and properties.retain_available != 0
     if properties.maximum_qos >= 0:
         remote.qos_max = min(remote.qos_max, properties.maximum_qos)
+    remote.knows_qos2 = uplink.max_qos == 2 and properties.maximum_qos < 0
     keep_alive = remote.login.keep_alive_s
     if properties.server_keep_alive >= 0:
         keep_alive = properties.server_keep_alive
@@ -185,9 +183,8 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     assert s.uplink is not None
     remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
     remote.fresh_at = 0 if present else now
-    remote.present = present and s.user == remote.login.remote
+    remote_session.resume(core, s, remote, present, now)
     if not remote.present:
-        reset_session(core, s, remote.progress)
         remote.progress.resend_retained = s.user != ""  # the first connection finds them queued
     if s.user != remote.login.remote:
         s.user = remote.login.remote
@@ -232,6 +229,8 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
         remote.code = p.reason
         remote.close_reason = reason_name(p.reason)
         remote.failure = kind_of_disconnect(p.reason)
+        if p.reason == SESSION_TAKEN_OVER and core.uplinks.calls.get(remote.login.uplink) is c:
+            remote_session.doubt(core, s, True)
         c.closing = True
         core.touch(c)
         detach(core, c, s, False, now)
@@ -292,6 +291,7 @@ def check(core: Core, now: i64) -> None:
             continue
         p = remote.progress
         uplink_rate.tick(s, p.rate, p.stuck_since != 0 or remote.marker != 0)
+        remote_session.check(core, c, s, remote, now)
         side_traffic.tick(core, c, s, remote, now)
         uplink_isolation.tick(core, s, c, remote, now)
         resend_retained(core, s, remote, now)
@@ -306,20 +306,3 @@ def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
             feeding = {f.subscription.filter for f in s.feeds if not f.resend}
             subs = [sub for sub in s.subscriptions.values() if sub.filter not in feeding]
             retained_delivery.add(core, s, subs, now, True)
-
-
-def reset_session(core: Core, s: Session, p: Progress) -> None:
-    """Requeue inflight messages and clear QoS 2 state. The session must be offline."""
-    for d in list(s.inflight.by_id.values()):
-        b = d.backlog
-        if d.state > SENT:
-            s.settled += 1
-        elif b is not None and d.held:
-            if int(d.message.seq) not in p.suspects:  # those are retried by the isolation
-                requeue(core, b, d)
-        elif b is not None:
-            forget_id(d)
-    s.inflight.clear()
-    s.awaiting = {}
-    s.awaiting_since = {}
-    core.dirty_session(s)

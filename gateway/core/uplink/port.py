@@ -108,6 +108,8 @@ class UplinkPort:
         row["suspects"] = len(p.suspects)
         row["throttled_rate"] = p.rate.limit or None
         row["refused"] = {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()}
+        sessions = core.uplinks.sessions.get(s.sid)
+        row["possible_duplicates"] = sessions.duplicates if sessions is not None else 0
         row["too_large"] = core.uplinks.too_large.get(name, 0)
         row["dead_topic"] = s.uplink.dead_topic or None
         row["dead_session"] = DEAD_PREFIX + name if s.uplink.dead_topic or s.uplink.dead_queue else None

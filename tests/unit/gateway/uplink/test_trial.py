@@ -46,11 +46,9 @@ async def test_each_failure_has_its_step() -> None:
         remote.connack = 0x86
         assert (await tried(remote))[-1] == "CONNECT failed: bad user name or password (0x86)"
         remote.connack, remote.silent = 0, True
-        assert (await tried(remote, connack_timeout="200ms"))[-1] == "CONNECT failed: no answer within 0.2 s"
+        assert (await tried(remote, connack_timeout=1))[-1] == "CONNECT failed: no answer within 1 s"
         remote.silent, remote.forwards = False, False
-        assert (await tried(remote, connack_timeout="200ms"))[
-            -1
-        ] == f"heartbeat failed: no answer within 0.2 s: {NO_HEARTBEAT}"
+        assert (await tried(remote, connack_timeout=1))[-1] == f"heartbeat failed: no answer within 1 s: {NO_HEARTBEAT}"
         remote.denies = {"h"}
         assert (await tried(remote, heartbeat_topic="h"))[-1].startswith("SUBSCRIBE failed: h: not authorized (0x87)")
     remote.port = free_port()

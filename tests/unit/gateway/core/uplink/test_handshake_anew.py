@@ -30,6 +30,10 @@ def test_what_was_in_flight_goes_again_as_new(qos: int, elsewhere: bool, crash: 
         peer.link.close()
     peer = dial(b, remote="other:1883" if elsewhere else "there:1883")
     peer.accept(elsewhere)
+    for one in sent if elsewhere and qos == 2 else ():
+        release = peer.expect(Ack)
+        assert (release.type, release.packet_id) == (PUBREL, one.packet_id)
+        peer.send(Ack(PUBCOMP, one.packet_id))
     again = []
     while found := peer.publishes():
         assert not any(p.dup for p in found)
@@ -49,7 +53,7 @@ def test_what_was_in_flight_goes_again_as_new(qos: int, elsewhere: bool, crash: 
 
 
 def test_each_state_of_a_qos_2_delivery() -> None:
-    """Received there: over. On its way to the disk, or sent: again, in its place."""
+    """Without a PUBCOMP, each is sent again in its place."""
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
     peer.accept()
@@ -63,9 +67,9 @@ def test_each_state_of_a_qos_2_delivery() -> None:
     peer = dial(b)
     peer.accept(False)
     found = peer.publishes()
-    assert [(p.payload, p.dup) for p in found] == [(b"1", False)]
-    assert found[0].packet_id != second.packet_id
-    assert (s.settled, s.matched) == (1, 2)
+    assert [(p.payload, p.dup) for p in found] == [(b"0", False), (b"1", False)]
+    assert found[1].packet_id != second.packet_id
+    assert (s.settled, s.matched) == (0, 2)
 
 
 def test_staged_when_the_connection_went() -> None:

@@ -1,0 +1,28 @@
+"""What an uplink knows about its sessions at remote brokers. It is stored, and outlasts connections and restarts."""
+
+from typing import Final, final
+
+ADDRESSES_MAX: Final = 16
+OPEN_IDS_MAX: Final = 1024  # per address
+
+
+@final
+class RemoteSessions:
+    """An address here is the client id together with the host and port."""
+
+    def __init__(self) -> None:
+        self.last: str = ""  # the address of the last CONNACK
+        self.doubted: bool = False  # since then there was a takeover, or a CONNECT without an answer
+        self.open_ids: dict[str, list[int]] = {}  # by each address used: QoS 2 packet ids that it may still hold
+        self.ambiguous: list[str] = []  # addresses that have had several sessions, as a load balancer's may
+        self.duplicates: int = 0  # QoS 2 messages that were repeated although they may have arrived
+
+    def continues(self, address: str) -> bool:
+        """Tell whether Session Present 1 from this address means the session of the last connection."""
+        return address == self.last and not self.doubted and address not in self.ambiguous
+
+    def leave_open(self, address: str, packet_ids: list[int]) -> None:
+        self.open_ids[address] = list(dict.fromkeys(self.open_ids.pop(address, []) + packet_ids))[-OPEN_IDS_MAX:]
+        if len(self.open_ids) > ADDRESSES_MAX:
+            del self.open_ids[next(iter(self.open_ids))]
+            self.ambiguous = [one for one in self.ambiguous if one in self.open_ids]

@@ -1,0 +1,151 @@
+"""Decide after a CONNACK whether the remote session is the one that holds an uplink's open QoS 2 handshakes.
+
+Session Present 0 proves that it is not. 1 proves that it is only if nothing suggests another session: a new address, a
+takeover, an unanswered CONNECT (which may have created one), or an address that has had several. In doubt, the old
+handshakes are finished and their messages are repeated under new packet ids.
+"""
+
+import json
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.limits import NEVER
+from gateway.core.base.uplink_config import SESSION_PREFIX, Login
+from gateway.core.log.durable_queue import forget_id, requeue, restore_released
+from gateway.core.model.broker_state import Core
+from gateway.core.model.inflight import SENT
+from gateway.core.model.session import Client, Session
+from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink_sessions import RemoteSessions
+
+META_KEY: Final = "uplink.sessions"  # older versions ignore this row
+
+
+def address_of(login: Login) -> str:
+    return f"{login.client_id} {login.remote}"
+
+
+def known(core: Core, s: Session, login: Login) -> RemoteSessions:
+    found = core.uplinks.sessions.get(s.sid)
+    if found is None:
+        found = RemoteSessions()
+        core.uplinks.sessions[s.sid] = found
+    if s.user and found.last.rpartition(" ")[2] != s.user:  # an older version made the last connection
+        found.last = f"{login.client_id} {s.user}"
+        found.leave_open(found.last, [])
+    return found
+
+
+def connecting(core: Core, s: Session, remote: Remote) -> bool:
+    """Doubt the session until the CONNACK. Return True if that must be on disk before the CONNECT is sent."""
+    sessions = known(core, s, remote.login)
+    remote.trusted = sessions.continues(address_of(remote.login))
+    remote.doubted_before = sessions.doubted
+    doubt(core, s, True)
+    return not remote.doubted_before and holds_released(s) and not core.health.error_since
+
+
+def holds_released(s: Session) -> bool:
+    return any(d.state > SENT and d.held for d in s.inflight.by_id.values())
+
+
+def doubt(core: Core, s: Session, doubted: bool) -> None:
+    sessions = core.uplinks.sessions.get(s.sid)
+    if sessions is not None and sessions.doubted != doubted:
+        sessions.doubted = doubted
+        save(core)
+        if holds_released(s):
+            core.commit.urgent = True
+
+
+def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> None:
+    """Keep the inflight state or requeue its messages. The session must be offline."""
+    login = remote.login
+    sessions = known(core, s, login)
+    address = address_of(login)
+    remote.present = present and address == sessions.last
+    if not present and address in sessions.open_ids and address not in sessions.ambiguous and not login.clean:
+        sessions.ambiguous.append(address)
+    if present and remote.trusted:
+        if holds_released(s):
+            core.commit.urgent = True  # or a crash would repeat them
+    else:
+        abandoned = requeue_inflight(core, s, remote, sessions)
+        if sessions.last and not login.clean:
+            sessions.leave_open(sessions.last, abandoned)
+        left = sessions.open_ids.get(address, [])
+        if address not in sessions.ambiguous:
+            sessions.open_ids.pop(address, [])
+        if present and remote.knows_qos2:
+            for packet_id in dict.fromkeys(left + abandoned):
+                restore_released(s, packet_id)  # a held id would swallow a later message, and counts against quotas
+                s.matched += 1
+        if abandoned:
+            core.commit.urgent = True
+    sessions.leave_open(address, [])
+    sessions.last = address
+    sessions.doubted = False
+    save(core)
+
+
+def requeue_inflight(core: Core, s: Session, remote: Remote, sessions: RemoteSessions) -> list[int]:
+    """Requeue the inflight messages, clear the QoS 2 state, and return the packet ids that the remote may hold."""
+    abandoned: list[int] = []
+    for packet_id, d in list(s.inflight.by_id.items()):
+        b = d.backlog
+        queued = b is not None and not b.ended and (d.held or d.state <= SENT)
+        if d.qos == 2 and d.state >= SENT:
+            abandoned.append(packet_id)
+            sessions.duplicates += 1 if queued else 0
+        if b is None or not queued:
+            s.matched -= 1  # it only waited for its acknowledgement
+        elif not d.held:
+            forget_id(d)
+        elif int(d.message.seq) not in remote.progress.suspects:  # those are retried by the isolation
+            requeue(core, b, d)
+    s.inflight.clear()
+    s.awaiting = {}
+    s.awaiting_since = {}
+    core.dirty_session(s)
+    return abandoned
+
+
+def check(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
+    """Trust an address again once a connection has outlasted every other session behind it."""
+    expiry_s = remote.login.session_expiry_s
+    sessions = core.uplinks.sessions.get(s.sid)
+    if sessions is None or not 0 < expiry_s < NEVER or now - c.opened <= expiry_s * 1000:
+        return
+    if sessions.last in sessions.ambiguous:
+        sessions.ambiguous.remove(sessions.last)
+        save(core)
+
+
+def save(core: Core) -> None:
+    """Add the state to the open commit, which precedes any PUBREL that depends on it."""
+    rows = [
+        [sid, one.last, one.doubted, one.open_ids, one.ambiguous, one.duplicates]
+        for sid, one in core.uplinks.sessions.items()
+        if sid in core.by_sid
+    ]
+    core.commit.meta[META_KEY] = json.dumps(rows, separators=(",", ":"))
+
+
+def load(core: Core, meta: dict[str, int | str]) -> None:
+    try:
+        for row in json.loads(str(meta.get(META_KEY, "[]"))):
+            one = RemoteSessions()
+            one.last = str(row[1])
+            one.doubted = bool(row[2])
+            one.open_ids = {str(at): [int(n) for n in ids if 0 < int(n) < 65_536] for at, ids in row[3].items()}
+            one.ambiguous = [str(at) for at in row[4]]
+            one.duplicates = int(row[5])
+            if int(row[0]) in core.by_sid:
+                core.uplinks.sessions[int(row[0])] = one
+    except (ValueError, TypeError, LookupError, AttributeError):
+        core.alarms.append("the stored state of the uplinks' remote sessions is damaged: QoS 2 messages may repeat")
+        for s in core.by_sid.values():
+            if s.client_id.startswith(SESSION_PREFIX):
+                core.uplinks.sessions[s.sid] = RemoteSessions()
+                core.uplinks.sessions[s.sid].doubted = True
