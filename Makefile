@@ -1,4 +1,4 @@
-.PHONY: help run test test-slow image soak soak-uplinks lint format bench drill docs lock clean
+.PHONY: help run test test-slow image soak soak-uplinks sweep-settings lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -30,6 +30,9 @@ soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with inj
 
 soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks for five minutes while links, brokers and the gateway fail at random
 	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/test_uplink_chaos.py
+
+sweep-settings: .venv/.dev .venv/.installed  ## give every setting and card key its plausible mistakes, and restart after each
+	SWEEP_ALL=1 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/management/test_mistakes.py
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter
 	.venv/bin/ruff format --check .

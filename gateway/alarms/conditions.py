@@ -16,8 +16,12 @@ UPLINK: Final = "uplink_offline"
 DISK: Final = "disk_error"
 PACING: Final = "commit_pacing"
 CERTIFICATE: Final = "certificate_expiry"
+CARD: Final = "card_error"
+SETTINGS: Final = "settings_not_applied"
 
 RECOVERED: Final = {
+    CARD: "the card no longer has errors",
+    SETTINGS: "the settings are in effect again",
     BUFFER: "the buffer of {subject} has room again",
     DROPS: "no more messages are being dropped",
     COLLECTOR: "the collector {subject} is no longer offline",
@@ -91,6 +95,9 @@ class Conditions:
             yield Key(DISK, ""), f"the disk is failing: {error}"
         if (pacing := store.get("pacing", {})).get("paced"):
             yield Key(PACING, ""), f"the flash wear allowance is spent: commits are paced{life_text(pacing['life_s'])}"
+        for alarm, source, lead in ((CARD, "card", "the card has errors: "), (SETTINGS, "settings", "")):
+            if texts := [row["text"] for row in status.get("settings_faults", ()) if row["source"] == source]:
+                yield Key(alarm, ""), lead + "; ".join(texts[:3]) + "; and more" * (len(texts) > 3)
         for row in status["certificates"]:
             left = row["expires_in_s"]
             if left < CERTIFICATE_S:

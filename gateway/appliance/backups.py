@@ -16,8 +16,10 @@ from gateway.settings.table import Settings
 from gateway.store.admin.backup import Archive, BackupError, Manifest, Upload, check, take
 from gateway.store.admin.online_copy import Progress
 from gateway.store.admin.restore import Confinement, require_room, restore, targets
+from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import COMPRESSED
 from gateway.system.clock import utc_now
+from gateway.system.impersonate import refuse_planted_links
 from gateway.uplink.remembered import FILE as UPLINKS
 
 FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
@@ -89,6 +91,8 @@ def _files(settings: Settings, warn: Callable[[str], None]) -> dict[Path, Path]:
             warn(f"{path}: skipped: the settings name it, but there is no such file{seen_from}")
     paths = [*named, *_state_files(settings)]
     paths += [path for name in FOLDERS for path in _below(settings.data_dir / name) if path.suffix != f".{REPLACED}"]
+    for path in (*paths, settings.data_dir / DATABASE):
+        refuse_planted_links(path)
     return {lasting(path.absolute()): path for path in paths if path.is_file()}
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
+CARD_ERRORS: Final = "card-errors.txt"  # in the data folder: what provisioning could not apply, one error per line
 PATH: Final = Path("/run/forebay-boot.env")
 ABOUT: Final = Path("/usr/lib/forebay/image.json")
 OK: Final = "ok"

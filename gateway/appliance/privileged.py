@@ -56,6 +56,11 @@ def restart() -> None:
     _call("restart")
 
 
+def note_start_error(cause: str) -> None:
+    """Write to the card why the broker cannot start; "" removes the note."""
+    _call("note_start_error", cause=cause[:1000])
+
+
 def set_time(time_ms: int) -> None:
     """Set the system and hardware clocks to a UTC time."""
     _call("set_time", time_ms=time_ms)

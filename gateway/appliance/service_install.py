@@ -12,8 +12,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, final
 
+from gateway.settings.ports import displaced
 from gateway.settings.table import Settings, Sources, load
-from gateway.util.files import replace
+from gateway.util.files import replace, set_owner
 
 _PACKAGED: Final = Path(__file__).with_name("units")  # the wheel's copy of systemd/
 FOLDER: Final = _PACKAGED if _PACKAGED.is_dir() else Path(__file__).resolve().parents[2] / "systemd"
@@ -219,9 +220,10 @@ def listening(settings: Settings | None) -> str:
     """Return the socket drop-in for the configured listeners. The broker binds those on port 0 itself."""
     lines = ["[Socket]", "ListenStream="]
     settings = settings if settings is not None else Settings()
+    closed = {(port.host, port.number) for port in displaced(settings)}
     ways = (settings.listen, settings.listeners_tls, settings.listeners_mtls, settings.listeners_ws)
     for host, port in (address for way in (*ways, settings.listeners_wss) for address in way):
-        if not port:
+        if not port or (host, port) in closed:
             continue
         try:
             found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -280,7 +282,7 @@ def _write(step: Write) -> None:
     step.path.parent.mkdir(parents=True, exist_ok=True)
     replace(step.path, step.text.encode(), step.mode)
     if step.user:
-        os.chown(step.path, *_owner(step))
+        set_owner(step.path, *_owner(step))
 
 
 def _owner(step: Write) -> tuple[int, int]:

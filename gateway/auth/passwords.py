@@ -7,7 +7,7 @@ entropy to be guessed, so it is hashed at argon2id's lowest cost, which any vers
 import contextlib
 import hashlib
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import final
 
@@ -127,6 +127,15 @@ class Passwords:
             _replace(self.path, [*kept, f"{name}:{hashed}"])
             self.reload()
         return is_new
+
+    def put(self, hashes: Mapping[str, str]) -> None:
+        """Add or replace users whose passwords are already hashed. Raises AuthError."""
+        if hashes.items() <= self._hashes.items():
+            return
+        with _changing(self.path):
+            kept = [line for line in _lines(self.path) if line.partition(":")[0] not in hashes]
+            _replace(self.path, [*kept, *(f"{name}:{hashed}" for name, hashed in hashes.items())])
+            self.reload()
 
     def remove(self, name: str) -> None:
         """Remove a user. Raises AuthError when there is none of that name."""

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from typing import Final
 
 import typer
 
@@ -17,10 +18,13 @@ from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
 from gateway.cli.common.notify import tell_broker
 from gateway.cli.common.terminal import confirm
-from gateway.manage.errors import RefusedError
+from gateway.cli.common.terminal import shown as printable
+from gateway.doctor import start_check
+from gateway.manage import control
+from gateway.manage.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import ssh
-from gateway.provisioning.applying import ERRORS
+from gateway.provisioning.applying import ERRORS, has_card_errors
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
 from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
 from gateway.provisioning.firewall import sides
@@ -28,12 +32,16 @@ from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.identity import served_authority
 from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
 from gateway.provisioning.network import MANAGEMENT
+from gateway.server import last_good
 from gateway.settings.file import stamp
-from gateway.settings.table import SettingsError, Sources, load
+from gateway.settings.ports import ports_of
+from gateway.settings.table import SettingsError, Sources
 from gateway.system.addresses import interfaces
 from gateway.system.clock import read_clocks
 from gateway.system.impersonate import as_owner_of
 from gateway.util.fingerprint import fingerprint
+
+_ANSWER_S: Final = 3.0
 
 app = typer.Typer(
     help="Manage the appliance: provisioning, console and factory reset.",
@@ -128,14 +136,27 @@ def _add_user(name: str, password: str, role: str) -> None:
         add_user(PLACES, name, password, role)
     offer_setup_code(PLACES)
     with as_owner_of(PLACES.data):
-        tell_broker(load(Sources(PLACES.settings)))
+        tell_broker(last_good.for_management(Sources(PLACES.settings)))
+
+
+def _broker_notes() -> list[str]:
+    """Say why the broker does not run, or does not run as configured."""
+    with as_owner_of(PLACES.data):
+        try:
+            faults = control.ask(PLACES.data / "control.sock", {"cmd": "status"}, _ANSWER_S)["settings_faults"]
+        except NotStartedError as error:
+            return [printable(str(error)), "management still works: log in and correct the settings, or edit the card"]
+        except (NoBrokerError, RefusedError, ValueError):
+            return ["the broker is not running; it may still be starting"]
+    return [printable(row["text"]) for row in faults if row["source"] != "card"]
 
 
 def _shown() -> str:
     facts, notes = _facts(), []
     if not facts.is_writable:
         notes.append(f"data partition {facts.data_state}: {facts.data_reason}")
-    if (FAT / ERRORS).exists():
+    notes += _broker_notes()
+    if has_card_errors(FAT):
         notes.append(f"forebay.toml has errors: see {ERRORS} next to it on the card")
     if ssh.ACTIVE_KEYS.exists():
         notes.append("SSH is on for root, with the public keys on the card")
@@ -149,7 +170,10 @@ def _shown() -> str:
     try:
         code = valid_setup_code(PLACES)
         with as_owner_of(PLACES.data):
-            port = next((port for _, port in load(Sources(PLACES.settings)).http_listen_tls), None)
+            settings = last_good.for_management(Sources(PLACES.settings))
+            port = next((port for _, port in settings.http_listen_tls), None)
+            ports = ports_of(settings)
+            notes += [str(one) for one in start_check.unavailable(ports, ports) if "does not have" in one.text]
     except (AuthError, AccessError, SettingsError) as error:
         notes.append(str(error))
     authority, board = served_authority(PLACES), str(about().get("board", ""))

@@ -20,6 +20,8 @@ from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import backups as operations
 from gateway.settings.file import stamp
 from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opened
+from gateway.store.db.connection import DATABASE
+from gateway.system.impersonate import refuse_planted_links
 
 _ROOT: Final = Path("/")
 _RESTORE_S: Final = 300.0  # and a second for each megabyte
@@ -103,6 +105,11 @@ def restore_backup(
     folder = None if data_dir is None else Path(data_dir)  # None: the one that it came from
     if data_only and folder is None:
         folder = settings_from(config, None, running=False).data_dir
+    for name, member in manifest.members.items():
+        place = folder / name if folder is not None and name == DATABASE else Path(member.path)
+        if name == DATABASE or not data_only:
+            for path in (place, place.with_name(f"{place.name}.restoring"), place.with_name("forebay.lock")):
+                refuse_planted_links(path)
     for line in restore(file, folder, stamp(), replace, not data_only):
         typer.echo(shown(line))
 

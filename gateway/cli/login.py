@@ -13,7 +13,7 @@ import typer
 
 from gateway.cli.common import logins
 from gateway.cli.common.options import PasswordFileOption, read_password
-from gateway.cli.common.remote import CONNECT_S, Remote, address_of, basic, bearer, reason
+from gateway.cli.common.remote import CONNECT_S, Remote, UnauthorizedError, address_of, basic, bearer, reason
 from gateway.cli.common.terminal import JsonOption, answer, json_text, print_error, say, shown
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operations import login as operations
@@ -131,7 +131,11 @@ def _authenticate(remote: Remote, user: str, code: str, password_file: Path | No
     if password is None:
         raise UsageError("no terminal to ask for a password: expected --password-file or FOREBAY_PASSWORD")
     if not code:
-        return dataclasses.replace(remote, authorization=basic(user, password)).call(operations.login)
+        try:
+            return dataclasses.replace(remote, authorization=basic(user, password)).call(operations.login)
+        except UnauthorizedError as error:
+            hint = "a gateway without an admin needs the setup code from its console: --setup-code CODE"
+            raise UnauthorizedError(f"{error}; {hint}") from None
     with_code = dataclasses.replace(remote, authorization=basic(setup.USER, code.strip().upper().encode()))
     return with_code.call(operations.setup, user, password.decode(errors="surrogateescape"))
 

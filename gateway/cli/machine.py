@@ -1,16 +1,22 @@
 """``forebay reboot``, ``restart`` and ``time``."""
 
+import contextlib
 import time
 from datetime import datetime
-from typing import Annotated
+from typing import Annotated, Any, Final
 
 import typer
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, YesOption, confirm, say, time_of
-from gateway.manage.errors import UsageError
-from gateway.manage.operations import machine
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operations import broker, machine
+from gateway.net.control_path import NOT_STARTED
+from gateway.settings.table import SettingsError
+
+RESTART_S: Final = 300.0
+_STOP_S: Final = 25.0  # by then, systemd has ended the old process
 
 app = typer.Typer(help="Show and set the gateway's clock.", no_args_is_help=True)
 
@@ -24,9 +30,48 @@ def reboot(
     say(as_json, "rebooting", **gateway_at(config, data_dir).call(machine.reboot))
 
 
-def restart(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """Restart the gateway service, for settings that need it. Queued messages are kept."""
-    say(as_json, "restarting", **gateway_at(config, data_dir).call(machine.restart))
+def restart(
+    wait: Annotated[bool, typer.Option(help="Wait until the new process answers.")] = True,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Restart the gateway service, for settings that need it. Queued messages are kept.
+
+    Exit code 1 if the broker cannot start, or starts only after a change was undone.
+    """
+    gateway, known = gateway_at(config, data_dir), []
+    with contextlib.suppress(NoBrokerError, RefusedError, SettingsError):
+        known = gateway.call(broker.status).get("settings_faults", [])
+    began = time.monotonic()
+    result = gateway.call(machine.restart)
+    if not wait:
+        say(as_json, "restarting", **result)
+        return
+    if not as_json:
+        typer.echo("restarting")
+    faults = _restarted(gateway, began).get("settings_faults", [])
+    if new := [row["text"] for row in faults if row not in known]:
+        raise RefusedError(f"restarted, but {'; '.join(new)}")
+    say(as_json, "restarted", **result, restarted=True)
+
+
+def _restarted(gateway: Target, began: float) -> dict[str, Any]:
+    """Return the status of the first broker that started after ``began``. Raises RefusedError and NoBrokerError."""
+    was_down, why = False, "the old process still runs"
+    while (waited := time.monotonic() - began) < RESTART_S:
+        try:
+            status: dict[str, Any] = gateway.call(broker.status)
+        except NoBrokerError as error:
+            why = str(error)
+            if NOT_STARTED in why and (was_down or waited > _STOP_S):
+                raise RefusedError(why) from None
+            was_down = was_down or NOT_STARTED not in why
+        else:
+            if status["uptime_s"] + 1 <= waited:  # the uptime is rounded down
+                return status
+        time.sleep(0.5)
+    raise NoBrokerError(f"the gateway has not come back within {RESTART_S:g} s: {why}")
 
 
 @app.command()

@@ -13,7 +13,7 @@ LOCAL: Final = {
     "web": "starts a web server on this machine",
     "consume": "runs an application on this machine, which names its own broker",
     "service": "manages this machine's systemd service",
-    "appliance": "is run by a flashed gateway's own services",
+    "appliance": "runs on the gateway itself; to reset one, press f on its console or put factory-reset on its card",
     "update confirm": "is run by the gateway itself at every boot",
     "update backend": "is run by RAUC",
     "image": "works on files and disks of this machine",

@@ -6,9 +6,11 @@ import sys
 from typing import Final
 
 from gateway.appliance.facts import volatile_reason
-from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, settings_from
-from gateway.store.db.connection import DATABASE
+from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, sources_from
+from gateway.settings.table import SettingsError, load
+from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import create
+from gateway.system.sd_daemon import is_supervised
 
 # glibc's own limits grow with the largest block that was freed: after a burst of large messages their memory would stay
 GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_": "1048576"}
@@ -21,10 +23,14 @@ def run(
 
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
-    settings = settings_from(config, data_dir, listen, sets, tell=False, running=False)
-    if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
-        create(settings.data_dir / DATABASE)
-    sources = settings.sources
+    sources = sources_from(config, data_dir, listen, sets, running=False)
+    try:
+        settings = load(sources)
+        if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
+            create(settings.data_dir / DATABASE)
+    except (SettingsError, StoreError, OSError):
+        if not is_supervised(os.environ):  # otherwise the broker meets the same error, and keeps management running
+            raise
     # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)
     told = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it

@@ -84,6 +84,9 @@ def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
         which = "the last good settings" if found["last_good"] else "the current settings"
         ends = span(found["ends_in_s"] * 1000)
         rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {ends}"))
+    rows += [(row["source"].upper(), row["text"]) for row in answer.get("settings_faults", ())]
+    if pending := answer.get("restart_pending"):
+        rows.append(("RESTART", f"needed to apply {', '.join(pending)}"))
     if answer["read_only"]:
         rows.append(("READ-ONLY", f"messages cannot be stored: {answer['read_only']}"))
     findings = (*store_findings(answer["store"]), *pacing_findings(answer["store"]))

@@ -30,6 +30,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"], probes) for row in told["nodes"]),
         revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
         certificates=tuple(told.get("certificates", ())),
+        settings_faults=tuple(told.get("settings_faults", ())),
         store=told.get("store", {}),
         uplinks=tuple(told["uplinks"]),
         replays=tuple(told.get("replays", ())),

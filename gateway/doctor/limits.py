@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
-from gateway.doctor import certificates, engines, pacing, progress, replays, store
+from gateway.doctor import certificates, engines, pacing, progress, replays, settings_faults, store
 from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
@@ -41,6 +41,7 @@ _DROP_SETTINGS: Final = {
 def check(case: Case) -> Iterator[Finding]:
     yield from store.check(case.snapshot.store)
     yield from pacing.check(case.snapshot.store)
+    yield from settings_faults.check(case.snapshot.settings_faults)
     yield from certificates.check(case.snapshot.certificates)
     yield from _disk(case)
     yield from _flash(case)

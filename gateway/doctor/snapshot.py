@@ -140,6 +140,7 @@ class Snapshot:
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
     nodes: tuple[Mapping[str, Any], ...] = ()  # of the Sparkplug bridge
     certificates: tuple[Mapping[str, Any], ...] = ()  # as in the status
+    settings_faults: tuple[Mapping[str, str], ...] = ()  # likewise
     store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
     uplinks: tuple[Mapping[str, Any], ...] = ()
     replays: tuple[Mapping[str, Any], ...] = ()  # as in the status

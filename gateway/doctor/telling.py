@@ -28,6 +28,7 @@ def told(
         "host_id": settings.bridge_host_id,
         "store": status["store"],
         "certificates": status.get("certificates", []),
+        "settings_faults": status.get("settings_faults", []),
         "uplinks": status["uplinks"],
         "replays": status.get("replays", ()),
         "webhook": status.get("alarms", {}).get("webhook"),

@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 from typing import Any, Self, final
 
-from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.errors import NoBrokerError, UsageError, refusal
 from gateway.net.control_path import LINE_BYTES_MAX, ShortPath, elsewhere
 
 _TIMEOUT_S = 10.0
@@ -66,7 +66,7 @@ class ControlConnection:
             raise NoBrokerError(f"{self._path}: the broker closed the connection without a response")
         response = json.loads(answer)
         if not response["ok"]:
-            raise RefusedError(response["error"])
+            raise refusal(response["error"])
         return response["result"]
 
     def become_mqtt(self) -> socket.socket:

@@ -2,6 +2,9 @@
 
 from typing import Final, NamedTuple
 
+from gateway.net.control_path import NOT_STARTED
+from gateway.util.masking import mask_urls
+
 FAILED: Final = 1
 INVALID: Final = 2
 UNREACHABLE: Final = 3
@@ -23,6 +26,15 @@ class NoBrokerError(Exception):
     """The broker is unreachable."""
 
 
+class NotStartedError(NoBrokerError):
+    """The broker cannot start, and only management runs. The message names the cause."""
+
+
+def refusal(message: str) -> Exception:
+    """Return the exception for an error response on the control socket."""
+    return NotStartedError(message) if message.startswith(NOT_STARTED) else RefusedError(message)
+
+
 class Failure(NamedTuple):
     exit_code: int
     message: str
@@ -30,6 +42,11 @@ class Failure(NamedTuple):
 
 def failure_of(error: Exception) -> Failure | None:
     """Describe an expected failure in one line; None if the error is a bug."""
+    failure = _failure_of(error)
+    return failure and failure._replace(message=mask_urls(failure.message))
+
+
+def _failure_of(error: Exception) -> Failure | None:
     from gateway.appliance.privileged import PrivilegedError  # only a failure pays for these imports
     from gateway.appliance.service_install import ServiceError
     from gateway.auth.ca import CertificateError, SubjectError

@@ -62,12 +62,17 @@ class Gateway:
         self._settings = load(self.sources)
 
     @property
+    def active(self) -> Settings:
+        """The settings that the web process serves with, also while the file is invalid; else those in the file."""
+        return self._running or self.settings
+
+    @property
     def data_dir(self) -> Path:
-        return (self._running or self.settings).data_dir
+        return self.active.data_dir
 
     @property
     def control_socket(self) -> Path:
-        return (self._running or self.settings).control_socket
+        return self.active.control_socket
 
     @property
     def settings_file(self) -> Path:

@@ -11,12 +11,13 @@ import threading
 import types
 import typing
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import nullcontext
+from contextlib import ExitStack
 from typing import Any, BinaryIO, Concatenate, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
 
 from gateway.manage import audit
 from gateway.manage.errors import ForbiddenError
 from gateway.manage.gateway import Caller, Gateway
+from gateway.settings.lock import settings_lock
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -27,7 +28,7 @@ CHUNK_BYTES: Final = 262_144
 _TYPES: Final[dict[object, str]] = {
     str: "string", int: "integer", float: "number", bool: "boolean", dict: "object", type(None): "null",
 }  # fmt: skip
-_changing: Final = threading.Lock()  # two edits of one file must not interleave
+_changing: Final = threading.Lock()  # orders the changes of this process, with or without a settings file
 
 
 class Download(NamedTuple):
@@ -100,7 +101,11 @@ class Operation(Generic[P, R]):
         """Check the caller's role, run the function and record a change in the audit log."""
         self.authorize(gateway.caller)
         function: Callable[..., R] = self.function
-        with _changing if self.audited and not self.slow else nullcontext():
+        with ExitStack() as locks:
+            if self.audited and not self.slow:
+                locks.enter_context(_changing)
+                if gateway.sources.config is not None:
+                    locks.enter_context(settings_lock(gateway.sources.config))
             result = function(gateway, **arguments)
         if self.audited and not arguments.get("dry_run"):
             audit.record(gateway, self.name, {name: value for name, value in arguments.items() if name != UPLOAD})

@@ -7,12 +7,17 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.appliance import facts
-from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError
+from gateway.doctor import start_check
+from gateway.manage.errors import ForbiddenError, NoBrokerError, NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
-from gateway.server import listener_trial
+from gateway.manage.tls_check import TlsCheck
+from gateway.server import last_good, listener_trial
 from gateway.settings.file import changed_lines, check, read, stamp, write
-from gateway.settings.kinds import KEYS
+from gateway.settings.kinds import KEYS, Addresses, listed
+from gateway.settings.lock import settings_lock
+from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, ports_of
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.system.clock import read_clocks
 
 UPLOADS: Final = "certs"  # in the data folder
 _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
@@ -22,44 +27,116 @@ _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide wh
 def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
-    In the result, ``later`` names the settings that need a restart, and ``fault`` is the broker's objection.
-    ``confirm_within_s`` is present if the change reverts unless someone reaches the management listener.
+    The caller holds ``settings_lock`` from the time that it read the file, as every audited operation does.
+    In the result, ``later`` names the settings that need a restart, and ``fault`` is an objection that the broker had
+    before this change too. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
+    listener, and ``retrying`` if the broker could not start and now tries again.
     """
     path = gateway.settings_file
-    before = read(path)
-    new = check(path, text)
-    result: dict[str, Any] = {"file": str(path), "diff": changed_lines(before, text, path), "later": [], "fault": ""}
-    old = _valid(path) if gateway.caller.address else None
-    if not gateway.caller.is_admin:
-        _check_rights(gateway, old, new)
-    if dry_run:
-        return result
-    on_trial = (
-        old is not None
-        and bool(gateway.caller.user or gateway.caller.token)
-        and listener_trial.begin(gateway.data_dir, before, old, new)
-    )
-    write(path, text, stamp())
-    gateway.reread_settings()
-    try:
-        result |= {"running": True, "later": gateway.ask("reload")}
-    except NoBrokerError:
-        result["running"] = False
-    except RefusedError as error:
-        if on_trial:  # the next start would fail to open the listener
-            write(path, before, stamp())
-            listener_trial.end(gateway.data_dir)
-            raise
-        result |= {"running": True, "fault": str(error)}
+    with settings_lock(path):
+        before = read(path)
+        old, new = _valid(Sources(path)), check(path, text)
+        result: dict[str, Any] = {
+            "file": str(path),
+            "diff": changed_lines(before, text, path),
+            "later": [],
+            "fault": "",
+        }
+        if not gateway.caller.is_admin:
+            _check_rights(gateway, old, new)
+        is_remote = old is not None and bool(gateway.caller.address and (gateway.caller.user or gateway.caller.token))
+        _require_startable(gateway, text, is_remote)
+        if dry_run:
+            return result
+        on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
+        write(path, text, stamp())
+        try:
+            result |= _reload(gateway)
+        except RefusedError as error:
+            if on_trial or not _refused_before(gateway, before, text):
+                write(path, before, "")
+                if on_trial:
+                    listener_trial.end(gateway.data_dir)
+                raise RefusedError(f"{error}, and so is {path}") from None
+            result |= {"running": True, "fault": str(error)}
+        gateway.reread_settings()
     if on_trial:
         result["confirm_within_s"] = gateway.settings.http_confirm_within
         result["listen_tls"] = [list(address) for address in gateway.settings.http_listen_tls]
     return result
 
 
-def _valid(path: Path) -> Settings | None:
+def _reload(gateway: Gateway) -> dict[str, Any]:
     try:
-        return load(Sources(path))
+        return {"running": True, "later": gateway.ask("reload")}
+    except NotStartedError:
+        return {"running": False, "retrying": True}
+    except NoBrokerError:
+        return {"running": False}
+
+
+def _refused_before(gateway: Gateway, before: str, text: str) -> bool:
+    """Return whether the earlier text is refused too. The change then stays, since it may be part of a repair."""
+    try:
+        write(gateway.settings_file, before, "")
+        _reload(gateway)
+    except (SettingsError, RefusedError):
+        write(gateway.settings_file, text, "")
+        return True
+    return False
+
+
+def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
+    """Raise SettingsError for what the change would break at the next start, and warn of what may still pass."""
+    path = gateway.settings_file
+    sources, running = _running(gateway)
+    old, new = _valid(sources), check(path, text, sources)
+    own = [*running, *last_good.ports(path), *([] if running or old is None else ports_of(old))]
+    found = start_check.added(old, new, own)
+    absent = [one.port for one in found if one.can_pass and one.port]
+    is_cut_off = (
+        bool(absent) and not can_revert and all(one in absent for one in ports_of(new) if one.key == absent[0].key)
+    )
+    needs_certificate = bool(new.http_listen_tls) and bool(running or gateway.caller.address)
+    for problem in found:
+        if not problem.can_pass or (is_cut_off if problem.port else needs_certificate):
+            raise SettingsError(f"{path}: {problem}; nothing was changed")
+    if (error := _tls_error(new)) and (old is None or error != _tls_error(old)):
+        raise SettingsError(f"{path}: {error}; nothing was changed")
+    for problem in found:
+        gateway.warn(str(problem))
+    if old is not None and start_check.admins(old) and not start_check.admins(new):
+        lockout = f"no admin could log in, because {new.passwords} has none of those in {new.access_file}"
+        if gateway.caller.address:
+            raise SettingsError(f"{path}: {lockout}; nothing was changed")
+        gateway.warn(lockout)
+
+
+def _running(gateway: Gateway) -> tuple[Sources, list[Port]]:
+    """Return the overrides and working directory of the broker that uses this file, and the ports that it holds."""
+    sources = gateway.sources
+    try:
+        told, values = gateway.ask("sources"), gateway.ask("settings")
+    except (NoBrokerError, RefusedError, SettingsError):
+        return sources, []
+    if not gateway.caller.address and sources.folder is None:
+        options = tuple((name, value) for name, value in told["options"][:-1])  # the last is the data folder in use
+        sources = Sources(sources.config, tuple(told["sets"]), options, Path(told["folder"]))
+    addresses = {key: Addresses().parse(listed(values[key])) for key in (*MANAGEMENT_KEYS, *MQTT_KEYS)}
+    return sources, [Port(key, *address) for key, found in addresses.items() for address in found]
+
+
+def _tls_error(settings: Settings) -> str:
+    try:
+        TlsCheck(settings, read_clocks().wall_ms // 1000)
+    except SettingsError as error:
+        return str(error)
+    return ""
+
+
+def _valid(sources: Sources) -> Settings | None:
+    try:
+        return load(sources)
     except SettingsError:
         return None
 

@@ -12,6 +12,7 @@ from gateway.net.connection import Turn
 from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix
 from gateway.net.throttle import Throttle, network_of
 from gateway.net.tls import Files, Stamp, TlsError
+from gateway.settings.ports import displaced
 from gateway.settings.realm_kinds import UNIX_SOCKET
 from gateway.settings.table import Settings
 from gateway.system.sd_daemon import InheritedSockets
@@ -49,8 +50,9 @@ class Listeners:
         ways = [(TCP, settings.listen), (TLS, settings.listeners_tls), (MTLS, settings.listeners_mtls)]
         ways += [(WS, settings.listeners_ws), (WSS, settings.listeners_wss)]
         realms = {address: row.id for row in settings.realm for address in row.listeners}
+        closed = {(port.host, port.number) for port in displaced(settings)}
         for kind, addresses in ways:
-            for host, port in addresses:
+            for host, port in (address for address in addresses if address not in closed):
                 for sock in bind(host, port, handed):
                     self._bound.append((kind, sock, None, False))
                     self._realms[sock] = realms.get((host, port), DEFAULT_REALM)

@@ -13,18 +13,25 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.appliance.facts import CARD_ERRORS
 from gateway.provisioning import card as cards
-from gateway.provisioning import fat, identity, network_trial, ssh
+from gateway.provisioning import card_users, fat, identity, network_trial, ssh
 from gateway.provisioning.card import BYTES_MAX, Card
 from gateway.provisioning.card_files import CardFile, read_files
 from gateway.provisioning.changes import Changes, Record, label, record_of
 from gateway.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
 from gateway.provisioning.host import damaged_networks
 from gateway.provisioning.network import CardError
-from gateway.util.files import replace_durably
+from gateway.system.impersonate import as_owner_of
+from gateway.util.files import replace, replace_durably
+from gateway.util.masking import mask_urls
 from gateway.util.text import TextError, decode
 
 ERRORS: Final = "forebay-errors.txt"
+_START_ERROR: Final = (
+    b"The MQTT broker could not start. Management still works, and forebay status shows the cause:\r\n"
+)
+_TOLD_MAX: Final = 50  # errors in the status
 _RECORD: Final = "card.json"
 _MISNAMED: Final = {  # editors add an extension, and file managers hide it
     "forebay.toml.txt": "",
@@ -78,6 +85,7 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     step("certificate", lambda: identity.make_certificate(places, now_ms, stamp))
     if is_new and card.is_toml:
         changes.apply_gateway()
+    step("users", lambda: _as_gateway(places, card_users.recover_admins))
     code: list[str] = []
     step("setup code", lambda: code.append(offer_setup_code(places)))
 
@@ -88,6 +96,10 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
         notices[ERRORS] = _report(errors) if errors else None
     elif not errors and not card.errors and record_of(card).items() <= record.items():
         notices[ERRORS] = None
+    else:
+        notices[ERRORS] = _card_errors(places.fat) or None
+    report = notices[ERRORS] or b""
+    is_news = is_new or report != _card_errors(places.fat)
     try:
         write_card(places.fat, writable_fat, notices, secrets)
     except OSError as error:
@@ -96,7 +108,38 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
         )
     if is_new:
         step(str(places.applied), lambda: _note_applied(places, record))
+    if is_news or errors or not report:
+        lines = dict.fromkeys([*report.decode(errors="replace").splitlines()[2:], *map(_line, errors)])
+        with contextlib.suppress(OSError):
+            _as_gateway(places, partial(_tell_broker, list(lines)))
     return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys)
+
+
+def note_start_error(folder: Path, writable_fat: Writable, cause: str) -> None:
+    """Put why the broker cannot start below the card's errors; "" removes it. Raises OSError."""
+    note = _START_ERROR + f"{_line(cause)}\r\n".encode() if cause else b""
+    write_card(folder, writable_fat, {ERRORS: _card_errors(folder) + note or None}, {})
+
+
+def has_card_errors(folder: Path) -> bool:
+    return bool(_card_errors(folder))
+
+
+def _card_errors(folder: Path) -> bytes:
+    return (_read(folder, ERRORS, []) or b"").partition(_START_ERROR)[0]
+
+
+def _as_gateway(places: Places, do: Callable[[Places], None]) -> None:
+    with as_owner_of(places.data):
+        do(places)
+
+
+def _tell_broker(errors: list[str], places: Places) -> None:
+    """Leave the errors where the broker finds them, for doctor and the alarms."""
+    if errors:
+        replace(places.data / CARD_ERRORS, "".join(f"{line}\n" for line in errors[:_TOLD_MAX]).encode())
+    else:
+        (places.data / CARD_ERRORS).unlink(missing_ok=True)
 
 
 def ensure_access(places: Places, writable_fat: Writable, now_ms: int, stamp: str) -> list[str]:
@@ -144,7 +187,7 @@ def _step(errors: list[str], what: str, do: Callable[[], object]) -> bool:
 
 
 def _line(text: str) -> str:
-    return "".join(char if char.isprintable() else " " for char in text)[:1000]
+    return "".join(char if char.isprintable() else " " for char in mask_urls(text))[:1000]
 
 
 def _report(errors: list[str]) -> bytes:
@@ -197,7 +240,10 @@ def _digest(data: bytes) -> str:
 
 
 def _files_digest(files: Mapping[str, CardFile]) -> str:
-    return _digest(repr(sorted(files.items())).encode())
+    def short(file: CardFile) -> CardFile:
+        return file._replace(data=_digest(file.data).encode()) if file.data and len(file.data) > BYTES_MAX else file
+
+    return _digest(repr(sorted((name, short(file)) for name, file in files.items())).encode())
 
 
 def _last_applied(places: Places, data: bytes | None, card: Card, files: Mapping[str, CardFile]) -> tuple[Record, bool]:

@@ -1,6 +1,7 @@
 """Check a card file on any machine, by provisioning a temporary gateway from it."""
 
 import contextlib
+import difflib
 import re
 import shutil
 import tempfile
@@ -18,7 +19,8 @@ from gateway.settings.table import TABLE
 from gateway.util import typed_toml
 from gateway.util.text import TextError
 
-_CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "user", "settings"} - {key.partition(".")[0] for key in TABLE}
+_SETTINGS = {key.partition(".")[0] for key in TABLE}
+_CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "user", "settings"} - _SETTINGS
 _CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|user|settings)\])|\A{\\rtf")
 
 
@@ -34,7 +36,13 @@ def is_card(path: Path) -> bool:
         return _CARD_LINE.search(data.replace(b"\0", b"")) is not None
     collectors = table.get("collector")
     with_password = isinstance(collectors, list) and any(isinstance(c, dict) and cards.SECRET in c for c in collectors)
-    return with_password or any(key.lower() in _CARD_ONLY for key in table)
+    return with_password or any(_is_cards(key.lower()) for key in table)
+
+
+def _is_cards(key: str) -> bool:
+    """Return whether a top-level key, which may be misspelt, is nearer to a card's section than to any setting."""
+    near = difflib.get_close_matches(key, _CARD_ONLY | _SETTINGS, 1, 0.8)
+    return bool(near) and near[0] in _CARD_ONLY
 
 
 def read_card(path: Path) -> bytes:

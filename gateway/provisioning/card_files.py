@@ -5,6 +5,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any, Final, NamedTuple
 
+from gateway.auth.passwords import is_hash
+from gateway.imports import mosquitto_db
+from gateway.imports.table import ImportFileError
 from gateway.net.tls import TlsError, client_context
 from gateway.provisioning.card import BYTES_MAX, SECRET, Card
 from gateway.provisioning.network import CardError
@@ -17,7 +20,9 @@ from gateway.util.text import TextError, decode
 
 FOLDER: Final = "certs"  # in the data folder
 _MOUNTS: Final = ("/settings/", "/boot/")
-_NOT_INPUTS: Final = ("data_dir", "listeners.unix", "import.mosquitto_db")
+_NOT_INPUTS: Final = ("data_dir", "listeners.unix")
+_DATABASE: Final = "import.mosquitto_db"
+DATABASE_BYTES_MAX: Final = 64 << 20
 _FILE_KEYS: Final = {
     *(name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath) and name not in _NOT_INPUTS),
     *(name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)),
@@ -34,7 +39,7 @@ class CardFile(NamedTuple):
 
     def is_secret(self, key: str) -> bool:
         by_name = SECRET in key or key.endswith(("creds", "webhook_file"))
-        return self.data is not None and (by_name or b"PRIVATE KEY" in self.data)
+        return self.data is not None and key != _DATABASE and (by_name or b"PRIVATE KEY" in self.data)
 
     def stored(self, data_dir: Path) -> Path:
         return data_dir / FOLDER / f"card-{self.name.replace('/', '-')}"
@@ -53,7 +58,8 @@ def named_in(values: Mapping[str, Any]) -> dict[str, str]:
 
 def read_files(folder: Path, card: Card) -> dict[str, CardFile]:
     """Read every file that the card names, by name."""
-    return {name: _read(folder, name) for name in sorted(set(_names(card)))}
+    database = named_in(card.settings).get(_DATABASE)
+    return {name: _read(folder, name, name == database) for name in sorted(set(_names(card)))}
 
 
 def _names(card: Card) -> Iterator[str]:
@@ -66,18 +72,21 @@ def is_name(name: str) -> bool:
     return ".." not in PurePosixPath(name).parts and ":" not in name and name.isprintable() and name[:1] != "/"
 
 
-def _read(folder: Path, name: str) -> CardFile:
+def _read(folder: Path, name: str, is_database: bool) -> CardFile:
+    limit = DATABASE_BYTES_MAX if is_database else BYTES_MAX
     if not is_name(name):
         return CardFile(name, None, "expected the name of a file beside forebay.toml")
     try:
         with (folder / name).open("rb") as file:
-            data = file.read(BYTES_MAX + 1)
+            data = file.read(limit + 1)
     except FileNotFoundError:
         return CardFile(name, None)
     except OSError as error:
         return CardFile(name, None, f"cannot be read: {error.strerror}")
-    if len(data) > BYTES_MAX:
-        return CardFile(name, None, f"expected {BYTES_MAX} bytes at most")
+    if len(data) > limit:
+        return CardFile(name, None, f"expected {limit} bytes at most")
+    if is_database:
+        return CardFile(name, data)
     try:
         if data.startswith(_DER_STARTS):
             return CardFile(name, normalized(data).encode())
@@ -107,11 +116,26 @@ def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Pa
                 raise CardError(f"{key}: {name}: there is no such file on the card")
         paths[key], contents[key] = path, path.read_bytes() if file.data is None else file.data
     _check_tls(contents)
+    _check_imports(values, contents)
     for key, path in paths.items():
         if not path.is_file() or path.read_bytes() != contents[key]:
             with locked(path):
                 replace(path, contents[key])
     return {**values, **{key: str(path) for key, path in paths.items()}}
+
+
+def _check_imports(values: Mapping[str, Any], contents: Mapping[str, bytes]) -> None:
+    """Parse mosquitto's files, so that a wrong file never replaces a working one. An uplink's row has a name."""
+    if _DATABASE in contents:
+        try:
+            mosquitto_db.parse(contents[_DATABASE])
+        except ImportFileError as error:
+            raise CardError(f"{_DATABASE}: {values[_DATABASE]}: {error}") from None
+    if "password_file" in contents and "name" not in values:
+        lines = [line.strip() for line in contents["password_file"].decode(errors="replace").splitlines()]
+        entries = [line for line in lines if line and not line.startswith("#")]
+        if entries and not any(is_hash(line.partition(":")[2]) for line in entries):
+            raise CardError(f"password_file: {values['password_file']}: expected lines of NAME:HASH")
 
 
 def _check_tls(contents: Mapping[str, bytes]) -> None:

@@ -4,6 +4,7 @@ Each item is compared with a record of its last applied value, which holds no se
 leaves everything else as it is, including changes made later through the CLI or the web UI.
 """
 
+import contextlib
 import dataclasses
 import hashlib
 import json
@@ -11,8 +12,9 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any, Final, final
 
-from gateway.auth.passwords import Passwords
-from gateway.provisioning import card_files, effects
+from gateway.auth.passwords import AuthError, Passwords
+from gateway.auth.policy import AccessError
+from gateway.provisioning import card_files, card_users, effects
 from gateway.provisioning.card import SECRET, Card, Preset, User, is_secret
 from gateway.provisioning.card_files import CardFile
 from gateway.provisioning.effects import Places
@@ -83,7 +85,12 @@ class Changes:
 
     def apply_gateway(self) -> None:
         with as_owner_of(self._places.data):
+            hashes: dict[str, str] = {}
+            names = [*(user.name for user in self._card.users), *(preset.name for preset in self._card.collectors)]
+            with contextlib.suppress(AuthError, AccessError):  # the card may be replacing a damaged file
+                hashes = card_users.hashes_of(self._places, names)
             self._apply_settings()
+            self._step("users", partial(card_users.carry_over, self._places, hashes))
             for row in self._card.uplinks:
                 self._apply(label("uplink", row["name"]), partial(self._uplink, row))
             for preset in self._card.collectors:

@@ -66,6 +66,8 @@ def answer(key: str, ask: Callable[[str, bool], str], actions: Actions) -> str:
             name, password = ask("user", False), ask("password", True)
             if len(password) < PASSWORD_CHARS_MIN:
                 return f"expected at least {PASSWORD_CHARS_MIN} characters"
+            if ask("password again", True) != password:
+                return "the two passwords differ: nothing was changed"
             if name == setup_code.USER:
                 return f"{name}: reserved for the setup code, expected another name"
             try:

@@ -5,7 +5,7 @@ import dataclasses
 import hashlib
 import os
 import tomllib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
@@ -15,21 +15,27 @@ from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
 from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
 from gateway.core.base.topics import split_share
+from gateway.doctor import start_check
 from gateway.doctor.presets import Wanted, is_ours, rows
+from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset
 from gateway.provisioning.host import Ports, damaged_networks, read_host, write_files, write_host
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
-from gateway.provisioning.topology import require_ports
-from gateway.settings.file import edited, read, write
+from gateway.provisioning.topology import require_ports, static_addresses
+from gateway.settings.file import check, edited, read, write
+from gateway.settings.lock import settings_lock
+from gateway.settings.ports import ports_of
 from gateway.settings.rows import with_rows, without_rows
-from gateway.settings.table import SettingsError, Sources, load
+from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.system.addresses import wired_ports
 from gateway.system.impersonate import as_owner_of
 from gateway.util.files import replace
 
 PORT: Final = 1883
 OUTAGE_S: Final = 8 * 3600  # that a collector of the card is to outlast at least
+_PRIVILEGED_PORTS: Final = range(1, 1024)
+_SSH_PORT: Final = 22
 SHARED: Final = 0o644
 DEFAULT_ROLE: Final = OPERATOR
 
@@ -57,7 +63,11 @@ class Places:
 
     @property
     def users(self) -> Path:
-        return self.data / "passwd"
+        """The password file in use. It is found even if other settings are invalid."""
+        named = None
+        with contextlib.suppress(SettingsError, ValueError):
+            named = TABLE["password_file"].kind.parse(tomllib.loads(read(self.settings)).get("password_file", ""))
+        return self.data / (named if isinstance(named, Path) else "passwd")
 
     @property
     def access(self) -> Path:
@@ -127,17 +137,44 @@ def hold_listeners(places: Places, part: Path) -> bool:
     return True
 
 
-def _write(places: Places, text: str, stamp: str) -> None:
-    if text != read(places.settings):
-        write(places.settings, text, stamp)
+def _change(places: Places, edit: Callable[[str], str], stamp: str) -> None:
+    """Edit the settings under their lock, unless the gateway would then fail to start. Raises SettingsError."""
+    path, sources = places.settings, Sources(places.settings, folder=places.data)
+    with settings_lock(path):
+        before = read(path)
+        if (text := edit(before)) == before:
+            return
+        old, new = None, check(path, text, sources)
+        with contextlib.suppress(SettingsError):
+            old = load(sources)
+        found = [str(one) for one in start_check.added(old, new, None)]  # the network is not up yet
+        known = [] if old is None else list(_unfit(places, old))
+        if found := found + [line for line in _unfit(places, new) if line not in known]:
+            raise SettingsError("; ".join(found))
+        write(path, text, stamp)
+
+
+def _unfit(places: Places, settings: Settings) -> Iterator[str]:
+    """Yield what is valid elsewhere, but cannot work on a flashed gateway."""
+    if os.path.realpath(settings.data_dir) != os.path.realpath(places.data):
+        yield f"data_dir: {settings.data_dir}: a flashed gateway keeps its data in its own folder"
+    if not settings.passwords.is_relative_to(places.data) and not settings.passwords.is_file():
+        yield f"password_file: {settings.passwords}: there is no such file"
+    for port in ports_of(settings):
+        if port.number == _SSH_PORT or (port.is_management and port.number in _PRIVILEGED_PORTS):
+            yield f"{port.key}: {port}: expected a port from {_PRIVILEGED_PORTS.stop} up"
+    networks = read_host(places.own).networks
+    own, hosts = static_addresses(networks), {host for host, _ in settings.http_listen_tls}
+    is_static = bool(networks) and len(own) == len(networks)  # an address from DHCP is not known yet
+    if is_static and hosts and not any(":" in host or host in ("0.0.0.0", *own) or is_loopback(host) for host in hosts):
+        yield f"http.listen_tls: {', '.join(sorted(hosts))}: expected 0.0.0.0 or an address from [network]"
 
 
 def set_keys(places: Places, values: Mapping[str, object], stamp: str) -> None:
     try:
-        text = edited(read(places.settings), values)
+        _change(places, lambda text: edited(text, values), stamp)
     except ValueError as error:
         raise SettingsError(f"{', '.join(values)}: {error}") from None
-    _write(places, text, stamp)
 
 
 def uplink_row(places: Places, name: str) -> dict[str, Any] | None:
@@ -147,15 +184,15 @@ def uplink_row(places: Places, name: str) -> dict[str, Any] | None:
 
 def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
     path = places.settings
-    text = without_rows(path, read(path), {"uplink": lambda other: other.get("name") == row["name"]})
-    _write(places, with_rows(path, text, {"uplink": [row]}), stamp)
+    earlier = {"uplink": lambda other: other.get("name") == row["name"]}
+    _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), {"uplink": [row]}), stamp)
 
 
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     path = places.settings
     wanted = Wanted(preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S)
-    text = without_rows(path, read(path), is_ours(preset.name, preset.client_id))
-    _write(places, with_rows(path, text, rows(wanted)), stamp)
+    earlier = is_ours(preset.name, preset.client_id)
+    _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)
     access = Access(places.access)
     with access.change():
         mine = [Rule(True, READ, split_share(topic)[1], preset.name) for topic in preset.topics]

@@ -23,6 +23,7 @@ from gateway.util.files import replace
 
 UNIT: Final = "forebay-firewall.service"
 DEFAULT: Final = (MQTT, MANAGEMENT, SSH)
+_RANKS: Final = (MQTT, MANAGEMENT, SSH)  # least privileged first
 _CONFIG: Final = "etc/forebay/forebay.toml"
 _SSH_KEYS: Final = "run/forebay-ssh/authorized_keys"
 _LISTEN_STATE: Final = "0A"  # in /proc/net/tcp
@@ -68,7 +69,7 @@ def ruleset(networks: Sequence[Network], listeners: Collection[Listener], damage
 
     Inbound connections are not tracked: a change applies to open ones too, and clients cannot fill the conntrack table.
     """
-    services = sides(networks, damaged)
+    services, listeners = sides(networks, damaged), _exclusive(listeners)
     named = ", ".join(f'"{link}"' for link in services if link != "*")
     rules = list(_ALWAYS)
     for link, allowed in services.items():
@@ -85,6 +86,17 @@ def ruleset(networks: Sequence[Network], listeners: Collection[Listener], damage
     return "\n".join([*lines, "}", ""])
 
 
+def _exclusive(listeners: Collection[Listener]) -> list[Listener]:
+    """Drop each listener whose rule would also admit clients to a more privileged service."""
+
+    def exposes(one: Listener, other: Listener) -> bool:
+        rules = {_match(one), _match(other)}
+        is_same = one.port == other.port and (len(rules) == 1 or f"tcp dport {one.port}" in rules)
+        return is_same and _RANKS.index(other.service) > _RANKS.index(one.service)
+
+    return [one for one in listeners if not any(exposes(one, other) for other in listeners)]
+
+
 def _chain(hook: str, priority: str, policy: str, rules: list[str]) -> Iterator[str]:
     yield f"  chain {hook} {{"
     yield f"    type filter hook {hook} priority {priority}; policy {policy};"
@@ -95,7 +107,7 @@ def _chain(hook: str, priority: str, policy: str, rules: list[str]) -> Iterator[
 def _match(listener: Listener) -> str:
     """Include the address, because two services may use one port on different addresses."""
     with contextlib.suppress(ValueError):  # a host name
-        address = ipaddress.ip_address(listener.host.partition("%")[0])
+        address = ipaddress.ip_address("127.0.0.1" if listener.host == "localhost" else listener.host.partition("%")[0])
         if not address.is_unspecified:
             return f"{'ip' if address.version == 4 else 'ip6'} daddr {address} tcp dport {listener.port}"
     return f"tcp dport {listener.port}"

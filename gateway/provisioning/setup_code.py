@@ -51,6 +51,12 @@ def offer(kept: str, passwords: Passwords, access: Access) -> str:
     return code
 
 
+def end_if_spent(passwords: Passwords, access: Access) -> None:
+    """Make the code invalid if there is another admin. Raises AuthError and AccessError."""
+    if USER in access.admins and not is_needed(passwords, access):
+        finish(passwords, access)
+
+
 def finish(passwords: Passwords, access: Access) -> None:
     """Make the code invalid. Raises AuthError and AccessError."""
     passwords.reload()

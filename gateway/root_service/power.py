@@ -1,4 +1,4 @@
-"""Reboot, restart the gateway service, and set the clock."""
+"""Reboot, restart the gateway service, note why it cannot start, and set the clock."""
 
 import contextlib
 import fcntl
@@ -11,8 +11,9 @@ from typing import Any, Final
 from gateway.appliance import systemd
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.provisioning import applying
 from gateway.provisioning.effects import hold_listeners
-from gateway.provisioning.machine import HELD
+from gateway.provisioning.machine import HELD, writable
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
 from gateway.system.clock import SET_MARK
@@ -45,6 +46,13 @@ def restart_gateway(system: System) -> None:
                 systemd.run("systemctl", "daemon-reload")
     finally:
         systemd.run("systemctl", "restart", SERVICE)
+
+
+def note_start_error(call: Call) -> dict[str, Any]:
+    call.system.require_appliance()
+    card = call.system.places.fat
+    applying.note_start_error(card, partial(writable, card), call.value("cause", str))
+    return {}
 
 
 def set_time(call: Call) -> dict[str, Any]:

@@ -26,6 +26,7 @@ from gateway.provisioning.network import CardError
 from gateway.root_service import network
 from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway
+from gateway.settings.lock import settings_lock
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.system.addresses import wired_ports
 from gateway.system.clock import read_clocks, utc_now
@@ -83,7 +84,7 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
     try:
         # the socket too, or the next client would start the service again
         systemd.run("systemctl", "stop", SOCKET, SERVICE)
-        with as_owner_of(system.data_dir):
+        with as_owner_of(system.data_dir), settings_lock(system.config):
             actions += backups.restore_upload(descriptor, settings, data_only)
         if host is not None:
             actions.append(_restore_host(system, host))

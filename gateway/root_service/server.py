@@ -25,6 +25,7 @@ from gateway.store.db.connection import StoreError
 VERBS: Final[Mapping[str, Callable[[Call], dict[str, Any]]]] = {
     "reboot": power.reboot,
     "restart": power.restart,
+    "note_start_error": power.note_start_error,
     "set_time": power.set_time,
     "logs": journal.logs,
     "update_check": updates.check,

@@ -35,7 +35,9 @@ from gateway.server.announcement import announced
 from gateway.server.certificate_watch import CertificateWatch
 from gateway.server.control_api import Commands
 from gateway.server.format_gate import FormatGate
+from gateway.server.reloading import NEEDS_RESTART
 from gateway.server.safe_mode import SafeMode
+from gateway.server.settings_faults import SettingsFaults
 from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
@@ -50,7 +52,7 @@ from gateway.system.clock import ntp_synchronised, read_clocks
 from gateway.system.commit_pacer import Allowance
 from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import Wear
-from gateway.system.sd_daemon import Systemd
+from gateway.system.sd_daemon import EXIT_RESTART, Systemd, inherited_ports, is_supervised
 from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log, LogHandler
 
@@ -59,46 +61,35 @@ STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
 CHORES_MS: Final = 250  # minimum interval of housekeeping
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
-NEEDS_RESTART: Final = (
-    *("listen", "listeners_tls", "listeners_mtls", "listeners_ws", "listeners_wss", "listeners_unix"),
-    *("listeners_unix_mode", "data_dir", "durability", "password_file", "store_min_free_bytes"),
-    *("store_cache_bytes", "store_endurance", "realm", "board", "safe_mode_crashes", "safe_mode_within"),
-    "import_mosquitto_db",
-    *(
-        field
-        for entry in TABLE.values()
-        if (field := entry.field).startswith(("application_log_nats", "application_log_kafka"))
-    ),
-    *("application_log_engine", "application_log_capture", "application_log_engine_timeout"),
-)
-
-
 DISK_CHECK_MS: Final = 10_000  # interval of checks whether the disk is writable again
-EXIT_RESTART: Final = 75  # exit status that requests a restart
 
 
 class StartError(Exception):
     """The broker cannot serve; the text is one line."""
 
 
-def run(settings: Settings) -> int:
+def run(settings: Settings, failed: Callable[[str], None] = lambda cause: None) -> int:
     """Serve until SIGTERM or SIGINT.
 
     Returns the exit status: 0, or 1 with one line on stderr when the broker
-    cannot start (address, data directory, database, certificate, users).
+    cannot start (address, data directory, database, certificate, users). ``failed`` gets that line first.
     """
     os.umask(0o077)  # keep stored messages private
     log = Log(sys.stderr, settings.log_level, settings.log_format)
     logging.getLogger().addHandler(LogHandler(log))
+    systemd = Systemd(os.environ)
     try:
-        with (
-            contextlib.closing(Systemd(os.environ)) as systemd,
-            asyncio.Runner(loop_factory=process.loop_factory()) as runner,
-        ):
+        with contextlib.closing(systemd), asyncio.Runner(loop_factory=process.loop_factory()) as runner:
             return runner.run(Broker(settings, log, systemd).serve())
     except (StartError, StoreError, ListenError, AuthError, AccessError) as e:
         log.error(str(e))
+        failed(str(e))
         return 1
+    except Exception as e:
+        if systemd.supervises and not systemd.was_ready:
+            log.defect("start", e)
+            failed(f"{type(e).__name__}: {e}")
+        raise
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
 
@@ -108,12 +99,21 @@ def main(told: str) -> int:
     faulthandler.enable()  # dump all stacks on the watchdog's SIGABRT
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    environment = dict(os.environ)  # with systemd's variables
+
+    def stand_by(cause: str) -> None:
+        if is_supervised(environment):
+            line = [sys.executable, *["-P"] * sys.flags.safe_path, "-m", "gateway.server.standby", told]
+            os.execve(sys.executable, [*line, cause.replace("\0", ""), held], environment)
+
+    held = json.dumps(inherited_ports(environment))
     try:
         settings = load(sources)
     except SettingsError as e:
         print(f"forebay: {e}", file=sys.stderr)
+        stand_by(str(e))
         return 2
-    status = run(settings)
+    status = run(settings, stand_by)
     if status == EXIT_RESTART and "LISTEN_FDS" not in os.environ:  # with socket activation, systemd restarts it
         os.execv(sys.executable, sys.orig_argv)
     return status
@@ -148,6 +148,7 @@ class Broker:
         self._chores_at = 0
         self._certificates = CertificateWatch(lambda: self._settings, log)
         self._page = StatusPage(log, self._on_hangup)
+        self._faults = SettingsFaults(log, systemd.supervises)
 
     async def serve(self) -> int:
         """Start, serve until told to stop, shut down; returns the exit status."""
@@ -162,6 +163,7 @@ class Broker:
         listening = f"listening on {', '.join(map(str, self._access.listeners.all))}"
         kind = "compiled" if compiled() else "interpreted"
         self._log.info(f"forebay {__version__} {listening} ({kind}), data in {self._settings.data_dir}")
+        self._faults.started(self._settings, not self._safe_mode.old)
         self._systemd.ready(listening)
         self._systemd.beat(self._store.call)
         self._page.configure(self._settings)
@@ -214,7 +216,7 @@ class Broker:
             lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
             self._wear.report, self._safe_mode.report, self._certificates.report,
             settings.on_board, self._read_only, self.now(),
-            self._replays.rows, self._decoding.view,
+            self._replays.rows, self._decoding.view, self._faults.report,
         )  # fmt: skip
         self._alarms = Alarms(self._turn, self._log, lambda: self._settings, reporter.status)
         self._commands = Commands(
@@ -411,6 +413,7 @@ class Broker:
         self._access.apply(new, contexts)
         self._apply(new)
         self._safe_mode.reloaded(new)
+        self._faults.update(new, later)
         self._commands.settings = new
         self._turn.touch()
         self._log.info("reloaded: settings, users, certificates")

@@ -17,6 +17,7 @@ from gateway.server.status import Reporter
 from gateway.settings.table import Settings, as_toml
 from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log
+from gateway.util.masking import mask_urls_in
 
 
 @final
@@ -65,7 +66,7 @@ class Commands:
         if isinstance(name, str) and name in lists:
             return lists[name](now)
         if name in ("uplink_pause", "uplink_resume"):
-            return self._uplinks.command(str(name), command.get("name"))
+            return mask_urls_in(self._uplinks.command(str(name), command.get("name")))
         if name == "report":
             return self._report(command, now)
         if name == "settings":

@@ -10,6 +10,7 @@ import tomllib
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.settings.lock import settings_lock
 from gateway.settings.table import TABLE, Settings
 from gateway.util.files import replace_durably, sync_folder
 
@@ -37,12 +38,16 @@ def end(folder: Path) -> None:
     sync_folder(folder)
 
 
-def revert(folder: Path, settings_file: Path) -> None:
-    """Write the previous values back. Raises SettingsError and OSError."""
+def revert(folder: Path, settings_file: Path, trial: str) -> bool:
+    """Write the previous values back, if that change is still unconfirmed. Raises SettingsError and OSError."""
     from gateway.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
 
-    write(settings_file, planned(settings_file, _read(folder).get("previous", {})), stamp())
-    end(folder)
+    with settings_lock(settings_file):
+        if pending(folder) != trial:
+            return False
+        write(settings_file, planned(settings_file, _read(folder).get("previous", {})), stamp())
+        end(folder)
+    return True
 
 
 def _read(folder: Path) -> dict[str, Any]:

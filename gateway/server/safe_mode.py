@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.server.crash_history import CrashHistory
-from gateway.settings.table import Settings, SettingsError, load
+from gateway.server.last_good import ACCESS
+from gateway.settings.table import TABLE, Settings, SettingsError, load
 from gateway.system.clock import boot_id, boottime_ms
 from gateway.util.files import replace
 from gateway.util.log import Log
@@ -101,7 +102,8 @@ class SafeMode:
             return settings
         self.old = True
         good.sources = settings.sources  # a reload reads the current file
-        good.data_dir = settings.data_dir
+        for name in ACCESS | {"data_dir"}:  # a change may have closed access on purpose
+            setattr(good, TABLE[name].field, getattr(settings, TABLE[name].field))
         return good
 
     def _keep(self) -> None:

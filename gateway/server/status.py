@@ -14,6 +14,7 @@ from gateway.store.sqlite import Store
 from gateway.store.stats import BOUNDS_MS, StoreStats
 from gateway.system.clock import ntp_synchronised
 from gateway.util.log import Log
+from gateway.util.masking import mask_urls_in
 
 SESSIONS_MAX: Final = 1000  # in one report
 
@@ -29,7 +30,7 @@ class Reporter:
         wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None],
         certificates: Callable[[], list[dict[str, Any]]], board: str,
         frozen: str, now: int, replays: Callable[[], list[dict[str, Any]]] = list,
-        decoded: Callable[[], dict[str, Any] | None] = lambda: None,
+        decoded: Callable[[], dict[str, Any] | None] = lambda: None, faults: Callable[[], dict[str, Any]] = dict,
     ) -> None:  # fmt: skip
         self._router = router
         self._bridge = bridge
@@ -37,9 +38,10 @@ class Reporter:
         self._pump = pump
         self._log = log
         self._listeners = listeners
-        self._uplinks = uplinks
-        self._replays = replays
+        self._uplinks: Callable[[int], list[dict[str, Any]]] = lambda now: mask_urls_in(uplinks(now))
+        self._replays: Callable[[], list[dict[str, Any]]] = lambda: mask_urls_in(replays())
         self._decoded = decoded
+        self._faults = faults
         self._wear = wear
         self._safe_mode = safe_mode
         self._certificates = certificates
@@ -93,6 +95,7 @@ class Reporter:
         store["error"] = store["error"] or stats.last_error or None
         return {
             **status,
+            **self._faults(),
             "uplinks": self._uplinks(now),
             "replays": self._replays(),
             "board": self._board,
@@ -100,7 +103,7 @@ class Reporter:
             "safe_mode": self._safe_mode(),
             "certificates": self._certificates(),
             "read_only": self._frozen or None,
-            "engine": self._engine(now),
+            "engine": mask_urls_in(self._engine(now)),
             "decoded": self._decoded(),
             "version": __version__,
             "compiled": compiled(),

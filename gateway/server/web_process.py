@@ -11,6 +11,7 @@ from typing import Final, final
 from gateway.server import listener_trial
 from gateway.settings.table import Settings, SettingsError
 from gateway.util.log import Log
+from gateway.util.threads import in_thread
 
 RESTART_S: Final = 1.0  # initial restart delay; doubles each time
 AGAIN_S_MAX: Final = 60.0
@@ -97,36 +98,41 @@ class StatusPage:
         self._settings: Settings | None = None
         self._companion: ChildProcess | None = None
         self._changing: asyncio.Task[None] | None = None
+        self._reverting: asyncio.Task[None] | None = None
 
     def configure(self, settings: Settings) -> None:
         """Start, stop or restart the process to match the settings."""
         old, self._settings = self._settings, settings
         trial = listener_trial.pending(settings.data_dir)
-        if trial and trial != self._trial:
-            asyncio.get_running_loop().call_later(settings.http_confirm_within, self._revert, settings, trial)
+        is_new = bool(trial) and trial != self._trial
+        if is_new:
+            self._reverting = asyncio.get_running_loop().create_task(self._revert(settings, trial))
         self._trial = trial
         if old is None:
             self._start(settings)
-        elif any(getattr(settings, name) != getattr(old, name) for name in OF_THE_PAGE) and self._changing is None:
+        elif self._changing is None and (is_new or any(getattr(settings, n) != getattr(old, n) for n in OF_THE_PAGE)):
             self._changing = asyncio.get_running_loop().create_task(self._renew())
 
     async def stop(self) -> None:
-        if self._changing is not None:
-            self._changing.cancel()
+        for task in (self._changing, self._reverting):
+            if task is not None:
+                task.cancel()
         if self._companion is not None:
             await self._companion.stop()
 
-    def _revert(self, settings: Settings, trial: str) -> None:
+    async def _revert(self, settings: Settings, trial: str) -> None:
+        await asyncio.sleep(settings.http_confirm_within)
         path = settings.sources.config
-        if path is None or listener_trial.pending(settings.data_dir) != trial:
-            return
-        try:
-            listener_trial.revert(settings.data_dir, path)
+        try:  # in a thread: the holder of the settings lock may be waiting for this loop
+            if path is None or not await in_thread(lambda: listener_trial.revert(settings.data_dir, path, trial)):
+                return
         except (SettingsError, OSError) as error:
             self._log.error(f"the unconfirmed change to the management listener cannot be reverted: {error}")
             return
         self._log.warning("nobody reached the management listener after it was changed: the change is reverted")
         self._reload()
+        if self._changing is None:  # the broker does not reload password_file, so it may have seen no change
+            self._changing = asyncio.get_running_loop().create_task(self._renew())
 
     async def _renew(self) -> None:
         await asyncio.sleep(ANSWERS_S)

@@ -9,6 +9,7 @@ from gateway.settings.entry import setting
 from gateway.settings.http import HttpSettings
 from gateway.settings.kinds import Duration, FilePath, Integer
 from gateway.settings.uplink_kinds import Text
+from gateway.util.masking import MASK
 
 TOPIC_CHARS_MAX: Final = 200
 
@@ -29,7 +30,7 @@ def _is_topic(topic: str) -> bool:
 
 _WEBHOOK: Final = Text(
     'an http:// or https:// URL without a password (alarms.webhook_file may have one), or ""',
-    lambda url: not url or (is_webhook(url) and "@" not in urlsplit(url).netloc),
+    lambda url: not url or (is_webhook(url) and "@" not in urlsplit(url).netloc and urlsplit(url).query != MASK),
 )
 _TOPIC: Final = Text('a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""', _is_topic)
 

@@ -6,6 +6,7 @@ import re
 from typing import Any, Final, final
 
 from gateway.settings.kinds import Kind
+from gateway.util.masking import mask_urls
 
 PREFIX: Final = "FOREBAY_"
 _SHOWN_MAX: Final = 120  # characters of a value in an error
@@ -32,8 +33,8 @@ def shown(value: object) -> str:
 
 
 def discreet(text: str) -> str:
-    """Mask passwords and URL credentials."""
-    return re.sub(r"(://)[^/@\s]*@", r"\1***@", re.sub(r"(?i)(password\b).*", r"\1 ***", text))
+    """Mask passwords, and the credentials and query strings of URLs."""
+    return mask_urls(re.sub(r"(?i)(password\b).*", r"\1 ***", text))
 
 
 @final

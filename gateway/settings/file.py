@@ -1,7 +1,10 @@
 """Edit the settings file, preserving its formatting and keeping earlier versions."""
 
+import dataclasses
 import difflib
 import os
+import re
+import sys
 import time
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -15,12 +18,15 @@ from tomlkit.container import Container
 from tomlkit.items import Table
 
 from gateway.settings.entry import discreet
+from gateway.settings.lock import settings_lock
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.system.impersonate import as_root_for, refuse_planted_links
 from gateway.util import typed_toml
-from gateway.util.files import copy_owner, stage
+from gateway.util.files import copy_owner, stage, sync_folder
 from gateway.util.text import TextError
 
 HISTORY_MAX: Final = 20
+_LONG_PASSWORD: Final = re.compile(r"""password["']?\s*=\s*("{3}|'{3}).*?\1""", re.DOTALL)
 
 
 def edited(text: str, changes: Mapping[str, object]) -> str:
@@ -55,14 +61,20 @@ def planned(path: Path, changes: Mapping[str, object]) -> str:
 def changed_lines(before: str, after: str, path: Path) -> list[str]:
     """Return a unified diff with passwords redacted."""
     lines = difflib.unified_diff(
-        before.splitlines(), after.splitlines(), str(path), str(path), "before", "now", n=0, lineterm=""
+        diffable(before), diffable(after), str(path), str(path), "before", "now", n=0, lineterm=""
     )
     return [discreet(line) for line in lines]
+
+
+def diffable(text: str) -> list[str]:
+    """Split into lines, keeping a password that is written over several lines on one, where it can be masked."""
+    return _LONG_PASSWORD.sub(lambda found: found[0].replace("\n", " "), text).splitlines()
 
 
 def read(path: Path) -> str:
     """Return the file's text with an editor's quirks repaired; empty if there is none. Raises SettingsError."""
     try:
+        refuse_planted_links(path)
         return typed_toml.repaired(path.read_bytes()) if path.exists() else ""
     except OSError as error:
         raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
@@ -70,18 +82,23 @@ def read(path: Path) -> str:
         raise SettingsError(f"{path}: {error}") from None
 
 
-def check(path: Path, text: str) -> Settings:
-    """Validate the text as if it were the file's content. Raises SettingsError."""
-    with _validated(path, text) as (_, settings):
+def check(path: Path, text: str, sources: Sources | None = None) -> Settings:
+    """Validate the text as if it were the file's content, with the overrides of ``sources``. Raises SettingsError."""
+    with _validated(path, text, sources or Sources()) as (_, settings):
+        settings.sources = dataclasses.replace(settings.sources, config=path)
         return settings
 
 
 def write(path: Path, text: str, stamp: str) -> Settings:
-    """Validate and write the text, saving the old version under ``stamp``. On SettingsError nothing changes."""
-    with _validated(path, text) as (part, settings):
+    """Validate and write the text, saving the old version under ``stamp``, if any. On SettingsError nothing changes."""
+    with _validated(path, text, Sources()) as (part, settings):
         try:
-            _save_history(path, stamp)
-            os.replace(part, path)
+            before = path.read_bytes() if stamp and path.exists() else None
+            with as_root_for(path):
+                if before is not None:
+                    _save_history(path, before, stamp)
+                os.replace(part, path)
+                sync_folder(path.parent)
         except OSError as error:
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
     return settings
@@ -94,46 +111,65 @@ def stamp() -> str:
 
 
 @contextmanager
-def _validated(path: Path, text: str) -> Iterator[tuple[Path, Settings]]:
-    try:
-        mode = path.stat().st_mode & 0o777 if path.exists() else 0o600  # it may hold passwords
-        part = stage(path, text.encode(), mode)
-        copy_owner(part, path if path.exists() else path.parent)
-    except UnicodeEncodeError as error:
-        raise SettingsError(f"{path}: {text[error.start : error.end]!r}: expected text in UTF-8") from None
-    except OSError as error:
-        raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
-    try:
-        settings = load(Sources(part))
-    except SettingsError as error:
-        part.unlink()
-        raise SettingsError(str(error).replace(str(part), str(path))) from None
-    try:
-        yield part, settings
-    finally:
-        part.unlink(missing_ok=True)
+def _validated(path: Path, text: str, sources: Sources) -> Iterator[tuple[Path, Settings]]:
+    with settings_lock(path):
+        try:
+            refuse_planted_links(path)
+            mode = path.stat().st_mode & 0o777 if path.exists() else 0o600  # it may hold passwords
+            with as_root_for(path):
+                part = stage(path, text.encode(), mode, like=path if path.exists() else path.parent)
+        except UnicodeEncodeError as error:
+            raise SettingsError(f"{path}: {text[error.start : error.end]!r}: expected text in UTF-8") from None
+        except OSError as error:
+            raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
+        try:
+            try:
+                settings = load(dataclasses.replace(sources, config=part))
+            except SettingsError as error:
+                raise SettingsError(str(error).replace(str(part), str(path))) from None
+            yield part, settings
+        finally:
+            with as_root_for(path):
+                part.unlink(missing_ok=True)
 
 
 def history(path: Path) -> list[Path]:
     """List the earlier versions, newest last."""
-    return sorted(_folder(path).glob("*.toml"))
+    with as_root_for(path):
+        return [] if _folder(path).is_symlink() else sorted(_folder(path).glob("*.toml"))
 
 
-def _save_history(path: Path, stamp: str) -> None:
-    if not path.exists():
+def read_version(path: Path, version: Path) -> str:
+    """Return the text of an earlier version of the file. Raises SettingsError."""
+    with as_root_for(path):
+        return read(version)
+
+
+def _save_history(path: Path, content: bytes, stamp: str) -> None:
+    """Work through descriptors: the caller may be root, and the broker's account can put links into the folder."""
+    if sys.platform == "win32":  # only a card check gets here, in a private folder
         return
-    folder = _folder(path)
-    folder.mkdir(mode=0o700, exist_ok=True)
-    copy_owner(folder, path)
-    stamp = max([stamp, *(old.stem.rpartition("-")[0] for old in history(path))])  # the clock may have been set back
-    number = 1
-    while (kept := folder / f"{stamp}-{number:02}.toml").exists():  # several changes within one second
-        number += 1
-    kept.write_bytes(path.read_bytes())
-    kept.chmod(path.stat().st_mode & 0o777)
-    copy_owner(kept, path)
-    for old in history(path)[:-HISTORY_MAX]:
-        old.unlink()
+    _folder(path).mkdir(mode=0o700, exist_ok=True)
+    try:
+        folder = os.open(_folder(path), os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    except OSError as error:
+        why = "it is a link" if _folder(path).is_symlink() else error.strerror
+        raise SettingsError(f"{_folder(path)}: cannot be used as the history folder: {why}") from None
+    try:
+        names = sorted(name for name in os.listdir(folder) if name.endswith(".toml"))
+        copy_owner(folder, path)
+        stamp = max([stamp, *(name.rpartition("-")[0] for name in names)])  # the clock may have been set back
+        number = 1
+        while (name := f"{stamp}-{number:02}.toml") in names:  # several changes within one second
+            number += 1
+        with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder), "wb") as kept:
+            kept.write(content)
+            os.fchmod(kept.fileno(), path.stat().st_mode & 0o777)
+            copy_owner(kept.fileno(), path)
+        for old in sorted([*names, name])[:-HISTORY_MAX]:
+            os.unlink(old, dir_fd=folder)
+    finally:
+        os.close(folder)
 
 
 def _folder(path: Path) -> Path:

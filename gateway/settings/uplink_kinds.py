@@ -11,6 +11,7 @@ from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Boolean, Choice, Integer, Kind, quoted
 from gateway.util.hostname import is_host
+from gateway.util.masking import MASK, mask_urls
 
 PORTS: Final = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443}
 VERSIONS: Final = {"3.1.1": 4, "5": 5}
@@ -56,7 +57,7 @@ class Text:
         return text
 
     def show(self, value: object) -> str:
-        return quoted(str(value))
+        return quoted(mask_urls(str(value)))
 
 
 @final
@@ -120,7 +121,7 @@ class Remotes:
             raise ValueError from None  # without the text of the other
         if found.scheme not in PORTS or not found.hostname or not is_host(found.hostname):
             raise ValueError
-        if "@" in found.netloc or found.fragment or port == 0:
+        if "@" in found.netloc or found.fragment or port == 0 or found.query == MASK:
             raise ValueError
         websocket = found.scheme in ("ws", "wss")
         path = found.path + (f"?{found.query}" if found.query else "")
@@ -133,7 +134,7 @@ class Remotes:
 
     def show(self, value: object) -> str:
         assert isinstance(value, tuple)
-        return json.dumps([str(remote) for remote in value])
+        return json.dumps([mask_urls(str(remote)) for remote in value])
 
 
 @final

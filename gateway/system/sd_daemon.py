@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, MutableMapping
 from typing import Final, final
 
 FIRST_DESCRIPTOR: Final = 3
+EXIT_RESTART: Final = 75  # exit status that requests a restart
 BEATS: Final = 3  # per watchdog timeout
 _OURS: Final = (
     "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES",
@@ -54,6 +55,8 @@ class Systemd:
         """Remove systemd's variables from ``environ``, so that child processes do not use them."""
         told = {name: environ.pop(name) for name in _OURS if name in environ}
         self._address = told.get("NOTIFY_SOCKET", "")
+        self.supervises = is_supervised(told)
+        self.was_ready = False
         self._socket: socket.socket | None = None
         if self._address:
             self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
@@ -75,7 +78,8 @@ class Systemd:
 
     def ready(self, status: str) -> None:
         """Report readiness after start-up or a reload. ``status`` appears in ``systemctl status``."""
-        self.tell("READY=1", f"STATUS={status}")
+        self.was_ready = True
+        self.tell("READY=1", f"STATUS={' '.join(status.split())}")
 
     def reloading(self) -> None:
         self.tell("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
@@ -91,6 +95,20 @@ class Systemd:
 
     def _alive(self) -> None:
         self.tell("WATCHDOG=1")
+
+
+def is_supervised(environ: Mapping[str, str]) -> bool:
+    """Return whether a service manager has started this process, and so will start it again."""
+    return bool(environ.get("NOTIFY_SOCKET"))
+
+
+def inherited_ports(environ: Mapping[str, str]) -> list[int]:
+    """List the TCP ports of the inherited sockets, and leave these open."""
+    sockets = [sock for _, sock in _sockets(environ)]
+    ports = [sock.getsockname()[1] for sock in sockets if sock.family != socket.AF_UNIX]
+    for sock in sockets:
+        sock.detach()
+    return ports
 
 
 def _watchdog_s(told: Mapping[str, str]) -> float:

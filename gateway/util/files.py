@@ -48,11 +48,25 @@ def lock_now(descriptor: int) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
-def copy_owner(new: Path, like: Path) -> None:
-    """As root, give a file the owner of ``like``, so that the gateway's user can read it."""
+def copy_owner(new: Path | int, like: Path) -> None:
+    """As root, give a new file or its descriptor the owner of ``like``, so that the gateway's user can read it."""
     if sys.platform != "win32" and os.geteuid() == 0:
         owner = like.stat()
-        os.chown(new, owner.st_uid, owner.st_gid)
+        set_owner(new, owner.st_uid, owner.st_gid)
+
+
+def set_owner(new: Path | int, uid: int, gid: int) -> None:
+    """Change the owner of a file or folder, but never of one that a symbolic or hard link has put in its place."""
+    descriptor = os.dup(new) if isinstance(new, int) else os.open(new, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        found = os.fstat(descriptor)
+        if (found.st_uid, found.st_gid) == (uid, gid):
+            return
+        if found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode):
+            raise OSError(errno.EMLINK, "it is a hard link to another file", str(new))
+        os.fchown(descriptor, uid, gid)
+    finally:
+        os.close(descriptor)
 
 
 def replace(path: Path, data: bytes, mode: int = stat.S_IRUSR | stat.S_IWUSR, lasting: bool = True) -> None:
@@ -60,9 +74,7 @@ def replace(path: Path, data: bytes, mode: int = stat.S_IRUSR | stat.S_IWUSR, la
 
     With ``lasting=False`` there is no fsync: a hung disk does not block, but a power cut may lose the content.
     """
-    new = stage(path, data, mode, lasting)
-    copy_owner(new, path if path.exists() else path.parent)
-    os.replace(new, path)
+    os.replace(stage(path, data, mode, lasting, path if path.exists() else path.parent), path)
 
 
 def replace_durably(path: Path, data: bytes, mode: int = 0o666) -> None:
@@ -71,11 +83,13 @@ def replace_durably(path: Path, data: bytes, mode: int = 0o666) -> None:
     sync_folder(path.parent)
 
 
-def stage(path: Path, data: bytes, mode: int, sync: bool = True) -> Path:
-    """Write the replacement next to ``path`` and return its name."""
+def stage(path: Path, data: bytes, mode: int, sync: bool = True, like: Path | None = None) -> Path:
+    """Write the replacement next to ``path``, as root for the owner of ``like``, and return its name."""
     new = path.with_name(path.name + ".new")
     new.unlink(missing_ok=True)  # a leftover would keep its mode
     with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY, mode), "wb") as out:
+        if like is not None:
+            copy_owner(out.fileno(), like)
         out.write(data)
         out.flush()
         if sync:

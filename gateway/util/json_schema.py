@@ -49,7 +49,11 @@ def _expected(schema: dict[str, Any]) -> str:
     if "enum" in schema:
         return "one of " + ", ".join(str(one) for one in schema["enum"])
     if "pattern" in schema:
-        return f"text like {schema['pattern']}"
+        return (
+            f"text such as {_shown(schema['examples'][0])}"
+            if "examples" in schema
+            else f"text like {schema['pattern']}"
+        )
     if "minimum" in schema and "maximum" in schema:
         kind = "a number" if schema.get("type") == "number" else "a whole number"
         return f"{kind} from {schema['minimum']} to {schema['maximum']}"

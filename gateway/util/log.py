@@ -10,6 +10,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TextIO, final
 
+from gateway.util.masking import mask_urls
+
 LEVELS: Final = ("debug", "info", "warning", "error")
 RECENT_LINES: Final = 500  # kept in memory for status reports
 RECENT_CHARS_MAX: Final = 1000  # per line
@@ -114,7 +116,7 @@ class Log:
         if LEVELS.index(level) < LEVELS.index(self.level):
             return
         # peer input must not forge log lines or inject terminal escapes
-        clean = "".join(c if c.isprintable() else "?" for c in text)
+        clean = "".join(c if c.isprintable() else "?" for c in mask_urls(text))
         at_ms = self._wall()
         self._number += 1
         self._recent.append(Line(self._number, at_ms, level, clean[:RECENT_CHARS_MAX]))

@@ -20,7 +20,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from gateway.auth.passwords import AuthError, Passwords
+from gateway.auth.policy import ADMIN
 from gateway.net.listeners import is_loopback
+from gateway.provisioning import setup_code
 from gateway.web.guesses import BusyError, LoginLockout
 from gateway.web.roles import Roles
 
@@ -128,7 +130,7 @@ class Access:
             right = await loop.run_in_executor(self._pool, self._passwords.verify, user, password.encode())
         finally:
             self._waiting -= 1
-        if not (right and mark == self.mark(user) and may(user)):  # the user may have changed during the hash
+        if not (right and mark and mark == self.mark(user) and may(user)):  # it may have changed meanwhile
             return False
         self._lockout.undo(address, user)
         return True
@@ -159,7 +161,13 @@ class Access:
     def mark(self, user: str) -> str:
         """Return the password's fingerprint, so that a password change ends existing logins."""
         self._refresh()
-        return self._passwords.mark(user) if user else ""
+        return self._passwords.mark(user) if user and not self._is_spent_code(user) else ""
+
+    def _is_spent_code(self, user: str) -> bool:
+        """The setup code ends with the first admin, even one who was written into the files by hand."""
+        if user != setup_code.USER or self.role_of(user) != ADMIN:
+            return False
+        return any(name != user and self.role_of(name) == ADMIN for name in self._passwords.names())
 
     def _refresh(self) -> None:
         """Reload the password file if it changed."""

@@ -23,6 +23,7 @@ from gateway.util.json_schema import check
 from gateway.util.units import size
 from gateway.web import openapi
 from gateway.web.callers import HttpError
+from gateway.web.connections import trust
 from gateway.web.runner import Outcome
 from gateway.web.site import Site
 
@@ -61,7 +62,7 @@ class Api:
             operation, callers = methods["GET" if request.method == "HEAD" else request.method], self._site.callers
             by_password = openapi.takes_password(operation)
             caller = await callers.by_password(request) if by_password else callers.by_token_or_session(request)
-            self._admit(operation, caller)
+            self._admit(request, operation, caller)
             arguments = await _json_body(request, "{}") if operation.has_json_body else _query(request, operation)
             if faults := check(arguments, operation.schema):
                 raise HttpError(422, "; ".join(faults[:5]))
@@ -80,12 +81,13 @@ class Api:
         operation = next((one for one in self._operations if one.control and one.control == name), None)
         if operation is None:
             raise HttpError(404, f"{name}: not available over HTTPS")
-        self._admit(operation, caller)
+        self._admit(request, operation, caller)
         wanted = [key for key, one in operation.parameters.items() if key in command or one.default is one.empty]
         return respond(await self._site.runner.run(operation, caller, {key: command.get(key) for key in wanted}))
 
-    def _admit(self, operation: Operation[Any, Any], caller: Caller) -> None:
+    def _admit(self, request: Request, operation: Operation[Any, Any], caller: Caller) -> None:
         """Check the role before any of the request body is read."""
+        trust(request)
         self._site.runner.reached()
         try:
             operation.authorize(caller)

@@ -7,6 +7,7 @@ from typing import Any, Final, final
 
 from gateway.manage.errors import NoBrokerError as NoBrokerError
 from gateway.manage.errors import RefusedError as RefusedError
+from gateway.manage.errors import refusal
 from gateway.net.control_path import ShortPath, elsewhere
 
 ANSWER_S: Final = 10.0  # for connecting, and for the next piece of an answer
@@ -37,7 +38,7 @@ class Control:
                 self.close()  # its answer would be taken for that of the next question
                 raise
         if not answer["ok"]:
-            raise RefusedError(answer["error"])
+            raise refusal(answer["error"])
         return answer["result"]
 
     async def _exchange(self, line: bytes, limit: asyncio.Timeout) -> dict[str, Any]:

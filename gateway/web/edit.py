@@ -13,16 +13,17 @@ from starlette.responses import HTMLResponse, Response
 from gateway.manage.operations import config
 from gateway.settings.bridge import AUTO, AutoBoolean
 from gateway.settings.entry import Entry, discreet
-from gateway.settings.file import check, planned, read
+from gateway.settings.file import check, diffable, planned, read
 from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.table import TABLE, Settings, SettingsError
+from gateway.util.masking import MASK
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.site import Site
 
 PREFIX: Final = "set."  # of a field's name in the form
-HIDDEN: Final = '"***"'  # in place of a password: saved, it would become one
+HIDDEN: Final = f'{MASK}"'  # in place of a password or query string: saved, it would become one
 VALUE_CHARS_MAX: Final = 2000  # of a value; a table that grows with the plant may be longer
 GENERAL: Final = "general"
 HERE: Final = "/settings"
@@ -183,7 +184,7 @@ def meant(changes: dict[str, str]) -> dict[str, object]:
 
 def diff(before: str, after: str) -> list[dict[str, str]]:
     """Return diff lines marked add, del or same, with passwords masked."""
-    lines = list(difflib.unified_diff(before.splitlines(), after.splitlines(), n=2, lineterm=""))[2:]
+    lines = list(difflib.unified_diff(diffable(before), diffable(after), n=2, lineterm=""))[2:]
     kinds = {"+": "add", "-": "del"}
     return [{"kind": kinds.get(line[:1], "same"), "text": discreet(line)} for line in lines]
 

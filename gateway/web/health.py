@@ -5,7 +5,8 @@ from typing import Final, final
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from gateway.web.access import Access
+from gateway.net.control_path import NOT_STARTED
+from gateway.web.access import Access, is_local
 from gateway.web.control import NoBrokerError
 from gateway.web.guesses import BusyError
 from gateway.web.metrics import encode
@@ -38,23 +39,29 @@ class Health:
         text, content_type = encode(report, request.headers.get("accept", ""), self._sessions)
         return Response(text, headers={"content-type": content_type})
 
-    async def healthz(self, _: Request) -> Response:
+    async def healthz(self, request: Request) -> Response:
         """GET /healthz: the broker answers."""
         try:
             await self._poll.fresh()
         except NoBrokerError as error:
-            return JSONResponse({"status": "down", "why": [str(error)]}, 503)
+            return JSONResponse({"status": "down", "why": [_public(error, request)]}, 503)
         return JSONResponse({"status": "up"})
 
-    async def readyz(self, _: Request) -> Response:
+    async def readyz(self, request: Request) -> Response:
         """GET /readyz: the broker can accept and store messages."""
         try:
             why = not_ready(await self._poll.fresh())
         except NoBrokerError as error:
-            why = [str(error)]
+            why = [_public(error, request)]
         if why:
             return JSONResponse({"status": "not ready", "why": why}, 503)
         return JSONResponse({"status": "ready"})
+
+
+def _public(error: NoBrokerError, request: Request) -> str:
+    """The cause of a failed start quotes the settings, so other machines learn it only after a login."""
+    is_private = str(error).startswith(NOT_STARTED) and not is_local(request)
+    return f"{NOT_STARTED}: log in to see the cause" if is_private else str(error)
 
 
 def not_ready(report: Report) -> list[str]:

@@ -18,7 +18,8 @@ from gateway.auth.policy import Access as AccessFile
 from gateway.auth.policy import AccessError
 from gateway.auth.tokens import TokenError
 from gateway.net.tls import TlsError
-from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.server import last_good
+from gateway.settings.table import Settings, SettingsError, Sources
 from gateway.system import process
 from gateway.util.log import Log, LogHandler
 from gateway.web.access import Access, KeyFileError, read_key
@@ -37,7 +38,7 @@ def main(told: str) -> int:
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
     try:
-        settings = load(sources)
+        settings = last_good.for_management(sources)
     except SettingsError as e:
         print(f"forebay: {e}", file=sys.stderr)
         return 2

@@ -14,6 +14,7 @@ from gateway.manage.operations import nodes, sessions
 from gateway.provisioning import setup_code
 from gateway.web.access import Visitor, address_of
 from gateway.web.callers import HttpError
+from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.guesses import BusyError
 from gateway.web.live import live
@@ -46,6 +47,8 @@ class Guard:
                     return PlainTextResponse("log in first\n", 403)
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 return RedirectResponse(f"/login?to={urllib.parse.quote(here)}", 303)
+            if not open:
+                trust(request)
             if not open and visitor.user:
                 self._site.runner.reached()
                 if visitor.user == setup_code.USER and access.role_of(visitor.user) == ADMIN:

@@ -1,24 +1,25 @@
-"""The HTTP server: uvicorn on pre-bound sockets, with certificate reloading."""
+"""The HTTP server: uvicorn on sockets that are accepted here, with certificate reloading."""
 
 import asyncio
 import contextlib
+import socket
 import ssl
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 import uvicorn
 from starlette.types import ASGIApp
-from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from gateway.net.listeners import ListenError, address_text, bind, is_loopback
+from gateway.net.listeners import ACCEPT_PAUSE_S, ListenError, address_text, bind, is_loopback
 from gateway.net.tls import TlsError, server_context
 from gateway.net.tls_files import load_identity
 from gateway.settings.table import Settings
 from gateway.util.log import Log
+from gateway.web.connections import Connection, Connections, Protocol
 
-HEAD_S: Final = 10.0  # for the first request to be there
-CONNECTIONS_MAX: Final = 256
+HEAD_S: Final = 10.0  # for the TLS handshake, and for the head of each request
+BACKLOG: Final = 1024
 HEAD_BYTES_MAX: Final = 16_384
 AGAIN_S: Final = 2.0  # a broker that was killed may have left its page at the address for a moment
 CERTIFICATE_S: Final = 2.0
@@ -26,22 +27,8 @@ LEAVE_S: Final = 1  # grace period for responses at shutdown
 
 
 @final
-class Protocol(H11Protocol):
-    """Closes connections that send no request, to free their descriptors."""
-
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        asyncio.get_running_loop().call_later(HEAD_S, self._check, transport)
-
-    def _check(self, transport: asyncio.Transport) -> None:
-        request: object = self.cycle
-        if request is None and not transport.is_closing():
-            transport.close()
-
-
-@final
 class Server(uvicorn.Server):
-    """Leaves signal handling to the process, which runs several servers."""
+    """Leaves signal handling to the process."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -50,29 +37,21 @@ class Server(uvicorn.Server):
 
 @final
 class Serving:
-    """The listeners of the settings; plain ones and those with TLS have a server each."""
+    """The listeners of the settings. Each address is served as soon as it can be bound."""
 
     def __init__(self, settings: Settings, app: ASGIApp, log: Log) -> None:
         """Raises TlsError."""
         self._settings = settings
         self._log = log
-        self._servers: list[tuple[Server, list[tuple[str, int]], str]] = []
-        self.context: ssl.SSLContext | None = None
-        if settings.http_listen:
-            self._servers.append((Server(self._config(app)), settings.http_listen, "http"))
-        if settings.http_listen_tls:
-            self.context = self._load_context()
-            config = self._config(app)
-            config.load()
-            config.ssl = self.context
-            self._servers.append((Server(config), settings.http_listen_tls, "https"))
-
-    def _config(self, app: ASGIApp) -> uvicorn.Config:
-        return uvicorn.Config(
-            app, http=Protocol, ws="none", lifespan="off", log_config=None, access_log=False, server_header=False,
-            proxy_headers=False, date_header=True, limit_concurrency=CONNECTIONS_MAX,
-            h11_max_incomplete_event_size=HEAD_BYTES_MAX, timeout_graceful_shutdown=LEAVE_S,
+        self._connections = Connections()
+        self._handshakes: set[asyncio.Task[None]] = set()
+        self.context = self._load_context() if settings.http_listen_tls else None
+        config = uvicorn.Config(
+            app, http="h11", ws="none", lifespan="off", log_config=None, access_log=False, server_header=False,
+            proxy_headers=False, date_header=True, h11_max_incomplete_event_size=HEAD_BYTES_MAX,
+            timeout_graceful_shutdown=LEAVE_S,
         )  # fmt: skip
+        self._server = Server(config)
 
     def _load_context(self) -> ssl.SSLContext:
         cert, key = self._settings.tls_cert, self._settings.tls_key
@@ -80,40 +59,67 @@ class Serving:
         return server_context(cert, key, self._settings.tls_min_version)
 
     async def run(self, stopping: asyncio.Event) -> None:
-        tasks = [asyncio.create_task(self._serve(*each, stopping)) for each in self._servers]
+        serving = asyncio.create_task(self._server.serve(sockets=[]))
+        tasks = [asyncio.create_task(self._serve(*address, None)) for address in self._settings.http_listen]
         if self.context is not None:
+            tasks += [asyncio.create_task(self._serve(*one, self.context)) for one in self._settings.http_listen_tls]
             tasks.append(asyncio.create_task(self._watch_certificate(self.context)))
         await stopping.wait()
-        for server, _, _ in self._servers:
-            server.should_exit = True
-        for task in tasks[len(self._servers) :]:
+        self._server.should_exit = True
+        tasks += self._handshakes
+        for task in tasks:
             task.cancel()
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), LEAVE_S + 1)
+            await asyncio.wait_for(asyncio.gather(serving, *tasks, return_exceptions=True), LEAVE_S + 1)
 
-    async def _serve(
-        self, server: Server, addresses: list[tuple[str, int]], scheme: str, stopping: asyncio.Event
-    ) -> None:
-        sockets: list[Any] = []
-        told = False
-        for host, port in addresses:
-            while not stopping.is_set():
-                try:
-                    sockets += bind(host, port)
-                    break
-                except ListenError as error:
-                    if not told:
-                        self._log.error(f"{scheme}: {error}; trying again")
-                        told = True
-                    await asyncio.sleep(AGAIN_S)
-        if stopping.is_set():
-            return
-        for sock in sockets:
-            host, port = sock.getsockname()[:2]
-            self._log.info(f"status page and metrics at {scheme}://{address_text(host, port)}/")
-            if scheme == "http" and not is_loopback(host):
-                self._log.warning(f"{address_text(host, port)} is not encrypted: logins can be intercepted")
-        await server.serve(sockets)
+    async def _serve(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+        scheme, told = "http" if tls is None else "https", False
+        while True:
+            try:
+                with contextlib.ExitStack() as closing:
+                    sockets = [closing.enter_context(sock) for sock in bind(host, port)]
+                    for sock in sockets:
+                        sock.listen(BACKLOG)
+                        self._announce(scheme, *sock.getsockname()[:2])
+                    await asyncio.gather(*(self._accept(sock, tls) for sock in sockets))
+            except (ListenError, OSError) as error:
+                if not told:
+                    self._log.error(f"{scheme}: {error}; trying again")
+                    told = True
+            await asyncio.sleep(AGAIN_S)
+
+    def _announce(self, scheme: str, host: str, port: int) -> None:
+        self._log.info(f"status page and metrics at {scheme}://{address_text(host, port)}/")
+        if scheme == "http" and not is_loopback(host):
+            self._log.warning(f"{address_text(host, port)} is not encrypted: logins can be intercepted")
+
+    async def _accept(self, listener: socket.socket, tls: ssl.SSLContext | None) -> None:
+        while True:
+            try:
+                sock, peer = await asyncio.get_running_loop().sock_accept(listener)
+            except ConnectionError:
+                continue
+            except OSError as error:  # out of descriptors or memory
+                self._log.noise("accept", f"management cannot accept a connection: {error.strerror}", "warning")
+                await asyncio.sleep(ACCEPT_PAUSE_S)
+                continue
+            if (connection := self._connections.admit(sock, peer[0])) is None:
+                sock.close()
+            else:
+                task = asyncio.create_task(self._begin(connection, tls))
+                self._handshakes.add(task)
+                task.add_done_callback(self._handshakes.discard)
+            await asyncio.sleep(0)  # a flood of connections must not starve the open ones
+
+    async def _begin(self, connection: Connection, tls: ssl.SSLContext | None) -> None:
+        protocol = Protocol(connection, HEAD_S, config=self._server.config, server_state=self._server.server_state)
+        try:
+            await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: protocol, connection.sock, ssl=tls, ssl_handshake_timeout=HEAD_S if tls else None
+            )
+        except OSError:  # also a TLS error or a timeout
+            connection.forget()
+            connection.sock.close()
 
     async def _watch_certificate(self, context: ssl.SSLContext) -> None:
         """Reload a renewed certificate for new handshakes. Log an invalid one once."""

@@ -172,6 +172,8 @@ def test_a_factory_reset_leaves_nothing_and_takes_the_card_anew(gateway: Machine
     gateway.type("boss\n")
     gateway.wait_for("password: ", since)
     gateway.type("new password\n")
+    gateway.wait_for("password again: ", since)
+    gateway.type("new password\n")
     gateway.wait_for("boss: added", since)
     with connect(gateway, "boss", "boss", "new password"):
         pass

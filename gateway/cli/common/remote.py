@@ -30,6 +30,7 @@ ANSWER_BYTES_MAX: Final = 67_108_864
 CONNECT_S: Final = 10.0
 _ANSWER_S: Final = 60.0
 _SLOW_ANSWER_S: Final = 3600.0
+_OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issuer or a wrong signature
 
 
 class UnauthorizedError(RefusedError):
@@ -145,6 +146,11 @@ class Remote:
         try:
             yield
         except (OSError, http.client.HTTPException) as error:  # ssl.SSLError is an OSError
+            if self.name and getattr(error, "verify_code", None) in _OTHER_CA:
+                raise NoBrokerError(
+                    f"{self.url}: {reason(error)}: its CA is not that of the saved login. If the gateway was reset, "
+                    "reflashed or restored, run forebay login again and compare the new fingerprint"
+                ) from None
             raise NoBrokerError(f"{self.url}: {prefix}{reason(error)}") from None
 
 

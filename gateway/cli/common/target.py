@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar, final
 
 from gateway.auth.tokens import ADMIN
+from gateway.cli.common.account import as_broker
 from gateway.cli.common.options import sources_from
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.terminal import print_error
@@ -35,7 +36,8 @@ class Local:
         self.gateway = gateway
 
     def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
-        return operation.run(self.gateway, operation.arguments(*args, **kwargs))
+        with as_broker(self.gateway.sources):
+            return operation.run(self.gateway, operation.arguments(*args, **kwargs))
 
 
 def choose(remote: Remote | None) -> None:

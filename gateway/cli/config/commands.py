@@ -27,6 +27,7 @@ app.command()(edit.unset)
 app.command()(edit.diff)
 app.command("history")(edit.show_history)
 app.command()(edit.rollback)
+app.command()(edit.dismiss)
 
 
 @app.command()

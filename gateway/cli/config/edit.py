@@ -12,7 +12,7 @@ from gateway.cli.common import completion, logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.remote import Remote, first_reachable
 from gateway.cli.common.target import chosen_remote, gateway_at, is_remote
-from gateway.cli.status import JsonOption
+from gateway.cli.status import JsonOption, say
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login
@@ -73,8 +73,6 @@ def unset(
     as_json: JsonOption = False,
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
-    for name in names:
-        entry_of(name)
     _change(config, dict.fromkeys(names), dry_run, as_json)
 
 
@@ -102,6 +100,11 @@ def rollback(
 ) -> None:
     """Restore an earlier version of the settings file. The current version is added to the history."""
     _report(gateway_at(config, None).call(operations.rollback, to, dry_run), dry_run, as_json)
+
+
+def dismiss(config: ConfigOption = None, as_json: JsonOption = False) -> None:
+    """Stop reporting the card's present errors, and a change that was undone at a start."""
+    say(as_json, "dismissed", **gateway_at(config, None).call(operations.dismiss))
 
 
 def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_json: bool) -> None:
@@ -145,5 +148,7 @@ def print_outcome(result: dict[str, Any], err: bool = False) -> None:
         later = ", ".join(result["later"])
         outcome = f"saved. Restart to apply {later}; other changes are active." if later else "saved and applied"
         typer.echo(f"{result['file']}: {outcome}", err=err)
+    elif result.get("retrying"):
+        typer.echo(f"{result['file']}: saved; the broker tries to start again: see forebay status", err=err)
     else:
         typer.echo(f"{result['file']}: saved; the gateway is not running", err=err)

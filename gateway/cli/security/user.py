@@ -45,7 +45,7 @@ def add(
     gateway = gateway_at(config, data_dir)
     if generate and password_file is not None:
         raise UsageError("expected either --password-file or --generate")
-    password = b"" if generate else read_password(password_file, f"Password for {name}")
+    password = b"" if generate else read_password(password_file, f"Password for {name}", twice=True)
     if password is None:
         raise UsageError("no terminal to ask for a password: expected --password-file, FOREBAY_PASSWORD or --generate")
     result = gateway.call(users.add, name, password.decode(errors="surrogateescape"), role, generate)

@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Final
 
 from gateway.appliance import privileged
 from gateway.auth.tokens import ADMIN
-from gateway.manage.errors import RefusedError
+from gateway.manage.errors import NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, chunks_of, operation
 
@@ -44,7 +44,12 @@ def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace
 
     Afterwards the gateway has the backup's CA, users and tokens. `replace` must allow the loss of queued messages.
     """
-    queued = gateway.ask("status")["queue"]["messages"]
+    try:
+        queued = gateway.ask("status")["queue"]["messages"]
+    except NotStartedError as error:
+        if not replace:
+            raise RefusedError(f"{error}; it may have queued messages: use --replace to restore anyway") from None
+        queued = 0
     if queued and not replace:
         raise RefusedError(f"the gateway has {queued} queued messages: collect them first, or use --replace")
     return privileged.restore(upload.fileno(), data_only=data_only)

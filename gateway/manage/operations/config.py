@@ -1,17 +1,21 @@
 """The settings file and the running settings."""
 
+import contextlib
 import difflib
 from typing import Any
 
+from gateway.appliance.facts import CARD_ERRORS
 from gateway.auth.tokens import OPERATOR, READ_ONLY
-from gateway.manage.errors import RefusedError, UsageError
+from gateway.doctor import start_check
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.settings_edit import save
 from gateway.manage.tls_check import TlsCheck
+from gateway.server import last_good
 from gateway.settings import file
 from gateway.settings.entry import Entry
-from gateway.settings.table import TABLE, as_toml
+from gateway.settings.table import TABLE, SettingsError, as_toml
 from gateway.system.clock import read_clocks
 
 
@@ -26,17 +30,24 @@ def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict
     """Change settings in the file and apply them. Keys are dotted names; null restores the default."""
     if not isinstance(set, dict) or not set:
         raise RefusedError("expected settings to change")
-    for name in set:
-        entry_of(name)
-    return save(gateway, file.planned(gateway.settings_file, set), dry_run)
+    path = gateway.settings_file
+    for name, value in set.items():
+        if name not in TABLE and (value is not None or file.planned(path, {name: None}) == file.read(path)):
+            entry_of(name)  # an unknown key can only be removed from the file
+    return save(gateway, file.planned(path, set), dry_run)
 
 
 @operation("GET", "/settings/check", READ_ONLY)
 def check(gateway: Gateway) -> dict[str, Any]:
-    """Validate the settings file, and load the certificates that it names."""
+    """Validate the settings file, its listeners and the files that it names."""
     path = gateway.settings.sources.config
     tls = TlsCheck(gateway.settings, read_clocks().wall_ms // 1000)
-    found = {"certificates": tls.certificates, "warnings": tls.warnings}
+    problems = [one for one in start_check.problems(gateway.settings, None) if not one.key.startswith("tls")]
+    # A database may be deleted after its import, and this user may see less than the broker does.
+    doubts = [one for one in problems if one.key == start_check.IMPORT or "cannot " in one.text]
+    if errors := [str(one) for one in problems if one not in doubts]:
+        raise SettingsError(f"{path or 'the settings'}: {'; '.join(errors)}")
+    found = {"certificates": tls.certificates, "warnings": [*tls.warnings, *map(str, doubts)]}
     return {"file": None if path is None else str(path), "sound": True} | {
         key: one for key, one in found.items() if one
     }
@@ -68,13 +79,23 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> dict[str,
     name = to or list(versions)[-1]
     if name not in versions:
         raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
-    return save(gateway, file.read(versions[name]), dry_run)
+    return save(gateway, file.read_version(path, versions[name]), dry_run)
 
 
 @operation("POST", "/settings/reload", OPERATOR, control="reload")
 def reload(gateway: Gateway) -> Any:
     """Read the settings file again, and return the changed settings that need a restart."""
     return gateway.ask("reload")
+
+
+@operation("DELETE", "/settings/faults", OPERATOR)
+def dismiss(gateway: Gateway) -> dict[str, Any]:
+    """Stop reporting the card's present errors, and a change that was undone at a start."""
+    (gateway.data_dir / CARD_ERRORS).unlink(missing_ok=True)
+    last_good.dismiss(gateway.settings_file)
+    with contextlib.suppress(NoBrokerError):
+        gateway.ask("reload")
+    return {"dismissed": True}
 
 
 def entry_of(name: str) -> Entry:

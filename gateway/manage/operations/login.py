@@ -12,6 +12,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.provisioning import setup_code
 from gateway.server import listener_trial
+from gateway.settings.table import SettingsError
 
 PASSWORD_CHARS_MIN: Final = 8
 
@@ -30,7 +31,7 @@ def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
     """Exchange the setup code (HTTP Basic, user `setup`) for the first admin user and a token. The code then ends."""
     if gateway.caller.user != setup_code.USER:
         raise RefusedError("expected the setup code")
-    passwords, access = Passwords(gateway.settings.passwords), Access(gateway.settings.access_file)
+    passwords, access = Passwords(gateway.active.passwords), Access(gateway.active.access_file)
     check_user(user, password.encode())
     if user in passwords.names() or user in access.roles:
         raise UsageError(f"user {user} already exists: choose another name for the first admin")
@@ -50,7 +51,10 @@ def whoami(gateway: Gateway) -> dict[str, Any]:
 
     `unconfirmed_change` is true while a change to the management listener can still revert.
     """
-    listeners = gateway.settings.listeners_tls
+    try:
+        listeners = gateway.settings.listeners_tls
+    except SettingsError:  # an admin must be able to log in and repair the file
+        listeners = []
     return {
         "user": gateway.caller.user or None, "role": gateway.caller.role, "hostname": socket.gethostname(),
         "version": __version__, "mqtt_tls_port": listeners[0][1] if listeners else None,
@@ -68,6 +72,6 @@ def logout(gateway: Gateway) -> dict[str, Any]:
 
 
 def _token(gateway: Gateway, user: str) -> dict[str, Any]:
-    mark = Passwords(gateway.settings.passwords).mark(user)
+    mark = Passwords(gateway.active.passwords).mark(user)
     name, token = Tokens(gateway.data_dir / FILE).make_login(user, mark)
     return {"name": name, "user": user, "token": token}

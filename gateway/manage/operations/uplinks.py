@@ -17,6 +17,7 @@ from gateway.settings.file import read
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.uplink import UplinkRow, parsed
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.util.masking import mask_urls_in
 
 
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
@@ -93,7 +94,7 @@ def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[d
         raise ForbiddenError("publishing test messages requires the admin role")
     row = uplink_named(gateway.settings.uplink, name)
     client_id, shared = _client_id(gateway, row)
-    return [_trial(row, number, client_id, shared, topics or []) for number in range(len(row.addresses))]
+    return [mask_urls_in(_trial(row, number, client_id, shared, topics or [])) for number in range(len(row.addresses))]
 
 
 def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:

@@ -10,6 +10,7 @@ from gateway.core.base.acl import ANONYMOUS, ROLES
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.provisioning import setup_code
 
 
 @operation("GET", "/users", ADMIN)
@@ -36,6 +37,7 @@ def add(
     if role is not None:
         _set_role(gateway, name, role)  # first: a user without the role could do more
     added = passwords.add(name, secret)
+    setup_code.end_if_spent(passwords, Access(gateway.settings.access_file))
     gateway.reload_users()
     return {"user": name, "added": added} | ({"password": secret.decode()} if generate else {})
 
@@ -60,6 +62,7 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
 def set_role(gateway: Gateway, name: str, role: str) -> dict[str, Any]:
     """Set the role of a password or certificate user; "none" removes it."""
     _set_role(gateway, name, role)
+    setup_code.end_if_spent(Passwords(gateway.settings.passwords), Access(gateway.settings.access_file))
     gateway.reload_users()
     return {"user": name, "role": None if role == "none" else role}
 
@@ -112,6 +115,8 @@ def _set_role(gateway: Gateway, name: str, role: str) -> None:
     if role not in known:
         raise UsageError(f"--role {role}: expected one of {', '.join(sorted(known))}")
     is_custom_admin = role == ADMIN and ADMIN in custom and name not in access.admins
+    if role == ADMIN and name == setup_code.USER and not setup_code.is_needed(_passwords(gateway), access):
+        raise UsageError(f"{name}: reserved for the setup code, which ends with the first admin: expected another name")
     if role != ADMIN:
         _keep_an_admin(gateway, access, name)
     with access.change():

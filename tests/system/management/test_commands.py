@@ -40,6 +40,7 @@ WALK = [
     ("config show mqtt.max_inflight", "0", "mqtt.max_inflight = 77"),
     ("config unset mqtt.max_inflight", "0", "-max_inflight = 77"),
     ("config history", "0", "Z-0"),
+    ("config dismiss", "0", "dismissed"),
     ("config rollback", "0", "+max_inflight = 77"),
     ("config check", "0", "etc/forebay/forebay.toml"),
     ("config diff --json", "0", "{}"),
@@ -124,7 +125,7 @@ WALK = [
     ("update status", "0", "pending   1.3.0"),
     ("backup gw.backup", "0", "valid"),
     ("restore cut.backup --yes", "1", "cut.backup: "),  # a whole restore: test_transfers.py
-    ("restart", "0", "restarting"),
+    ("restart --no-wait", "0", "restarting"),
     ("reboot --yes", "0", "rebooting"),
 ]
 ENDLESS = {"sessions watch", "sparkplug watch", "sparkplug republish"}  # they share the options of walked commands

@@ -47,11 +47,12 @@ def test_without_code_or_address() -> None:
     [
         ("", [], "shown", [], []),
         ("x", [], "shown", [], []),
-        ("u", ["admin", "12345678"], "admin: added", [], [("admin/operator", "12345678")]),
-        ("a", ["boss", "12345678"], "boss: added as admin", [], [("boss/admin", "12345678")]),
+        ("u", ["admin", "12345678", "12345678"], "admin: added", [], [("admin/operator", "12345678")]),
+        ("a", ["boss", "12345678", "12345678"], "boss: added as admin", [], [("boss/admin", "12345678")]),
         ("U ", ["admin", "1234567"], "expected at least 8", [], []),
-        ("u", ["a:b", "12345678"], "expected a user name", [], []),
-        ("u", ["setup", "12345678"], "setup: reserved for the setup code", [], []),
+        ("u", ["a:b", "12345678", "12345678"], "expected a user name", [], []),
+        ("u", ["setup", "12345678", "12345678"], "setup: reserved for the setup code", [], []),
+        ("a", ["boss", "12345678", "12345679"], "the two passwords differ", [], []),
         ("r", ["n"], "reboot cancelled", [], []),
         ("r", ["y"], "rebooting", ["restart"], []),
         ("f", ["reset"], "nothing was deleted", [], []),
@@ -72,7 +73,7 @@ def test_a_password_is_asked_for_as_a_secret() -> None:
         return "12345678"
 
     answer("u", ask, Done().actions())
-    assert asked == [("user", False), ("password", True)]
+    assert asked == [("user", False), ("password", True), ("password again", True)]
 
 
 def test_addresses_of_this_machine() -> None:

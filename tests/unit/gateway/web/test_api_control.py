@@ -141,7 +141,7 @@ async def test_settings_are_changed_in_the_file_and_in_the_broker(tmp_path: Path
         told = json.loads(said.text)["result"]
         assert (told["file"], told["later"], told["fault"]) == (str(rig.config), ["durability"], "")
         assert rig.config.read_text() == "# ours\n\n[mqtt]\nmax_inflight = 50\n"
-        assert rig.asked == [{"cmd": "reload"}]
+        assert [one for one in rig.asked if one["cmd"] != "sources"] == [{"cmd": "reload"}]
         assert '"sys_interval": null} by the token operator' in rig.text.getvalue()
         rig.answers["reload"] = CommandError("something is wrong")
         told = json.loads((await ask(rig, operator, {**change, "set": {"sys_interval": 1}})).text)["result"]

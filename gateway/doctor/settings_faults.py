@@ -1,0 +1,19 @@
+"""Findings about card entries and settings that are not in effect."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from gateway.doctor.finding import ERROR, GATEWAY, Finding
+from gateway.doctor.store import HERE
+
+
+def check(rows: Iterable[Mapping[str, str]]) -> Iterator[Finding]:
+    """Judge the ``settings_faults`` of a status."""
+    for row in rows:
+        if row["source"] == "card":
+            what, why = f"forebay.toml on the card has an error: {row['text']}", "that part of the card is not applied"
+            remedy = "correct the card and reboot; or make the change remotely, then run forebay config dismiss"
+            yield Finding("card_error", ERROR, what, why, remedy, GATEWAY, HERE)
+        else:
+            why = "the gateway does not run as it was configured"
+            remedy = "correct the setting with forebay config set; forebay config dismiss accepts an undone change"
+            yield Finding("settings_not_applied", ERROR, row["text"], why, remedy, GATEWAY, HERE)

@@ -1,0 +1,27 @@
+"""Keep the admins and the card's users when the card brings another password file."""
+
+from collections.abc import Collection, Mapping
+
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.provisioning import setup_code
+from gateway.provisioning.effects import Places
+
+
+def hashes_of(places: Places, names: Collection[str]) -> dict[str, str]:
+    """Return the password hashes of the admins and of these users. Raises AuthError and AccessError."""
+    wanted = {*names, *Access(places.access).admins}
+    return {name: hashed for name, hashed in Passwords(places.users).read()[0].items() if name in wanted}
+
+
+def carry_over(places: Places, hashes: Mapping[str, str]) -> None:
+    """Put these users into the file in use. They replace namesakes, which would otherwise gain their roles."""
+    Passwords(places.users).put(hashes)
+
+
+def recover_admins(places: Places) -> None:
+    """Bring back the admins that an earlier version wrote to the default file, if the file in use has none."""
+    access, default = Access(places.access), places.data / "passwd"
+    if places.users != default and setup_code.is_needed(Passwords(places.users), access):
+        hashes = Passwords(default).read()[0]
+        carry_over(places, {name: hashes[name] for name in access.admins & hashes.keys() - {setup_code.USER}})

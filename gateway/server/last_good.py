@@ -1,0 +1,216 @@
+"""The last settings that worked under a service manager, and the fallback to them after a start-up error.
+
+They are recorded beside the settings file, because a change may have moved the data folder. A fallback never takes an
+access setting from the record, and never reopens a listener: the failed change may have been meant to close it.
+"""
+
+import contextlib
+import dataclasses
+import hashlib
+import json
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.auth.passwords import AuthError, Passwords
+from gateway.doctor import start_check
+from gateway.net.tls import TlsError, server_context
+from gateway.server.reloading import NEEDS_RESTART
+from gateway.settings import sources as source_files
+from gateway.settings.kinds import Addresses
+from gateway.settings.lock import settings_lock
+from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port
+from gateway.settings.security import SecuritySettings
+from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
+from gateway.util.files import replace_durably
+
+ACCESS: Final = frozenset(
+    name
+    for name, entry in TABLE.items()
+    if entry.field in SecuritySettings.__annotations__
+    or name.startswith(("listen", "tls.", "http.", "allow_anonymous", "password_file"))
+)
+"""The settings that decide who is admitted."""
+_NEVER_REVERTED: Final = ACCESS | {"uplink", "collector"}  # these two decide who receives the data
+_CERTIFICATE: Final = ("tls.cert", "tls.key")
+_MANAGEMENT: Final = (
+    *MANAGEMENT_KEYS, *_CERTIFICATE, "tls.min_version", "http.login", "password_file", "data_dir",
+)  # fmt: skip
+_RECORDED: Final = (TABLE.keys() - _NEVER_REVERTED) | {*_MANAGEMENT, *MQTT_KEYS, "listeners.unix"}
+
+Values = dict[str, Any]
+"""TOML values by dotted name."""
+
+
+def keep(settings: Settings, pending: Collection[str] = ()) -> None:
+    """Record the file's values, except the ``pending`` ones, which wait for a restart. Raises OSError."""
+    path = settings.sources.config
+    if path is None:
+        return
+    record = _record(path)
+    untried = {*pending, *(_CERTIFICATE if certificate_error(settings) else ())}
+    values = {name: value for name, value in _values(path).items() if name in _RECORDED - untried}
+    values |= {name: value for name, value in record.get("values", {}).items() if name in untried}
+    if values != record.get("values"):
+        _store(path, record | {"values": values})
+
+
+def ports(path: Path) -> list[Port]:
+    """List the recorded listeners, which systemd or the web process may hold even while the broker is down."""
+    good = _record(path).get("values", {})
+    keys = (*MANAGEMENT_KEYS, *MQTT_KEYS) if good else ()
+    return [Port(key, *address) for key in keys for address in _parsed(key, good) or ()]
+
+
+def reverted(path: Path | None) -> str:
+    """Describe the last fallback, until the settings file is changed again."""
+    notice = {} if path is None else _record(path).get("reverted", {})
+    return str(notice["text"]) if path is not None and notice and notice["digest"] == _digest(path) else ""
+
+
+def dismiss(path: Path) -> None:
+    """Forget the last fallback. Raises OSError."""
+    if "reverted" in (record := _record(path)):
+        _store(path, {"values": record.get("values", {})})
+
+
+def fall_back(sources: Sources, cause: str, own: Collection[Port]) -> str:
+    """Undo, in the settings file, the changes that keep the broker from starting; describe that, or return "".
+
+    The failed version stays in the history. Raises SettingsError and OSError.
+    """
+    from gateway.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
+
+    path = sources.config
+    if path is None or "values" not in (record := _record(path)):
+        return ""
+    with settings_lock(path):
+        source_files.read(path)  # nothing can be told from a file that is not TOML
+        changes = dict(_repairs(sources, _values(path), record["values"], own))
+        if not changes:
+            return ""
+        earlier = reverted(path)
+        write(path, planned(path, changes), stamp())
+        text = f"the change to {', '.join(changes)} was undone, because the broker could not start: {cause}"
+        _store(path, record | {"reverted": {"text": f"{text}; {earlier}".strip("; "), "digest": _digest(path)}})
+    return text
+
+
+def _repairs(sources: Sources, now: Values, good: Values, own: Collection[Port]) -> Iterator[tuple[str, Any]]:
+    changed = [name for name in TABLE if now.get(name) != good.get(name) and name not in _NEVER_REVERTED]
+    try:
+        settings = load(sources)
+    except SettingsError:
+        yield from ((name, good.get(name)) for name in [n for n in changed if not _is_valid(n, now)] or changed)
+        return
+    found = [one for one in start_check.problems(settings, own) if not one.can_pass and one.key != "tls"]
+    repairs = {one.key: good.get(one.key) for one in found if one.key in changed}
+    for key in MQTT_KEYS:
+        failed = {(one.port.host, one.port.number) for one in found if one.key == key and one.port}
+        failed -= set(_parsed(key, good) or ())
+        if left := [text for text in now.get(key, ()) if Addresses().parse([text])[0] in failed]:
+            repairs[key] = [text for text in now[key] if text not in left]
+    if any(one.key == "listeners.unix" for one in found) and now.get("listeners.unix") != good.get("listeners.unix"):
+        repairs["listeners.unix"] = None
+    if not found:  # the cause is unknown, so undo what this start was the first to read
+        repairs = {name: good.get(name) for name in changed if TABLE[name].field in NEEDS_RESTART}
+    yield from repairs.items()
+
+
+def for_management(sources: Sources) -> Settings:
+    """Return the settings with which an admin can reach the gateway, whatever state the file is in.
+
+    Each setting that management needs comes from the file if it is usable, and from the record otherwise.
+    """
+    path = sources.config
+    good = {} if path is None else _record(path).get("values")
+    try:
+        settings = load(sources)
+    except SettingsError:
+        if path is None:
+            raise
+        settings, now = load(dataclasses.replace(sources, config=None)), _values(path)
+        settings.sources = sources
+        overridden = {*dict(sources.options), *(one.partition("=")[0].strip() for one in sources.sets)}
+        for name in set(_MANAGEMENT) - overridden:
+            for values in (good or {}, now):
+                if name in values and _is_valid(name, values):
+                    _take(settings, values, name)
+    if good:
+        if start_check.folder_problem(settings.data_dir) and "data_dir" in good:
+            _take(settings, good, "data_dir")
+        try:
+            Passwords(settings.passwords)
+        except AuthError:
+            _take(settings, good, "password_file")
+    own = settings.data_dir / "ca/issued/gateway"
+    for values in (good or {}, {"tls.cert": f"{own}.crt", "tls.key": f"{own}.key"}):
+        if certificate_error(settings):
+            other = dataclasses.replace(settings)
+            _take(other, values, *_CERTIFICATE)
+            settings = settings if certificate_error(other) else other
+    return settings
+
+
+def certificate_error(settings: Settings) -> str:
+    """Return why the HTTPS listeners cannot use the configured certificate, or ""."""
+    if not settings.http_listen_tls:
+        return ""
+    if settings.tls_cert is None or settings.tls_key is None:
+        return "tls.cert and tls.key are not set"
+    try:
+        server_context(settings.tls_cert, settings.tls_key)
+    except TlsError as error:
+        return str(error)
+    return ""
+
+
+def _take(settings: Settings, values: Values, *names: str) -> None:
+    for name in names:
+        setattr(settings, TABLE[name].field, _parsed(name, values))
+
+
+def _parsed(name: str, values: Values) -> Any:
+    try:
+        return TABLE[name].kind.parse(values.get(name, TABLE[name].default))
+    except ValueError:
+        return None
+
+
+def _is_valid(name: str, values: Values) -> bool:
+    try:
+        TABLE[name].kind.parse(values.get(name, TABLE[name].default))
+    except ValueError:
+        return False
+    return True
+
+
+def _values(path: Path) -> Values:
+    def flat(table: Mapping[str, Any], above: str) -> Iterator[tuple[str, Any]]:
+        for key, value in table.items():
+            if isinstance(value, dict) and above + key not in TABLE:
+                yield from flat(value, f"{above}{key}.")
+            else:
+                yield above + key, value
+
+    with contextlib.suppress(SettingsError):
+        return dict(flat(source_files.read(path), ""))
+    return {}
+
+
+def _digest(path: Path) -> str:
+    with contextlib.suppress(OSError):
+        return hashlib.sha256(path.read_bytes()).hexdigest()
+    return ""
+
+
+def _record(path: Path) -> dict[str, Any]:
+    with contextlib.suppress(OSError, ValueError, TypeError, AttributeError):
+        found = json.loads(Path(f"{path}.good").read_bytes())
+        if found.get("reverted", {}).keys() in (set(), {"text", "digest"}):
+            return {name: dict(part) for name, part in found.items()}
+    return {}
+
+
+def _store(path: Path, record: Mapping[str, Any]) -> None:
+    replace_durably(Path(f"{path}.good"), json.dumps(record, default=str).encode(), 0o600)

@@ -1,0 +1,76 @@
+"""What is wrong with the settings of a running broker, for its status, doctor and alarms."""
+
+import contextlib
+import os
+import threading
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any, Final, final
+
+from gateway.appliance.facts import CARD_ERRORS
+from gateway.server import last_good
+from gateway.settings.ports import displaced
+from gateway.settings.table import Settings
+from gateway.util.log import Log
+
+_FAILURES: Final = "failed-starts"  # in the service's runtime folder
+
+
+@final
+class SettingsFaults:
+    """With ``supervised``, a service manager runs the broker, and settings that work are recorded as good."""
+
+    def __init__(self, log: Log, supervised: bool) -> None:
+        self._log = log
+        self._supervised = supervised
+        self._faults: list[dict[str, str]] = []
+        self._pending: list[str] = []
+
+    def started(self, settings: Settings, is_proven: bool) -> None:
+        self.update(settings, (), is_proven)
+        if self._supervised and (path := failures_file()) is not None and path.exists():
+            path.unlink(missing_ok=True)
+            threading.Thread(target=note_on_card, args=("",), name="card", daemon=True).start()
+
+    def update(self, settings: Settings, pending: Collection[str], is_proven: bool = True) -> None:
+        """Note the settings that are in effect. ``pending`` names those that wait for a restart."""
+        known, self._pending = self._faults, list(pending)
+        self._faults = [{"source": source, "text": text} for source, text in _faults(settings)]
+        for fault in self._faults:
+            if fault not in known:
+                self._log.warning(f"{fault['source']}: {fault['text']}")
+        if self._supervised and is_proven:
+            try:
+                last_good.keep(settings, pending)
+            except OSError as error:
+                self._log.warning(f"the settings cannot be recorded as good: {error.filename}: {error.strerror}")
+
+    def report(self) -> dict[str, Any]:
+        return {"settings_faults": self._faults, "restart_pending": self._pending}
+
+
+def _faults(settings: Settings) -> Iterator[tuple[str, str]]:
+    with contextlib.suppress(OSError):
+        yield from (
+            ("card", line) for line in (settings.data_dir / CARD_ERRORS).read_text("utf-8", "replace").splitlines()
+        )
+    if text := last_good.reverted(settings.sources.config):
+        yield "settings", text
+    for port in displaced(settings):
+        yield "settings", f"{port.key}: {port} is not opened, because management uses that port"
+    if error := last_good.certificate_error(settings):
+        yield "settings", f"management uses an earlier certificate, if it has one: {error}"
+
+
+def failures_file() -> Path | None:
+    """Return the file that counts failed starts. It exists until a start succeeds."""
+    folder = os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0]
+    return Path(folder, _FAILURES) if folder else None
+
+
+def note_on_card(cause: str) -> None:
+    """On a flashed gateway, write why the broker cannot start to the card; "" removes the note."""
+    from gateway.appliance import privileged
+
+    with contextlib.suppress(privileged.PrivilegedError):
+        privileged.note_start_error(cause)

@@ -1,0 +1,157 @@
+"""What the service's process becomes when the broker cannot start: ``python -m gateway.server.standby``.
+
+It falls back to the last good settings if it can. Otherwise it keeps management running and answers the control socket
+with the cause. It exits when another start is worth trying, and the service manager then starts the broker again.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import socket
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, final
+
+from gateway.doctor import start_check
+from gateway.net.control import CommandError, ControlProtocol, ControlServer
+from gateway.net.control_path import NOT_STARTED, ShortPath
+from gateway.server import last_good
+from gateway.server.announcement import sources_of
+from gateway.server.settings_faults import failures_file, note_on_card
+from gateway.server.web_process import StatusPage
+from gateway.settings.ports import Port, displaced, ports_of
+from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
+from gateway.system.sd_daemon import EXIT_RESTART, Systemd
+from gateway.util.log import Log
+from gateway.util.masking import mask_urls
+from gateway.util.threads import in_thread
+
+LOOK_S: Final = 1.0
+RETRY_S: Final = 20.0  # doubles with each failed start, since a retry interrupts management
+RETRY_S_MAX: Final = 900.0
+
+
+def main(told: str, cause: str, held: str) -> int:
+    """``told`` has the sources of the settings, and ``held`` the port numbers that systemd has opened, as JSON."""
+    config, sets, options = json.loads(told)
+    sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
+    log, cause = Log(sys.stderr), mask_urls(cause)
+    own = [Port("listen", "", number) for number in json.loads(held)]
+    try:
+        settings = last_good.for_management(sources)
+    except SettingsError:  # in the unit file or the environment, which management cannot change
+        return 2
+    log.form = settings.log_format
+    if _is_served(settings.control_socket):  # by another broker, with its own management
+        return 1
+    try:
+        if undone := last_good.fall_back(sources, cause, own):
+            log.warning(undone)
+            return EXIT_RESTART
+    except (SettingsError, OSError) as error:
+        log.warning(f"no fallback to the last good settings: {error}")
+    with contextlib.closing(Systemd(os.environ)) as systemd:
+        return asyncio.run(Standby(settings, cause, own, log, systemd).serve())
+
+
+@final
+class Standby:
+    def __init__(self, settings: Settings, cause: str, own: list[Port], log: Log, systemd: Systemd) -> None:
+        self._settings = settings
+        self._cause = cause
+        self._own = [*own, *(port for port in ports_of(settings) if port.is_management)]
+        self._log = log
+        self._systemd = systemd
+        self._ending = asyncio.Event()
+        self._status = 0
+
+    async def serve(self) -> int:
+        loop = asyncio.get_running_loop()
+        for number, status in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGHUP, EXIT_RESTART)):
+            loop.add_signal_handler(number, self._end, status)
+        watching = asyncio.create_task(self._watch(self._state()))
+        control = None
+        with contextlib.suppress(OSError):  # the log and the card still have the cause
+            control = await ControlServer.start(self._settings.control_socket, self._answer)
+        page = StatusPage(self._log, lambda: self._end(EXIT_RESTART))
+        page.configure(self._settings)
+        self._log.error(f"{NOT_STARTED}; only management runs until that is repaired")
+        self._systemd.ready(f"{NOT_STARTED}: {self._cause}")
+        self._systemd.beat(_at_once)
+        noting = asyncio.create_task(in_thread(lambda: note_on_card(self._cause)))
+        await self._ending.wait()
+        watching.cancel()
+        noting.cancel()
+        await page.stop()
+        if control is not None:
+            control.close()
+        return self._status
+
+    def _end(self, status: int) -> None:
+        self._status = status
+        self._ending.set()
+
+    def _answer(self, command: dict[str, Any], _: ControlProtocol) -> Any:
+        if command.get("cmd") == "sources":
+            return sources_of(self._settings)
+        if command.get("cmd") == "settings":
+            with contextlib.suppress(SettingsError):
+                return dict(line.split(" = ", 1) for line in as_toml(self._settings.reload()))
+        raise CommandError(f"{NOT_STARTED}: {self._cause}")
+
+    async def _watch(self, first: tuple[object, list[str]]) -> None:
+        """Retry once the settings or a problem have changed. For a cause that no check sees, retry after a time."""
+        failures = _count_failure()
+        end = time.monotonic() + (RETRY_S_MAX if first[1] else min(RETRY_S * 2 ** min(failures, 10), RETRY_S_MAX))
+        while time.monotonic() < end:
+            await asyncio.sleep(LOOK_S)
+            if await in_thread(self._state) != first:
+                break
+        await asyncio.sleep(LOOK_S)  # for the response to the request that made the change
+        self._log.info("trying to start the broker again")
+        self._end(EXIT_RESTART)
+
+    def _state(self) -> tuple[object, list[str]]:
+        """Return the versions of the files that a start reads, and the problems that can be seen."""
+        files = (self._settings.sources.config, self._settings.passwords, self._settings.access_file)
+        versions = [_version(path) for path in files if path is not None]
+        try:
+            settings = load(self._settings.sources)
+        except SettingsError as error:
+            return versions, [str(error)]
+        found = start_check.problems(settings, self._own)
+        return versions, [str(one) for one in found if not one.can_pass and one.port not in displaced(settings)]
+
+
+def _at_once(answer: Callable[[], None]) -> None:
+    answer()
+
+
+def _version(path: Path) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        return path.stat().st_ino, path.stat().st_ctime_ns
+    return None
+
+
+def _count_failure() -> int:
+    """Return how many starts failed before this one."""
+    if (path := failures_file()) is not None:
+        with contextlib.suppress(OSError), path.open("ab") as file:
+            file.write(b".")
+            return file.tell() - 1
+    return 0
+
+
+def _is_served(control_socket: Path) -> bool:
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as sock, ShortPath(control_socket) as short:
+        sock.connect(short)
+        return True
+    return False
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

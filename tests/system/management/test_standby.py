@@ -1,0 +1,132 @@
+"""Under a service manager, management outlives a broker that cannot start, and a failed change is undone."""
+
+import json
+import signal
+import socket
+import subprocess
+import sys
+import tomllib
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from gateway.settings.file import edited
+from tests.harness import answers, free_port
+from tests.supervised import PASSWORD, Supervised, supervised
+
+
+@pytest.fixture
+def unit() -> Iterator[Supervised]:
+    with supervised() as found:
+        yield found
+
+
+def by_hand(unit: Supervised, changes: dict[str, object]) -> None:
+    unit.config.write_text(edited(unit.config.read_text(), changes))
+
+
+def command(unit: Supervised, *words: str) -> subprocess.Popen[str]:
+    line = [sys.executable, "-m", "gateway", *words, "-c", str(unit.config)]
+    return subprocess.Popen(
+        line, env=unit.env, cwd=unit.top, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
+
+
+def test_an_admin_repairs_an_invalid_file_remotely(unit: Supervised) -> None:
+    by_hand(unit, {"alow_anonymous": False})
+    unit.restart()
+    assert "alow_anonymous = false: unknown key" in unit.status(503)
+    assert not answers(unit.mqtt, 1), "the misspelt key may have been meant to close access"
+    unit.log_in()
+    errors = unit.card / "forebay-errors.txt"
+    unit.service.wait_for(lambda: errors.exists() and "alow_anonymous" in errors.read_text(), "not on the card")
+    assert unit.page.get("/healthz", {"Host": "gateway.plant"}).text.count("log in to see the cause") == 1
+    token = unit.page.get("/login").text.partition('name="token" value="')[2].partition('"')[0]
+    unit.page.post("/login", token=token, user="admin", password=PASSWORD)
+    assert "alow_anonymous" in unit.page.get("/").text
+    code, result = unit.call("POST", "/settings", {"set": {"alow_anonymous": None}})
+    assert code == 200 and result["retrying"], result
+    assert unit.status(200)["settings_faults"] == []
+    unit.service.wait_for(lambda: not errors.exists(), "still on the card")
+
+
+def test_the_broker_starts_once_the_cause_has_passed(unit: Supervised) -> None:
+    lock = unit.data / "forebay.lock"
+    lock.unlink()
+    lock.mkdir()
+    unit.restart()
+    assert "cannot write to the data directory" in unit.status(503)
+    lock.rmdir()
+    unit.service.process.send_signal(signal.SIGHUP)  # systemctl reload
+    unit.status(200)
+
+
+def test_a_failed_change_is_undone_without_reopening_access(unit: Supervised) -> None:
+    port = free_port()
+    change = {"listen": [], "listeners.ws": [f"127.0.0.1:{port}"], "allow_anonymous": "false"}
+    assert unit.call("POST", "/settings", {"set": change})[1]["later"] == ["listen", "listeners.ws"]
+    assert unit.status(200)["restart_pending"] == ["listen", "listeners.ws"]
+    by_hand(unit, {"import.mosquitto_db": "missing.db"})
+    with socket.create_server(("127.0.0.1", port)):
+        unit.restart()
+        status = unit.status(200)
+    (fault,) = status["settings_faults"]
+    assert "import.mosquitto_db, listeners.ws was undone" in fault["text"] and "already in use" in fault["text"]
+    assert status["listeners"] == [f"127.0.0.1:{unit.mqtts} (TLS)"]
+    assert tomllib.loads(unit.config.read_text())["allow_anonymous"] == "false"
+    assert "settings_not_applied" in json.dumps(unit.call("GET", "/doctor")[1])
+    unit.service.wait_for(lambda: "was undone" in json.dumps(unit.call("GET", "/alarms")[1]), "no alarm")
+    assert unit.call("DELETE", "/settings/faults")[0] == 200
+    assert unit.status(200)["settings_faults"] == []
+
+
+def test_management_keeps_its_port_and_its_certificate(unit: Supervised) -> None:
+    by_hand(unit, {"listeners.ws": [f"0.0.0.0:{unit.https}"], "tls.cert": str(unit.config)})
+    unit.restart()
+    clash, certificate = (row["text"] for row in unit.status(200)["settings_faults"])
+    assert "management uses that port" in clash and "an earlier certificate" in certificate
+    repair = {"listeners.ws": None, "tls.cert": str(unit.data / "ca/issued/gateway.crt")}
+    assert unit.call("POST", "/settings", {"set": repair})[0] == 200
+    unit.restart()
+    assert unit.status(200)["settings_faults"] == []
+
+
+def test_card_errors_reach_doctor_and_the_alarms(unit: Supervised) -> None:
+    assert unit.provision(more="[netwrok]\n")
+    unit.restart()
+    unit.status(200)
+    assert "card_error" in json.dumps(unit.call("GET", "/doctor")[1])
+    unit.service.wait_for(lambda: "netwrok" in json.dumps(unit.call("GET", "/alarms")[1]), "no alarm")
+    assert unit.provision() == []
+    unit.restart()
+    assert unit.status(200)["settings_faults"] == []
+
+
+def test_restart_waits_for_the_new_process(unit: Supervised) -> None:
+    old, asked = unit.service.pid, unit.system.root / "commands"
+    with command(unit, "restart") as restart:
+        unit.service.wait_for(lambda: asked.exists() and "restart" in asked.read_text(), "systemctl was not run")
+        assert restart.poll() is None
+        unit.restart()
+        assert (restart.communicate()[0], restart.returncode) == ("restarting\nrestarted\n", 0)
+    assert unit.service.pid != old
+
+
+def test_twenty_concurrent_changes_are_saved_if_and_only_if_they_succeed(unit: Supervised) -> None:
+    remote = f"mqtt://127.0.0.1:{free_port()}"
+    names = [f"site{number % 17}" for number in range(20)]  # three are taken, and so must fail
+
+    def add(number: int) -> bool:
+        name, topic = names[number], f"change{number}/#"
+        if number % 2:
+            row = {"name": name, "addresses": [remote], "rules": [{"direction": "out", "filter": topic}]}
+            return unit.call("POST", "/uplinks", {"uplink": row})[0] == 200
+        with command(unit, "uplink", "add", name, remote, "--out", topic) as process:
+            process.communicate()
+        return process.returncode == 0
+
+    with ThreadPoolExecutor(20) as pool:
+        succeeded = {f"change{number}/#" for number, done in enumerate(pool.map(add, range(20))) if done}
+    assert {row["rules"][0]["filter"] for row in tomllib.loads(unit.config.read_text())["uplink"]} == succeeded
+    assert len(succeeded) == len(unit.call("GET", "/uplinks")[1]) == 17
