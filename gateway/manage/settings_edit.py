@@ -87,7 +87,7 @@ def _refused_before(gateway: Gateway, before: str, text: str) -> bool:
 
 
 def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
-    """Raise SettingsError for what the change would break at the next start, and warn of what may still pass."""
+    """Raise RefusedError for what the change would break at the next start, and warn of what may still pass."""
     path = gateway.settings_file
     sources, running = _running(gateway)
     old, new = _valid(sources), check(path, text, sources)
@@ -100,15 +100,15 @@ def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
     needs_certificate = bool(new.http_listen_tls) and bool(running or gateway.caller.address)
     for problem in found:
         if not problem.can_pass or (is_cut_off if problem.port else needs_certificate):
-            raise SettingsError(f"{path}: {problem}; nothing was changed")
+            raise RefusedError(f"{path}: {problem}; nothing was changed")
     if (error := _tls_error(new)) and (old is None or error != _tls_error(old)):
-        raise SettingsError(f"{path}: {error}; nothing was changed")
+        raise RefusedError(f"{path}: {error}; nothing was changed")
     for problem in found:
         gateway.warn(str(problem))
     if old is not None and start_check.admins(old) and not start_check.admins(new):
         lockout = f"no admin could log in, because {new.passwords} has none of those in {new.access_file}"
         if gateway.caller.address:
-            raise SettingsError(f"{path}: {lockout}; nothing was changed")
+            raise RefusedError(f"{path}: {lockout}; nothing was changed")
         gateway.warn(lockout)
 
 
