@@ -89,7 +89,7 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
     try:
         return command(words)
     except typer.TyperException as error:
-        code, message = error.exit_code, error.format_message().replace("\n", " ")
+        code, message = error.exit_code, error.format_message().replace("\n", " ").replace(": Value error, ", ": ")
     except typer.Abort:
         print_error("stopped")
         sys.exit(1)  # also for the rest of a fleet

@@ -53,7 +53,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         ("draining", _drain(answer["drain"])),
         ("in flight", str(answer["inflight"])),
         ("for slow clients", f"{size(answer['waiting_bytes'])} in RAM"),
-        ("retained", str(answer["retained"])),
+        ("retained", f"{answer['retained']}, including $SYS topics"),
         ("delayed", _delayed(answer["delayed"])),
         (
             "store",

@@ -267,6 +267,9 @@ class Connection:
         if transport is not None:
             transport.abort()
 
+    def has_sent_connect(self) -> bool:
+        return self._client is not None and self._client.connect is not None
+
     def certificate(self) -> object:
         """Return the client certificate in the format of ``ssl``; falsy if there is none."""
         transport = self._transport

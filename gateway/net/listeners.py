@@ -16,6 +16,7 @@ from gateway.core.base.realm import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control_path import ShortPath
+from gateway.net.pending import Pending
 from gateway.net.tls import HANDSHAKE_TIMEOUT_S
 from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
@@ -141,6 +142,7 @@ class Listener:
         self.tls: ssl.SSLContext | None = None
         self.origins: Sequence[str] = ()
         self.bucket: Bucket | None = None
+        self.pending = Pending()
         self.refuses: Callable[[str], str] = _welcome
         self.host: str = "unix" if kind == UNIX else sock.getsockname()[0]
         self.port: int = 0 if kind == UNIX else sock.getsockname()[1]
@@ -215,16 +217,17 @@ class Listener:
             self._log.noise(f"refused: {why}", f"{peer} refused: {why}")
             return
         sock.setblocking(False)
-        task = self._loop.create_task(self._begin(sock, peer))
+        mqtt = Connection(self._turn, peer, self.anonymous)
+        mqtt.realm = self.realm
+        self.pending.add(host, sock, mqtt)
+        task = self._loop.create_task(self._begin(sock, peer, mqtt))
         self._starting.add(task)
         task.add_done_callback(self._starting.discard)
 
-    async def _begin(self, sock: socket.socket, peer: str) -> None:
+    async def _begin(self, sock: socket.socket, peer: str, mqtt: Connection) -> None:
         tls = self.tls
         timeout = HANDSHAKE_TIMEOUT_S if tls is not None else None
         try:
-            mqtt = Connection(self._turn, peer, self.anonymous)
-            mqtt.realm = self.realm
             connection = cast(asyncio.Protocol, mqtt)  # a compiled class cannot inherit from asyncio.Protocol
             if self.kind in (WS, WSS):
                 connection = self._over_websocket(connection, peer)

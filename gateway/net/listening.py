@@ -10,6 +10,7 @@ from gateway.core.base.realm import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Turn
 from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix
+from gateway.net.pending import Pending
 from gateway.net.throttle import Throttle, network_of
 from gateway.net.tls import Files, Stamp, TlsError
 from gateway.settings.ports import displaced
@@ -38,6 +39,7 @@ class Listeners:
         self._seen: Stamp = ()  # as they were at the last poll
         self._look_at = 0
         self._arrivals = Throttle(0, 1)
+        self._pending = Pending()
         self._banned: Callable[[str], bool]
         self._turn: Turn
 
@@ -72,7 +74,7 @@ class Listeners:
         self._turn, self._banned = turn, banned
         self.all = [Listener(sock, turn, self._log, kind, path, kept) for kind, sock, path, kept in self._bound]
         for listener, (_, sock, _, _) in zip(self.all, self._bound, strict=True):
-            listener.refuses = self._refuses
+            listener.refuses, listener.pending = self._refuses, self._pending
             listener.realm = self._realms.get(sock, DEFAULT_REALM)
 
     def read(self, settings: Settings) -> Contexts:
@@ -86,6 +88,7 @@ class Listeners:
         self._files = self._files_of(settings)
         if (self._arrivals.count, self._arrivals.seconds) != (settings.address_connection_rate, 1):
             self._arrivals = Throttle(settings.address_connection_rate, 1)
+        self._pending.limit = settings.address_pending_connections
         rate = settings.connection_rate
         for listener in self.all:
             listener.bucket = Bucket(rate, 1, self._turn.now()) if rate else None
@@ -112,6 +115,7 @@ class Listeners:
 
     def look(self, now: int) -> None:
         """Reload changed certificate files once they are stable. On error, log once and keep the previous ones."""
+        self._pending.sweep()
         files = self._files
         if files is None or now < self._look_at:
             return
@@ -145,6 +149,8 @@ class Listeners:
     def _refuses(self, host: str) -> str:
         if self._banned(host):
             return "banned"
+        if self._pending.is_full(host):
+            return "too many connections from this address have not sent CONNECT (address_pending_connections)"
         now, address = self._turn.now(), network_of(host)
         if self._arrivals.is_spent(address, now):
             return "too many connections from this address"

@@ -115,6 +115,12 @@ class SecuritySettings(BoardSettings):
         "unlimited",
         "Maximum new connections per second per address. Further ones are closed.",
     )
+    address_pending_connections: int = setting(
+        "address_pending_connections",
+        Integer(1, 1_000_000, _UNLIMITED),
+        1024,
+        "Maximum connections per address that have not sent CONNECT yet. Further ones are closed.",
+    )
     flapping_detect_enable: bool = setting(
         "flapping_detect.enable",
         Boolean(),

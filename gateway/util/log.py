@@ -52,6 +52,7 @@ class Log:
         self.level = level
         self.form = form
         self._stream = stream
+        self._is_terminal = stream is not None and not stream.closed and stream.isatty()
         self._clock = clock
         self._wall = wall
         self._noise: dict[str, int] = {}
@@ -125,6 +126,8 @@ class Log:
             told = json.dumps({"time": at, "level": level, "message": clean, **more}, ensure_ascii=True)
         else:
             told = f"{level.upper()} {clean}"
+            if self._is_terminal:  # elsewhere, the journal or another collector adds the time
+                told = time.strftime("%H:%M:%S ", time.localtime(at_ms / 1000)) + told
         try:
             self._stream.write(told + "\n")
             self._stream.flush()

@@ -87,6 +87,7 @@ def flash_command(
         typer.echo(f"{target}: {written} and verified{note}")
         if hostname:
             typer.echo(f"Boot it, then run: forebay login {hostname.partition('.')[0]}.local")
+            typer.echo("Unless the card has an admin, that needs the setup code from the gateway's console.")
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:

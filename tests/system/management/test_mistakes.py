@@ -128,8 +128,9 @@ def test_each_mistake(way: str) -> None:
             unit.config.write_text(good)
             record.write_bytes(good_record)
             if way == "api":
-                unit.restart()
-                unit.status(200)
+                if name in READ_AT_START or name.startswith(("listeners.", "http.", "tls.")):
+                    unit.restart()
+                unit.service.wait_for(lambda: unit.call("POST", "/settings/reload", {})[0] == 200, "no reload")
         for key, (template, values) in CARD.items() if way == "card" else ():
             for value in values:
                 assert unit.provision(more=template.format(toml(value))), (key, value)

@@ -15,7 +15,7 @@ from starlette.routing import Route
 from gateway.net.tls import TlsError
 from gateway.settings.table import Settings, Sources, load
 from gateway.util.log import Log
-from gateway.web import serving
+from gateway.web import connections, serving
 from gateway.web.serving import Serving
 from tests.harness import free_port
 from tests.page import Page, until
@@ -141,3 +141,44 @@ async def test_a_listener_that_others_reach_without_tls_is_warned_of(tmp_path: P
     async with Running(settings(tmp_path, f"http.listen=0.0.0.0:{port}")) as running:
         assert await answer(Page(port)) == "up"
         assert f"0.0.0.0:{port} is not encrypted" in running.text.getvalue()
+
+
+async def test_a_free_address_is_served_while_another_is_in_use(tmp_path: Path) -> None:
+    certify(tmp_path, "127.0.0.1")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = free_port()
+        async with Running(settings(tmp_path, f"http.listen=127.0.0.1:{taken.getsockname()[1]},127.0.0.1:{port}")):
+            assert await answer(Page(port)) == "up"
+
+
+async def test_a_stalled_handshake_or_second_request_is_closed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(serving, "HEAD_S", 0.5)
+    certify(tmp_path, "127.0.0.1")
+    plain, secure = free_port(), free_port()
+    async with Running(settings(tmp_path, f"http.listen=127.0.0.1:{plain}", f"http.listen_tls=127.0.0.1:{secure}")):
+        assert await answer(Page(plain)) == "up"
+        for port, said in ((secure, b"\x16"), (plain, b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            writer.write(said)
+            if port == plain:
+                await reader.readuntil(b"up")
+                writer.write(b"G")
+            assert await asyncio.wait_for(reader.read(), 30) == b""
+            writer.close()
+
+
+async def test_the_oldest_idle_connection_of_an_address_gives_way(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(connections, "PER_ADDRESS_MAX", 3)
+    monkeypatch.setattr(serving, "HEAD_S", 600)
+    ca, port = certify(tmp_path, "127.0.0.1"), free_port()
+    async with Running(settings(tmp_path, f"http.listen_tls=127.0.0.1:{port}")):
+        assert await answer(Page(port, trusting(ca))) == "up"
+        other = await asyncio.open_connection("127.0.0.1", port, local_addr=("127.0.0.2", 0))
+        idle = [await asyncio.open_connection("127.0.0.1", port) for _ in range(3)]
+        assert await answer(Page(port, trusting(ca))) == "up"
+        assert await asyncio.wait_for(idle[0][0].read(), 30) == b""
+        assert not other[0].at_eof() and not idle[2][0].at_eof()
+        for _, writer in (other, *idle):
+            writer.close()

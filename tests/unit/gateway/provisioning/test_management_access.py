@@ -1,0 +1,96 @@
+"""No card, first admin or listener leaves management closed to the admin, or open to others."""
+
+import contextlib
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from gateway.auth.passwords import Passwords
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import users
+from gateway.provisioning.applying import ERRORS, apply, note_start_error
+from gateway.provisioning.card_check import is_card
+from gateway.provisioning.effects import Places
+from gateway.provisioning.firewall import Listener, ruleset
+from gateway.provisioning.network import MANAGEMENT, MQTT, SSH, Network
+from gateway.settings.table import Sources
+
+ADMIN = '[[user]]\nname = "admin"\nrole = "admin"\npassword = "{}"\n'
+
+
+def boot(places: Places, card: str | None = None) -> list[str]:
+    if card is not None:
+        (places.fat / "forebay.toml").write_text(card)
+    return apply(places, contextlib.nullcontext, 1_800_000_000_000, "stamp").errors
+
+
+def test_the_admin_outlasts_each_password_file_from_the_card(places: Places) -> None:
+    assert boot(places, ADMIN.format("the admin's own")) == []
+    for device in ("old", "new"):
+        imported = Passwords(places.fat / "passwd")
+        imported.add(device, b"device")
+        imported.add("admin", b"a namesake")
+        assert boot(places, ADMIN.format("") + '[settings]\npassword_file = "passwd"\n') == []
+        in_use = Passwords(Path(tomllib.loads(places.settings.read_text())["password_file"]))
+        assert sorted(in_use.names()) == ["admin", device] and in_use.verify("admin", b"the admin's own")
+    in_use.remove("admin")  # as an earlier version left it
+    assert boot(places) == [] and Passwords(in_use.path).verify("admin", b"the admin's own")
+
+
+def test_a_mosquitto_database_is_copied_or_refused(places: Places) -> None:
+    card, header = '[settings]\nimport.mosquitto_db = "m.db"\n', b"\0\xb5\0mosquitto db\0\0\0\0\0\0\0\6"
+    assert "no such file" in boot(places, card)[0]
+    (places.fat / "m.db").write_bytes(header + b"cut")
+    assert "damaged" in boot(places)[0] and "import" not in places.settings.read_text()
+    whole = header + b"\0\0\0\1\0\0\0\x10" + bytes(8) + b"\1\x08" + bytes(6)
+    (places.fat / "m.db").write_bytes(whole)
+    assert boot(places) == []
+    assert Path(tomllib.loads(places.settings.read_text())["import"]["mosquitto_db"]).read_bytes() == whole
+
+
+@pytest.mark.parametrize(
+    "line",
+    ['listeners.ws = ["0.0.0.0:8443"]', 'http.listen_tls = ["0.0.0.0:443"]', 'http.listen_tls = ["10.0.0.6:8443"]'],
+)
+def test_a_card_cannot_cut_management_off(places: Places, line: str) -> None:
+    (error,) = boot(places, f'[network]\naddress = "10.0.0.5/24"\n[settings]\n{line}\n')
+    assert line.split()[0] in error and error in (places.data / "card-errors.txt").read_text()
+    assert boot(places) == [] and error in (places.data / "card-errors.txt").read_text()
+    assert tomllib.loads(places.settings.read_text())["http"]["listen_tls"] == ["0.0.0.0:8443"]
+
+
+def test_a_start_error_is_on_the_card_until_the_next_boot(places: Places) -> None:
+    boot(places, "[netwrok]\n")
+    errors = (places.fat / ERRORS).read_text()
+    note_start_error(places.fat, contextlib.nullcontext, "the cause")
+    assert (places.fat / ERRORS).read_text().removeprefix(errors).endswith("the cause\n")
+    boot(places)
+    assert (places.fat / ERRORS).read_text() == errors
+
+
+@pytest.mark.parametrize("by_role", [False, True])
+def test_the_setup_code_ends_with_the_first_admin(places: Places, by_role: bool) -> None:
+    boot(places, "")
+    gateway = Gateway(Sources(places.settings), Caller("the local user root", "admin"), print)
+    users.add.function(gateway, "ann", "long enough", "operator" if by_role else "admin")
+    if by_role:
+        assert "setup" in Passwords(places.users).names()
+        users.set_role.function(gateway, "ann", "admin")
+    assert Passwords(places.users).names() == ["ann"]
+    with pytest.raises(UsageError, match="reserved"):
+        users.add.function(gateway, "setup", "long enough", "admin")
+
+
+def test_the_firewall_opens_no_management_or_ssh_port_for_mqtt() -> None:
+    listeners = [Listener(MQTT, "0.0.0.0", port) for port in (1883, 8443, 22)]
+    listeners += [Listener(MANAGEMENT, "10.0.0.5", 8443), Listener(SSH, "", 22)]
+    rules = ruleset([Network(interface="eth0", allow=(MQTT,))], listeners).splitlines()
+    assert [rule.strip() for rule in rules if 'iifname "eth0"' in rule] == ['iifname "eth0" tcp dport 1883 accept']
+
+
+@pytest.mark.parametrize(("text", "expected"), [("[[users]]", True), ("[netwrok]", True), ("[listener]", False)])
+def test_a_misspelt_section_is_recognised_as_a_card(tmp_path: Path, text: str, expected: bool) -> None:
+    (tmp_path / "forebay.toml").write_text(text)
+    assert is_card(tmp_path / "forebay.toml") is expected
