@@ -90,7 +90,17 @@ def _load(name: str) -> Any:
         if first == name and isinstance(command, TyperGroup) == bool(rest):
             described = command.commands[rest] if rest else command
             described.help += f"\n\nExample: forebay {path} {arguments}"
+    _name_values(command)
     return command
+
+
+def _name_values(command: Any) -> None:
+    """Keep Python's type names out of the help: a flag takes no value, and a repeatable option takes one at a time."""
+    for option in command.params:
+        if option.param_type_name == "option" and option.metavar is None and (option.is_flag or option.multiple):
+            option.metavar = "" if option.is_flag else "VALUE"
+    for inner in getattr(command, "commands", {}).values():
+        _name_values(inner)
 
 
 def _single(name: str, function: Any, **options: Any) -> Any:

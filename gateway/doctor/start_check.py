@@ -66,7 +66,7 @@ def _clashes(settings: Settings) -> Iterator[Problem]:
 
 
 def unavailable(ports: list[Port], own: Collection[Port]) -> Iterator[Problem]:
-    """Try to bind each port."""
+    """Try to bind each port. One of ``own`` that has no host is a socket from systemd."""
     for port in ports:
         try:
             for sock in bind(port.host, port.number):
@@ -74,6 +74,8 @@ def unavailable(ports: list[Port], own: Collection[Port]) -> Iterator[Problem]:
         except ListenError as error:
             code = getattr(error.__cause__, "errno", None)
             holders = [one for one in own if one.number == port.number]
+            if code == errno.EADDRNOTAVAIL and any(not one.host for one in holders):
+                continue  # systemd has bound it in advance
             if code == errno.EADDRINUSE and holders:
                 if all(one.is_management != port.is_management for one in holders):
                     why = f"{port} is still in use for {holders[0].key}: free it and restart the gateway first"

@@ -114,7 +114,7 @@ def main(told: str) -> int:
         stand_by(str(e))
         return 2
     status = run(settings, stand_by)
-    if status == EXIT_RESTART and "LISTEN_FDS" not in os.environ:  # with socket activation, systemd restarts it
+    if status == EXIT_RESTART and not is_supervised(environment):  # otherwise systemd restarts it, with its sockets
         os.execv(sys.executable, sys.orig_argv)
     return status
 

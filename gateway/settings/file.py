@@ -2,6 +2,7 @@
 
 import dataclasses
 import difflib
+import errno
 import os
 import re
 import sys
@@ -102,6 +103,25 @@ def write(path: Path, text: str, stamp: str) -> Settings:
         except OSError as error:
             raise SettingsError(f"{path}: cannot be written: {error.strerror}") from None
     return settings
+
+
+def create(path: Path, text: str, replacing: bool, is_secret: bool = False) -> None:
+    """Write a generated file, which may be meant for another machine and so is not checked.
+
+    Raises SettingsError and OSError, which is a FileExistsError unless it may be ``replacing`` an existing file.
+    """
+    refuse_planted_links(path)
+    if os.path.lexists(path) and not replacing:
+        raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), str(path))
+    if path.exists() and not path.is_file():  # such as /dev/stdout
+        path.write_text(text, encoding="utf-8")
+        return
+    path = Path(os.path.realpath(path))
+    with settings_lock(path):
+        like = path if path.exists() else None
+        mode = 0o600 if is_secret else 0o666 if like is None else like.stat().st_mode & 0o777
+        os.replace(stage(path, text.encode(), mode, like=like), path)
+        sync_folder(path.parent)
 
 
 def stamp() -> str:

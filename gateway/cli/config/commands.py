@@ -17,6 +17,7 @@ from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import config as operations
 from gateway.manage.tls_check import day
 from gateway.provisioning import card_check
+from gateway.settings.file import create
 from gateway.settings.table import TABLE, as_toml
 
 app = typer.Typer(help="Validate, show, edit and import settings.", no_args_is_help=True)
@@ -96,12 +97,12 @@ def init(
     force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
 ) -> None:
     """Create a settings file with every default commented out."""
+    text = "# Forebay settings. Uncomment a line to change it, then run: forebay config check -c FILE\n"
+    for entry in TABLE.values():
+        default = entry.kind.show(entry.kind.parse(entry.default))
+        text += f"\n# {entry.help}\n# Allowed: {entry.kind.allowed}\n# {entry.name} = {default}\n"
     try:
-        with file.open("w" if force else "x", encoding="utf-8") as out:
-            out.write("# Forebay settings. Uncomment a line to change it, then run: forebay config check -c FILE\n")
-            for entry in TABLE.values():
-                default = entry.kind.show(entry.kind.parse(entry.default))
-                out.write(f"\n# {entry.help}\n# Allowed: {entry.kind.allowed}\n# {entry.name} = {default}\n")
+        create(file, text, force)
     except FileExistsError:
         typer.echo(f"forebay: {file}: already exists; use --force to overwrite", err=True)
         raise typer.Exit(1) from None

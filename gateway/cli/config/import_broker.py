@@ -11,6 +11,7 @@ from gateway.cli.common.options import UsageError
 from gateway.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.imports.convert import Imported, convert
 from gateway.imports.table import ImportFileError
+from gateway.settings.file import create
 from gateway.util.text import TextError, decode, require_utf8
 
 
@@ -44,10 +45,7 @@ def import_settings(
         typer.echo(text, nl=False)
         return
     try:
-        with out.open("w" if force else "x", encoding="utf-8") as target:
-            if any(taken.secret for taken in imported.taken.values()):
-                out.chmod(0o600)
-            target.write(text)
+        create(out, text, force, any(taken.secret for taken in imported.taken.values()))
     except FileExistsError:
         typer.echo(f"forebay: {out}: already exists; use --force to overwrite", err=True)
         raise typer.Exit(1) from None

@@ -136,3 +136,12 @@ def test_who_ends_as_it_should_has_not_crashed(machine: Machine) -> None:
     assert machine.start().crashed == 0
     machine.start().withdrawn()
     assert machine.start().crashed == 1
+
+
+def test_the_last_good_settings_reopen_no_access(machine: Machine) -> None:
+    (machine.data / GOOD).write_text('listen = ["0.0.0.0:1883"]\nallow_anonymous = true\nmqtt.max_inflight = 5\n')
+    machine.config.write_text('allow_anonymous = false\nacl = [{allow = "read", topic = "a"}]\n')
+    machine.crash(3)
+    used = machine.start().settings
+    assert used.mqtt_max_inflight == 5
+    assert (used.listen, used.allow_anonymous, len(used.acl)) == ([("127.0.0.1", 1883)], "false", 1)
