@@ -39,6 +39,7 @@ from gateway.mqtt.packets import Properties
 from gateway.store.admin.queue_reader import QueueError
 
 _OURS: Final = PREFIX.decode()
+_REASON_KEYS: Final = ("dead-letter-reason", "uplink-refused")
 
 
 class Exported(NamedTuple):
@@ -85,12 +86,21 @@ def peek(
     table = Table(box=None, pad_edge=False)
     for heading, justify in (("position", "right"), ("topic", "left"), ("qos", "right"), ("bytes", "right")):
         table.add_column(heading, justify="right" if justify == "right" else "left", overflow="fold")
-    table.add_column("payload", overflow="fold")
+    reasons = any(map(reason_of, rows))
+    for heading in ("reason", "payload") if reasons else ("payload",):
+        table.add_column(heading, overflow="fold")
     for row in rows:
         payload = row["payload"] if "payload" in row else f"base64 {row['payload_base64']}"
         short = payload if len(payload) <= 120 else payload[:117] + "..."
-        table.add_row(str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"]), shown(short))
+        last = [shown(reason_of(row)), shown(short)] if reasons else [shown(short)]
+        table.add_row(str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"]), *last)
     stdout().print(table)
+
+
+def reason_of(row: dict[str, Any]) -> str:
+    """Return why an exported message was dead-lettered, or "" if it was not."""
+    pairs = row.get("properties", {}).get("user_properties", [])
+    return next((str(value) for key, value in reversed(pairs) if key in _REASON_KEYS), "")
 
 
 @app.command()

@@ -203,10 +203,13 @@ def _drops(case: Case, session: Session) -> Iterator[Finding]:
     if lost and session.persistent:
         worst = max(lost, key=lambda reason: lost[reason])
         shown = ", ".join(f"{count} {reason}" for reason, count in sorted(lost.items()))
+        fix = _DROP_SETTINGS.get(worst, worst)
+        if worst == "refused" and session.client_id.startswith(STREAM_PREFIX):  # by the gateway itself
+            fix = f"the causes in forebay queue peek '$dead/{session.client_id}'"
         yield Finding(
             "messages_dropped", WARNING, f"messages for {session.client_id} were dropped: {shown}",
             "counted over the session's lifetime; forebay size estimates the limits for an outage",
-            _DROP_SETTINGS.get(worst, worst), GATEWAY, HERE, **_common(session),
+            fix, GATEWAY, HERE, **_common(session),
         )  # fmt: skip
 
 

@@ -1,8 +1,8 @@
-"""``forebay uplink dead-letters`` and ``replay``: the messages that a remote broker did not accept."""
+"""``forebay uplink dead-letters`` and ``replay``: the messages that an uplink could not deliver."""
 
 import json
 import re
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.table import Table
@@ -11,14 +11,13 @@ from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout
-from gateway.cli.queue import PositionsOption
+from gateway.cli.queue import PositionsOption, reason_of
 from gateway.cli.status import size
-from gateway.core.base.uplink_config import DEAD_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
 from gateway.manage.errors import NoBrokerError
-from gateway.manage.operations import queues, uplinks
+from gateway.manage.operations import queues, sessions, uplinks
 from gateway.mqtt.reasons import reason_name
-
-_REASON_KEYS = ("dead-letter-reason", "uplink-refused")
+from gateway.store.admin.queue_reader import QueueError
 
 NameArgument = Annotated[
     str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
@@ -34,8 +33,11 @@ def list_dead_letters(
 ) -> None:
     """List an uplink's oldest dead letters, with the reason for each."""
     gateway = gateway_at(config, data_dir)
-    lines = b"" if _has_none(gateway, name) else b"".join(gateway.call(queues.export, DEAD_PREFIX + name, count).chunks)
-    rows = [row | {"reason": _reason(row)} for row in map(json.loads, lines.splitlines())]
+    rows = [
+        row | {"reason": reason_of(row)}
+        for queue in _queues(gateway, name)
+        for row in map(json.loads, b"".join(gateway.call(queues.export, queue, count).chunks).splitlines())
+    ][:count]
     if as_json:
         typer.echo(json_text(rows, indent=2))
         return
@@ -56,23 +58,28 @@ def replay(
 ) -> None:
     """Queue an uplink's dead letters for it again. Local subscribers do not get them a second time."""
     gateway = gateway_at(config, data_dir)
-    moved = 0 if _has_none(gateway, name) else gateway.call(queues.requeue, DEAD_PREFIX + name, positions or None)
+    moved = sum(gateway.call(queues.requeue, queue, positions or None) for queue in _queues(gateway, name))
     say(as_json, f"{shown(name)}: {moved} dead letters queued again", name=name, requeued=moved)
 
 
-def _has_none(gateway: Target, name: str) -> bool:
-    """Tell whether the running broker knows the uplink and has no dead letter of it; its queue may not exist yet."""
+def _queues(gateway: Target, name: str) -> list[str]:
+    """Return the uplink's dead-letter queues that are in use: its own, and that of its Sparkplug replay."""
+    own, replayed = DEAD_PREFIX + name, f"{DEAD_PREFIX}{STREAM_PREFIX}uplink/{name}"
     try:
-        return any(row["name"] == name and row.get("dead_letters") == 0 for row in gateway.call(uplinks.list_))
+        known = {row["client_id"] for row in gateway.call(sessions.list_)}
+        empty = any(row["name"] == name and row.get("dead_letters") == 0 for row in gateway.call(uplinks.list_))
     except NoBrokerError:
+        return [queue for queue in (own, replayed) if _is_stored(gateway, queue)] or [own]
+    return ([] if empty else [own]) + ([replayed] if replayed in known else [])
+
+
+def _is_stored(gateway: Target, queue: str) -> bool:
+    try:
+        return bool(b"".join(gateway.call(queues.export, queue, 1).chunks))
+    except QueueError:
         return False
 
 
 def _named(reason: str) -> str:
     """Add the standard's name to an MQTT reason code."""
     return f"{reason_name(int(reason, 16))} ({reason})" if re.fullmatch(r"0x[0-9A-F]{2}", reason) else reason
-
-
-def _reason(row: dict[str, Any]) -> str:
-    pairs = row.get("properties", {}).get("user_properties", [])
-    return next((str(value) for key, value in reversed(pairs) if key in _REASON_KEYS), "")
