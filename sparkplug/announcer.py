@@ -17,10 +17,12 @@ _PACKET_OVERHEAD: Final = 8  # of a PUBLISH at QoS 0, beyond its topic and paylo
 class Announcer:
     """Appends (topic, payload) to ``out``; all are for QoS 0. ``max_bytes`` limits a packet; 0 = no limit.
 
-    ``announced`` has the sources that are online at the host, each with its birth.
+    ``announced`` has the sources that are online at the host, each with its birth. With ``keep_timestamps``, data and
+    the births of the history keep their payload's timestamp.
     """
 
-    def __init__(self, id: NodeId, bd_seq: int, max_bytes: int = 0) -> None:
+    def __init__(self, id: NodeId, bd_seq: int, max_bytes: int = 0, keep_timestamps: bool = False) -> None:
+        self.keep_timestamps = keep_timestamps
         self.out: list[tuple[str, bytes]] = []
         self.announced: dict[str | None, Birth] = {}
         self._id = id
@@ -60,7 +62,11 @@ class Announcer:
 
     def data(self, device: str | None, message: Pb, now: int) -> bool:
         """Send data; False if it or its birth is too large."""
-        return self._send("DATA", device, message, now)
+        return self._send("DATA", device, message, (self.keep_timestamps and message.timestamp) or now)
+
+    def probe(self, now: int) -> None:
+        """Send data that changes nothing, so that the host can notice a gap before it."""
+        self._send("DATA", None, Pb(metrics=[PbMetric(name=REBIRTH, timestamp=now, boolean_value=False)]), now)
 
     def death(self, device: str, now: int) -> None:
         if self.announced.pop(device, None) is not None:

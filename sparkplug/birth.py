@@ -10,6 +10,7 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 UNKNOWN: Final = -1
 SESSION: Final = -2  # bdSeq or Node Control/Rebirth: they belong to a session and are never forwarded
+_CONTROLS: Final = ("Node Control/", "Device Control/")
 
 
 @final
@@ -17,16 +18,18 @@ class Birth:
     """The NBIRTH or DBIRTH at a log ``offset``. Metrics are identified by their index in it.
 
     ``at``: its timestamp. ``shape``: equal for births with the same names, aliases, datatypes and template members.
-    ``former``: the source's last birth of another shape, which data from before this birth refers to.
+    ``earlier``: the source's other births that late data may refer to. A ``late`` birth was never in force.
     """
 
-    __slots__ = ("at", "by_alias", "by_name", "data", "former", "offset", "shape", "templates")
+    __slots__ = ("_meanings", "at", "by_alias", "by_name", "data", "earlier", "late", "offset", "shape", "templates")
 
-    def __init__(self, message: Pb, offset: int, of_node: bool, received: int = 0) -> None:
+    def __init__(self, message: Pb, offset: int, of_node: bool, received: int = 0, late: bool = False) -> None:
         """Metrics without a timestamp get that of the payload, or else ``received``; this changes ``message``."""
         self.offset = offset
         self.at = message.timestamp = message.timestamp or received
-        self.former: Birth | None = None
+        self.late = late
+        self.earlier: list[Birth] = []
+        self._meanings: dict[int, tuple[str, int]] | None = None
         self.by_name: dict[str, int] = {}
         self.by_alias: dict[int, int] = {}
         self.templates: dict[int, bytes] = {}  # the encoded instances, by index
@@ -51,6 +54,18 @@ class Birth:
     def message(self) -> Pb:
         """Return a copy of the payload."""
         return Pb.FromString(self.data)
+
+    @property
+    def former(self) -> "Birth | None":
+        """The source's last birth of another shape."""
+        return next((birth for birth in reversed(self.earlier) if birth.shape != self.shape), None)
+
+    def meanings(self) -> dict[int, tuple[str, int]]:
+        """Return the name and datatype of each alias."""
+        if self._meanings is None:
+            metrics = self.message().metrics
+            self._meanings = {one.alias: (one.name, one.datatype) for one in metrics if one.HasField("alias")}
+        return self._meanings
 
     def index(self, metric: PbMetric) -> int:
         """Look up a metric by its alias, or else by its name. Returns UNKNOWN or SESSION if it has no index."""
@@ -115,6 +130,29 @@ def as_data(birth: Pb) -> None:
         metric.ClearField("datatype")
         if metric.HasField("alias"):
             metric.ClearField("name")
+
+
+def as_offline(birth: Birth, at: int) -> Pb:
+    """Return historical data that says that the metrics of a birth have no value from this time on."""
+    message = birth.message()
+    as_data(message)
+    names = {index: name for name, index in birth.by_name.items()}
+    indexes = [birth.index(metric) for metric in message.metrics]
+    keep_metrics(message, [index >= 0 and not str(names.get(index)).startswith(_CONTROLS) for index in indexes])
+    _nullify(message.metrics, at)
+    return Pb(timestamp=at, metrics=message.metrics)
+
+
+def _nullify(metrics: Iterable[PbMetric], at: int) -> None:
+    for metric in metrics:
+        metric.timestamp, metric.is_historical = at, True
+        metric.ClearField("properties")
+        metric.ClearField("metadata")
+        if metric.HasField("template_value"):
+            _nullify(metric.template_value.metrics, at)
+        else:
+            metric.ClearField("value")
+            metric.is_null = True
 
 
 def keep_metrics(message: Pb, kept: Iterable[bool]) -> None:

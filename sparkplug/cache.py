@@ -5,18 +5,20 @@ held encoded, and are merged into a birth only when one is needed.
 """
 
 from base64 import b64decode, b64encode
+from bisect import bisect_right
 from collections import Counter
 from typing import Any, Final, final
 from weakref import WeakSet
 
 from sparkplug.birth import Birth
+from sparkplug.lineage import succeeded
 from sparkplug.merging import PbMetric, merged
 from sparkplug.reading import parse
 from sparkplug.source import BD_SEQ
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 EPOCHS_MAX: Final = 8
-"""Differently shaped births that are kept for each source."""
+"""Births of a source that are kept ahead of the history cursor. It rereads the others from the stream."""
 
 VALUE_BYTES_MAX: Final = 4_194_304
 """Of a source's updated values, beyond the size of its birth. Then the largest are null in the cache."""
@@ -125,18 +127,20 @@ class Values:
 
 @final
 class SourceCache:
-    """A node or device. ``last``: the offset of its last values.
+    """A node or device. ``last``: the offset of its last values or death. ``died_at``: the time of that death, or 0.
 
-    ``epochs`` lists the offsets at which its shape changed, each with the birth, or None if that had to be dropped.
+    ``epochs`` lists the offsets at which its shape changed or a late birth arrived, each with the birth in force. None
+    begins a range whose births have to be reread; until then, the entry before it applies, which may be None too.
     """
 
-    __slots__ = ("alive", "epochs", "last", "missed", "values")
+    __slots__ = ("alive", "died_at", "epochs", "last", "missed", "values")
 
     def __init__(self, birth: Birth, budget: Budget) -> None:
         self.values = Values(birth, budget)
         self.epochs: list[tuple[int, Birth | None]] = [(birth.offset, birth)]
         self.alive = True
         self.last = birth.offset
+        self.died_at = 0
         self.missed = 0  # NBIRTHs since its own last birth
 
     @property
@@ -156,15 +160,52 @@ class SourceCache:
                 return birth
         return None
 
+    @property
+    def incomplete(self) -> bool:
+        """Whether the history cursor has births to reread."""
+        return any(birth is None for _, birth in self.epochs[:-1])
+
+    def at_cursor(self, offset: int) -> Birth | None:
+        """Like ``birth_at``, where the history cursor has passed all earlier messages to ``reread`` or ``skip``."""
+        at = bisect_right(self.epochs, offset, key=_since) - 1
+        if at < 0:
+            return None
+        return self.epochs[at][1] or (self.epochs[at - 1][1] if 0 < at < len(self.epochs) - 1 else None)
+
+    def reread(self, birth: Birth) -> None:
+        """Take a birth from the history cursor, if it had to be dropped."""
+        before = self.at_cursor(birth.offset)
+        if before is None:
+            if not birth.late:
+                self._split(birth.offset, birth)
+        elif birth.late or before.shape != birth.shape:
+            self._split(birth.offset, succeeded(before, birth))
+
+    def skip(self, offset: int, birth: Birth | None = None) -> None:
+        """Note that the messages up to an offset cannot be reread. ``birth`` is the one in force there, if known."""
+        before = self.at_cursor(offset)
+        if (before and before.shape) != (birth and birth.shape):
+            self._split(offset, birth)
+
+    def _split(self, offset: int, birth: Birth | None) -> None:
+        at = bisect_right(self.epochs, offset, key=_since) - 1
+        if 0 <= at < len(self.epochs) - 1 and self.epochs[at][1] is None:
+            parts: list[tuple[int, Birth | None]] = [self.epochs[at]] if self.epochs[at][0] < offset else []
+            self.epochs[at : at + 1] = [*parts, (offset, birth), (offset + 1, None)]
+
 
 @final
 class NodeCache:
-    """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape."""
+    """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape.
+
+    Only births after the offset ``cursor`` can be reread, so no others are dropped.
+    """
 
     def __init__(self, budget: Budget | None = None) -> None:
         self._budget = budget or Budget()
         self.sources: dict[str | None, SourceCache] = {}
         self.changed_at = 0
+        self.cursor = 0
         self.bd_seq: int | None = None  # of the source's own session
 
     @property
@@ -175,7 +216,7 @@ class NodeCache:
     @property
     def size(self) -> int:
         """The encoded size of the births that are held, in bytes."""
-        return sum(len(birth.data) for source in self.sources.values() for _, birth in source.epochs if birth)
+        return sum(len(birth.data) for source in self.sources.values() for birth in _births(source).values())
 
     def born(self, device: str | None, birth: Birth) -> None:
         """Apply a birth. After an NBIRTH, every device needs a new DBIRTH."""
@@ -187,14 +228,23 @@ class NodeCache:
         source = self.sources.get(device)
         if source is None:
             source = self.sources[device] = SourceCache(birth, self._budget)
-        elif source.epoch.shape != birth.shape or not source.defined:
-            birth.former = Birth(source.epoch.message(), source.epoch.offset, device is None)
-            source.epochs.append((birth.offset, birth))
+        elif source.epoch.shape != birth.shape or not source.defined or source.epoch.late:
+            self._add_epoch(source, birth)
             self.changed_at = birth.offset
-            while len(source.epochs) > EPOCHS_MAX:
-                source.epochs[1:3] = [(source.epochs[1][0], None)]
         source.values, source.last, source.missed = Values(birth, self._budget), birth.offset, 0
-        source.alive = device is None or self.alive
+        source.alive, source.died_at = device is None or self.alive, 0
+
+    def born_late(self, device: str | None, birth: Birth) -> None:
+        """Remember a birth that is not the current one, for the late data that follows it."""
+        self._add_epoch(self.sources[device], birth)
+
+    def _add_epoch(self, source: SourceCache, birth: Birth) -> None:
+        epochs = source.epochs
+        added = (birth.offset, succeeded(source.epoch, birth))
+        if len(epochs) >= EPOCHS_MAX - 1 and epochs[2 - EPOCHS_MAX][0] > self.cursor and source.defined:
+            epochs[-1:] = [] if epochs[-2][1] is None else [(epochs[-1][0], None)]
+            self.changed_at = birth.offset
+        epochs.append(added)
 
     def died(self, device: str | None) -> None:
         """Apply a death. The births stay, because late data needs them."""
@@ -207,13 +257,16 @@ class NodeCache:
         self.died(device)
         source = self.sources[device]
         if source.defined:
-            source.epochs.append((offset, None))
+            source.epochs += [(offset, None), (offset + 1, None)]
 
     def prune(self, offset: int) -> None:
         """Forget what only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
         for device, source in list(self.sources.items()):
-            while len(source.epochs) > 1 and source.epochs[1][0] <= offset:
-                del source.epochs[0]
+            epochs = source.epochs
+            while len(epochs) > 1 and epochs[1][0] <= offset:
+                if epochs[1][1] is None and len(epochs) > 2 and epochs[2][0] > offset:
+                    break  # it still applies where the rereading continues
+                del epochs[0]
             if source.missed > 1 and source.last <= offset:
                 del self.sources[device]
 
@@ -226,16 +279,19 @@ class NodeCache:
                 "last": source.last,
                 "values": b64encode(source.values.message().SerializeToString()).decode(),
                 "epochs": [[since, _pack(birth), _pack(birth and birth.former)] for since, birth in source.epochs],
+                "died_at": source.died_at,
+                **_pack_lineage(source),
             }
             for device, source in self.sources.items()
         ]
-        return {"sources": sources, "changed_at": self.changed_at, "bd_seq": self.bd_seq}
+        return {"sources": sources, "changed_at": self.changed_at, "cursor": self.cursor, "bd_seq": self.bd_seq}
 
     @classmethod
     def restore(cls, snapshot: dict[str, Any], budget: Budget | None = None) -> "NodeCache":
         """Rebuild a cache. Raises ValueError, KeyError or TypeError for an invalid snapshot."""
         cache = cls(budget)
         cache.changed_at, cache.bd_seq = int(snapshot["changed_at"]), snapshot["bd_seq"]
+        cache.cursor = int(snapshot.get("cursor", 0))
         for row in snapshot["sources"]:
             device = None if row["device"] is None else str(row["device"])
             source = cache.sources[device] = SourceCache(_unpack(row["values"], 0, device), cache._budget)
@@ -244,9 +300,11 @@ class NodeCache:
             for since, data, former in row["epochs"]:
                 birth = None if data is None else _unpack(data, int(since), device)
                 if birth is not None and former is not None:
-                    birth.former = _unpack(former, 0, device)
+                    birth.earlier = [_unpack(former, 0, device)]
                 epochs.append((int(since), birth))
             source.epochs = epochs or source.epochs
+            source.died_at = int(row.get("died_at", 0))
+            _unpack_lineage(source, row, device)
         return cache
 
 
@@ -255,9 +313,34 @@ def bd_seq_in(message: Pb) -> int | None:
     return next((metric.long_value or metric.int_value for metric in message.metrics if metric.name == BD_SEQ), None)
 
 
+def _since(epoch: tuple[int, Birth | None]) -> int:
+    return epoch[0]
+
+
+def _births(source: SourceCache) -> dict[int, Birth]:
+    """Return the births that a source holds, by offset."""
+    return {one.offset: one for _, birth in source.epochs if birth for one in (*birth.earlier, birth)}
+
+
+def _pack_lineage(source: SourceCache) -> dict[str, Any]:
+    """Return what version 0.2.0 does not know: each epoch's own offset and earlier births."""
+    earlier = {one.offset: one for _, birth in source.epochs if birth for one in birth.earlier}
+    return {
+        "earlier": [[one.offset, one.late, _pack(one)] for one in earlier.values()],
+        "lineage": [birth and [one.offset for one in (birth, *birth.earlier)] for _, birth in source.epochs],
+    }
+
+
+def _unpack_lineage(source: SourceCache, row: dict[str, Any], device: str | None) -> None:
+    earlier = {offset: _unpack(data, int(offset), device, bool(late)) for offset, late, data in row.get("earlier", ())}
+    for (_, birth), offsets in zip(source.epochs, row.get("lineage", ()), strict=False):
+        if birth is not None:
+            birth.offset, birth.earlier = int(offsets[0]), [earlier[offset] for offset in offsets[1:]]
+
+
 def _pack(birth: Birth | None) -> str | None:
     return None if birth is None else b64encode(birth.data).decode()
 
 
-def _unpack(text: str, offset: int, device: str | None) -> Birth:
-    return Birth(parse(b64decode(text, validate=True)), offset, device is None)
+def _unpack(text: str, offset: int, device: str | None, late: bool = False) -> Birth:
+    return Birth(parse(b64decode(text, validate=True)), offset, device is None, 0, late)

@@ -24,6 +24,7 @@ class Birth(NamedTuple):
     data: bytes
     source: Source
     templates: Dictionary | None = None
+    late: bool = False
 
 
 @final
@@ -41,7 +42,9 @@ class Epochs:
         source = Source(device)
         source.replace(metric for metric in metrics if metric.name)
         has_templates = DataType.Template in source.types.values()
-        birth = Birth(at, topic, data, source, Dictionary(parse(data), 0, False) if has_templates else None)
+        birth = Birth(
+            at, topic, data, source, Dictionary(parse(data), 0, False) if has_templates else None, not current
+        )
         births = self._births.setdefault(device, [])
         births[:] = [one for one in births if one.data != data]
         insort(births, birth, key=_at)
@@ -56,13 +59,17 @@ class Epochs:
         return self._current.get(device)
 
     def then(self, device: str | None, at: int | None) -> Source | None:
-        """What was in force at that time (None: now); None when no birth of that time is known."""
+        """What was in force at that time (None: now); None when no birth of that time is known for certain."""
         births = self._births.get(device, [])
         if at is None:
             birth = self._current.get(device) or (births[-1] if births else None)
             return None if birth is None else birth.source
         index = bisect_right(births, at, key=_at)
-        return births[index - 1].source if index else None
+        if not index:
+            return None
+        then, current = births[index - 1], self._current.get(device)
+        set_back = current is not None and not then.late and current.at < then.at  # so the time is that of both
+        return None if set_back and current and _aliases(current) != _aliases(then) else then.source
 
     def completed(self, source: Source, data: bytes) -> bytes:
         """Return a source's data with the datatypes of template members, which decoding needs. Raises PayloadError."""
@@ -81,6 +88,10 @@ class Epochs:
             yield from (birth for birth in births if birth is not current)
             if current is not None:
                 yield current
+
+
+def _aliases(birth: Birth) -> dict[int, str | None]:
+    return {alias: metric.name for alias, metric in birth.source.by_alias.items()}
 
 
 def _at(birth: Birth) -> int:

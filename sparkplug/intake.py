@@ -6,8 +6,9 @@ from typing import Final, NamedTuple
 from sparkplug import compression
 from sparkplug.birth import Birth, as_data
 from sparkplug.cache import NodeCache, bd_seq_in
+from sparkplug.lineage import AMBIGUOUS, translate
 from sparkplug.model import PayloadError
-from sparkplug.record import Record
+from sparkplug.record import Origin, Record
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import MessageType
 
@@ -44,14 +45,14 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
             cache.undefine(device, record.offset)  # the old names may no longer apply
             return Taken(Kind.DEATH, fault=str(error))
         return Taken(Kind.NOTHING, fault=str(error))
-    late = is_late(record, message)
+    late = record.late and is_late(record, message)
     if type in DEATHS:
         return _death(cache, device, message, late)
     source = cache.sources.get(device)
     if type in BIRTHS and not record.payload:
         return Taken(Kind.NOTHING, fault="the birth is empty")
     if type in BIRTHS and (device is None or None in cache.sources) and (not late or source is None):
-        birth = Birth(message, record.offset, device is None, record.received)
+        birth = Birth(message, record.offset, device is None, record.received, late)
         cache.born(device, birth)
         if late:
             cache.died(device)
@@ -59,12 +60,15 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
     if source is None or not source.defined:
         return Taken(Kind.NOTHING, fault="no known birth defines its metrics")
     birth = source.values.birth
-    if type in BIRTHS:
-        _outdated_birth(source.epoch, message, record, device)
     live = source.alive and not late
-    indexes, unknown = resolve(birth, source.epoch, message, record, not live)
+    if type in BIRTHS:
+        own = Birth(message, record.offset, device is None, record.received, True)
+        cache.born_late(device, own)
+        indexes, unknown = resolve_birth(birth, own, message, record)
+    else:
+        indexes, unknown = resolve(birth, source.epoch, message, record, not live)
     fault = describe(unknown)
-    if not indexes and (unknown or not message.HasField("body")):
+    if not indexes and (fault or not message.HasField("body")):
         return Taken(Kind.NOTHING, fault=fault)
     source.last = record.offset
     if live:
@@ -74,32 +78,33 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
 
 def is_late(record: Record, message: Pb) -> bool:
     """The gateway also calls a message late whose first metric is historical; its metrics speak for themselves."""
+    if record.origin is not Origin.UNKNOWN:
+        return True
     return record.late and not (message.metrics and message.metrics[0].is_historical)
 
 
 def resolve(birth: Birth, epoch: Birth, message: Pb, record: Record, historical: bool) -> tuple[list[int], list[str]]:
-    """Call ``birth.resolve``. Late data from before ``epoch``, the first birth of this shape, is translated first."""
-    unknown = []
-    if epoch.former is not None and 0 < message.timestamp < epoch.at and is_late(record, message):
-        unknown = birth.adopt(message, epoch.former)
+    """Call ``birth.resolve``, after translating late data. ``epoch`` is the first birth of this shape."""
+    unknown = translate(birth, epoch, message, record) if record.late and is_late(record, message) else []
     indexes, others = birth.resolve(message, message.timestamp or record.received, historical)
+    return indexes, unknown + others
+
+
+def resolve_birth(birth: Birth, own: Birth, message: Pb, record: Record) -> tuple[list[int], list[str]]:
+    """Do the same for the values of the birth ``own``, which become historical data."""
+    as_data(message)
+    unknown = [] if own.shape == birth.shape else birth.adopt(message, own)
+    indexes, others = birth.resolve(message, message.timestamp or record.received, True)
     return indexes, unknown + others
 
 
 def describe(unknown: list[str]) -> str:
     if not unknown:
         return ""
+    if unknown[0] == AMBIGUOUS:
+        return AMBIGUOUS
     more = f" and {len(unknown) - 1} more" if len(unknown) > 1 else ""
     return f"the birth does not define {unknown[0]}{more}"
-
-
-def _outdated_birth(epoch: Birth, message: Pb, record: Record, device: str | None) -> None:
-    """Turn a late birth into data. If it has another shape, the late data that follows refers to it."""
-    birth = Birth(message, record.offset, device is None, record.received)
-    if birth.shape != epoch.shape:
-        epoch.former = birth
-        message.timestamp = min(birth.at, epoch.at - 1)
-    as_data(message)
 
 
 def _death(cache: NodeCache, device: str | None, message: Pb, late: bool) -> Taken:

@@ -47,7 +47,7 @@ class Presenter:
     def show_past(self, offset: int, now: int, known: dict[str | None, Birth] | None = None) -> None:
         """Send, with historical values, the births in force at an offset. ``known`` overrides the cache."""
         births = {
-            device: source.birth_at(offset) or source.epochs[0][1] or source.epoch
+            device: source.at_cursor(offset) or source.epochs[0][1] or source.epoch
             for device, source in self._cache.sources.items()
             if device is None or source.alive or source.last >= offset
         }
@@ -98,7 +98,7 @@ class Presenter:
             source = self._cache.sources.get(device)
             if source is None or source.last <= position:
                 self._borrowed.discard(device)
-                self.announcer.death(device, now)
+                self.announcer.death(device, (source and source.died_at) or now)
 
     def _restart(self, node: Birth, now: int) -> None:
         self._report_deaths(now)
@@ -110,7 +110,7 @@ class Presenter:
         message = birth.message()
         mark_historical(metric for metric in message.metrics if not metric.template_value.is_definition)
         self.told.add(birth.offset)
-        self._birth(device, birth, message, now)
+        self._birth(device, birth, message, (self.announcer.keep_timestamps and birth.at) or now)
 
     def _birth(self, device: str | None, birth: Birth, message: Pb, now: int) -> None:
         if not self.announcer.birth(device, birth, message, now):
@@ -121,4 +121,4 @@ class Presenter:
         for device in list(self.announcer.announced):
             source = self._cache.sources.get(device)
             if device is not None and (source is None or not source.alive):
-                self.announcer.death(device, now)
+                self.announcer.death(device, (source and source.died_at) or now)

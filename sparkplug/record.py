@@ -1,6 +1,17 @@
 """A stored message of an edge node."""
 
+from enum import Enum
 from typing import NamedTuple
+
+
+class Origin(Enum):
+    """Which births may name a late message, as far as the gateway could tell when it arrived."""
+
+    UNKNOWN = 0  # only its timestamp can tell
+    CURRENT = 1
+    EARLIER = 2  # the birth in force at the offset ``since``, or the last late one after that
+    UNSURE = 3  # that birth or any later one
+    UNSEEN = 4  # possibly a birth that never arrived, and none has followed to compare it with
 
 
 class Record(NamedTuple):
@@ -11,3 +22,5 @@ class Record(NamedTuple):
     payload: bytes
     received: int = 0
     late: bool = False
+    origin: Origin = Origin.UNKNOWN
+    since: int = 0

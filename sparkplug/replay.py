@@ -26,7 +26,8 @@ _FULL: Final = "the replay has reached its limit of nodes, devices or birth data
 
 @final
 class Replay:
-    """``head``: the live cursor. ``expecting``: a node can get a session at once.
+    """``head``: the live cursor. ``expecting``: a node can get a session at once. ``burst``: history is being sent
+    in such amounts that the broker may drop some.
 
     ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
     as well as ``refused``, ``failed``, ``forgotten`` and ``unknown``.
@@ -36,6 +37,8 @@ class Replay:
         self.nodes: dict[NodeId, NodeReplay] = {}
         self.head = 0
         self.expecting = False
+        self.burst = False
+        self._keep_timestamps = False
         self.touched: set[NodeReplay] = set()
         self.refused: list[tuple[Record, str]] = []  # of no node
         self.failed: list[tuple[Record, Exception]] = []  # history that a bug kept from being sent
@@ -49,10 +52,10 @@ class Replay:
         self._birth_bytes = 0  # an upper bound
         self._sources = 0  # likewise
 
-    def configure(self, live_first: bool, window_ms: int) -> None:
-        self._live_first, self._window_ms = live_first, window_ms
+    def configure(self, live_first: bool, window_ms: int, keep_timestamps: bool = False) -> None:
+        self._live_first, self._window_ms, self._keep_timestamps = live_first, window_ms, keep_timestamps
         for node in self.nodes.values():
-            node.live_first, node.window.length_ms = live_first, window_ms
+            node.live_first, node.window.length_ms, node.keep_timestamps = live_first, window_ms, keep_timestamps
 
     @property
     def sent_live(self) -> int:
@@ -107,6 +110,8 @@ class Replay:
             except Exception as e:  # one message must not block all others
                 self.failed.append((record, e))
                 continue
+            if self.burst:
+                node.expect_loss(now)
             if not spend(len(record.payload)):
                 used, upto = at + 1, record.offset
                 break
@@ -137,10 +142,26 @@ class Replay:
         known = node.cache.sources.get(found.device)
         last = 0 if known is None else known.last
         since = 0 if known is None else offset  # its stored history keeps the earlier births
+        node.suspend()
+        node.cache.cursor = max(node.cache.cursor, offset)  # this birth cannot be reread
         node.cache.born(found.device, Birth(message, since, found.device is None, received))
         node.cache.sources[found.device].last = last
         node.needs_birth = True
         self.touched.add(node)
+
+    def missed(self, birth: Record, now: int) -> None:
+        """Add a birth that the stream has lost, in its place. Without a payload, the data after it is refused."""
+        topic = self._topic(birth.topic)
+        node = None if topic is None else self.nodes.get(topic.id)
+        if topic is None or (node is not None and birth.offset <= node.seen):
+            return
+        if node is not None:
+            node.stop_holding(now)
+            if not birth.payload and topic.device in node.cache.sources:
+                node.cache.undefine(topic.device, birth.offset)
+                node.suspend()
+        if birth.payload:
+            self.seed(birth.topic, birth.payload, birth.received, birth.offset)
 
     def restore(self, id: NodeId, snapshot: dict[str, Any], end: int) -> NodeReplay:
         """Add a node from ``snapshot_of``; ``end`` is the last offset. Raises ValueError, KeyError, TypeError."""
@@ -148,6 +169,12 @@ class Replay:
         safe, last, seen = (min(int(snapshot[key]), end) for key in ("safe", "last", "seen"))
         node = self._add(id, cache)
         node.safe, node.position, node.last, node.seen = safe, safe, last, seen
+        node.tally.taken = int(snapshot.get("stored", max(last - safe, 0)))  # an upper bound if it is unknown
+        node.downtime.restore(snapshot.get("downtime", {}))
+        if "stored" not in snapshot:  # version 0.2.0 did not reread births
+            for source in cache.sources.values():
+                source.skip(safe)
+        node.saved()
         self._birth_bytes += cache.size
         self._sources += len(cache.sources)
         return node
@@ -157,6 +184,7 @@ class Replay:
 
     def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
         node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))
+        node.keep_timestamps = self._keep_timestamps
         return node
 
     def _topic(self, name: str) -> Topic | None:
@@ -201,4 +229,7 @@ class Replay:
 
 def snapshot_of(node: NodeReplay) -> dict[str, Any]:
     """Return what a node needs after a restart, as JSON values. Its bdSeq is stored separately."""
-    return {"safe": node.safe, "last": node.last, "seen": node.seen, "cache": node.cache.snapshot()}
+    return {
+        "safe": node.safe, "last": node.last, "seen": node.seen, "cache": node.cache.snapshot(), "stored": node.stored,
+        "downtime": node.downtime.snapshot(),
+    }  # fmt: skip

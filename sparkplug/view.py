@@ -18,6 +18,7 @@ _EARLY_MAX: Final = 256  # messages kept until the birth that they belong to
 _EARLY_BYTES_MAX: Final = 1_000_000
 _DEVICES_MAX: Final = 10_000
 _DEATHS: Final = 8  # how many deaths are remembered: births on their way may be overtaken by more than one
+_OVERTAKEN_MS: Final = 10_000  # a birth cannot be overtaken by one that was made so much later
 _ANSWER_MS: Final = 30_000  # a node whose death is in doubt must show itself within that time
 
 
@@ -130,6 +131,9 @@ class NodeView:
         if seq >= SEQ_COUNT:
             return f"seq {seq} is out of range"
         if self.node.online and at < self._birth_at:
+            if bd_seq == self.bd_seq and at < self._birth_at - _OVERTAKEN_MS:
+                return None  # the same session, whose clock was set back
+            self.wants_rebirth |= bd_seq == self.bd_seq
             return "an older birth than the current one"
         if digest == self._birth_digest:
             reason = "a duplicate of the last birth"

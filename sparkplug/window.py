@@ -24,14 +24,16 @@ class ReplayWindow:
     def __bool__(self) -> bool:
         return bool(self._marks)
 
-    def confirmed(self, position: int, now: int) -> None:
-        """Note that the broker has read everything up to a position."""
+    def confirmed(self, position: int, now: int) -> bool:
+        """Note that the broker has read everything up to a position. Return True if that replaces the last entry."""
         step = max(min(_STEP_MS, self.length_ms), self.length_ms // _ENTRIES_MAX, 1)
         due = -(-(now + self.length_ms) // step) * step
-        if self._marks and self._marks[-1][0] >= due:
+        merged = bool(self._marks) and self._marks[-1][0] >= due
+        if merged:
             due, before = self._marks.pop()
             position = max(position, before)
         self._marks.append((due, position))
+        return merged
 
     def host_seen(self, now: int) -> int:
         """Note that the host counted as online at this time, and return ``safe``."""

@@ -37,6 +37,7 @@ class Source:
         self.name = name
         self.publish = publish
         self.layout: dict[str | None, dict[str, int]] = {None: {"speed": 1}, "plc": {"a": 2, "b": 3}}
+        self.datatypes: dict[str, int] = {}  # by name; Int64 otherwise
         self.alive: set[str | None] = set()
         self.made: list[Value] = []
         self.latest: dict[tuple[str, str], Value] = {}
@@ -56,7 +57,9 @@ class Source:
             self.birth(device)
 
     def birth(self, device: str | None) -> None:
-        metrics = [self._metric(device, name, name=name, datatype=4) for name in self.layout[device]]
+        metrics = [
+            self.metric(device, name, name=name, datatype=self.datatypes.get(name, 4)) for name in self.layout[device]
+        ]
         if device is None:
             self._seq, self.alive = 0, set()
             metrics.append(Pb.Metric(name="bdSeq", datatype=4, long_value=self.bd_seq))
@@ -66,7 +69,7 @@ class Source:
 
     def data(self, device: str | None = "plc", times: int = 1) -> None:
         for _ in range(times):
-            self.send("DATA", device, [self._metric(device, next(iter(self.layout[device])))])
+            self.send("DATA", device, [self.metric(device, next(iter(self.layout[device])))])
 
     def death(self, device: str | None) -> None:
         if device is None:
@@ -82,7 +85,7 @@ class Source:
         self._seq = (self._seq + 1) % 256
         self.publish(self.topic(kind, device), payload.SerializeToString())
 
-    def _metric(self, device: str | None, metric: str, **more: Any) -> Pb.Metric:
+    def metric(self, device: str | None, metric: str, **more: Any) -> Pb.Metric:
         self._number += 1
         value = Value(self.name if device is None else f"{self.name}/{device}", metric, self._number, self._clock())
         self.made.append(value)
@@ -92,11 +95,16 @@ class Source:
 
 @final
 class StrictHost:
-    """Fails on anything that would make a host request a rebirth. ``live`` has the values of the online sources."""
+    """Fails on anything that would make a host request a rebirth. ``live`` has the values of the online sources.
+
+    ``last`` has the same for a host that applies historical values too. ``nulls`` has the marks of offline periods.
+    """
 
     def __init__(self) -> None:
         self.got: set[Value] = set()
         self.live: dict[tuple[str, str], Value] = {}
+        self.last: dict[tuple[str, str], Value] = {}
+        self.nulls: list[Value] = []
         self.live_data: list[Value] = []
         self.online: set[str] = set()
         self.messages: list[tuple[str, Pb]] = []
@@ -135,6 +143,11 @@ class StrictHost:
             names[metric.alias] = source, metric.name
         assert names[metric.alias][0] == source
         value = Value(source, names[metric.alias][1], metric.long_value, metric.timestamp)
+        self.last[source, value.name] = value
+        if metric.is_null:
+            assert metric.is_historical
+            self.nulls.append(value)
+            return
         self.got.add(value)
         if not metric.is_historical:
             self.live[source, value.name] = value
@@ -143,6 +156,7 @@ class StrictHost:
     def _offline(self, selects: Callable[[str], bool]) -> None:
         self.online = {name for name in self.online if not selects(name)}
         self.live = {key: value for key, value in self.live.items() if not selects(key[0])}
+        self.last = {key: value for key, value in self.last.items() if not selects(key[0])}
 
 
 def status_row(**changes: object) -> dict[str, Any]:
@@ -151,5 +165,6 @@ def status_row(**changes: object) -> dict[str, Any]:
     return {
         **dict.fromkeys(counts.split(), 0), "uplink": "wan", "primary_host": "scada", "stand_in": True, "state": "live",
         "error": None, "session": "$sparkplug/uplink/wan", "nodes_alive": 2, "nodes_live": 2, "sent_live": 7,
-        "sent_history": 5, "unrepeated": 0, **changes,
+        "sent_history": 5, "unrepeated": 0, "seconds_left": None, "rate": 1000, "unlimited": False,
+        "ignored_state": None, "host_in_doubt": False, **changes,
     }  # fmt: skip

@@ -64,7 +64,7 @@ class Bridge:
             self._looked_at.pop(key)[0].tap = None
         for node in [node for node, until in self._switching.items() if now >= until]:
             del self._switching[node]
-            self.observer.mark(node)
+            self.observer.upgraded(node)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
@@ -167,6 +167,8 @@ class Bridge:
         if node is None:
             raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
         topic = f"spBv1.0/{node.group}/NCMD/{node.edge}"
+        if node.backlog.contested:
+            raise BridgeError(f"{key}: its current birth is in doubt; run forebay sparkplug rebirth first")
         try:
             payload = write(node, name, datatype, value, self._port.utc_ms(now))
         except WriteError as e:

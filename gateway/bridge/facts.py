@@ -42,6 +42,8 @@ class NodeFacts:
     rebirths_asked: int = 0
     rebirths_answered: int = 0
     historical: int = 0  # messages with an is_historical metric
+    doubts: int = 0  # times that the evidence for its current birth or sequence conflicted
+    upgrade_written: list[int] = field(default_factory=list)  # data at QoS 0, 1, 2 when an upgrade had taken its time
     loss_windows: list[LossWindow] = field(default_factory=list)
 
     def lost(self, window: LossWindow) -> None:
@@ -52,6 +54,15 @@ class NodeFacts:
     def mark(self) -> None:
         """From here on the QoS may be another: it connects anew, or was told to change it."""
         self.since = {name: list(counts) for name, counts in self.qos.items()}
+
+    def data_counts(self) -> list[int]:
+        """Return how many NDATA and DDATA came at QoS 0, 1 and 2."""
+        return [sum(self.qos[name][qos] for name in DATA if name in self.qos) for qos in (0, 1, 2)]
+
+    def upgrade_failed(self) -> bool:
+        """Tell whether data has come only at QoS 0 since an upgrade was written to the node."""
+        since = _since(self.data_counts(), self.upgrade_written) if self.upgrade_written else [0]
+        return since[0] > 0 and not any(since[1:])
 
     def data_qos(self) -> int | None:
         """The lowest QoS at which NDATA and DDATA came since the mark, or at all when none came since.

@@ -167,7 +167,10 @@ def _advise_device(
     qos = facts.data_qos() if facts is not None else None
     if qos or verdict == "qos1_no_retry" or (source == "probe" and verdict in RESENT and qos is None):
         return  # it is set already
-    advice.append(Advice(Step.DEVICE, profile.upgrade.text, profile.upgrade.ncmd, True))
+    text = profile.upgrade.text
+    if facts is not None and facts.upgrade_failed():
+        text = "the upgrade was written and had no effect: set the QoS on the device itself, or correct its profile"
+    advice.append(Advice(Step.DEVICE, text, profile.upgrade.ncmd, True))
 
 
 def _advise_native(profile: Profile | None, host_id: str, advice: list[Advice]) -> None:

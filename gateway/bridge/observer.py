@@ -211,6 +211,17 @@ class Observer:
         self.of(key).facts.rebirths_asked += 1
         self.changed.add(key)
 
+    def doubted(self, key: str) -> None:
+        self.of(key).facts.doubts += 1
+        self.changed.add(key)
+
+    def upgraded(self, node: Node) -> None:
+        """Note that a node has had time to apply an upgrade of its QoS."""
+        facts = self.refresh(node).facts
+        facts.mark()
+        facts.upgrade_written = facts.data_counts()
+        self.changed.add(node.key)
+
     def refresh(self, node: Node) -> Observed:
         """The counters of the core go into the facts."""
         seen = self.of(node.key)
@@ -250,6 +261,7 @@ class Observer:
             **seen.facts.as_dict(),
             "connected": node.client is not None,
             "born": node.born,
+            "in_doubt": node.in_doubt,
             "bd_seq": node.bd_seq if node.bd_seq >= 0 else None,
             "next_seq": node.expected if node.expected >= 0 else None,
             "missing": sorted(node.missing),

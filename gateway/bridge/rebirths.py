@@ -7,7 +7,20 @@ from typing import Final, final
 
 from gateway.bridge.inflating import MARK, inflated
 from gateway.bridge.observer import Observer
-from gateway.core.model.sparkplug_nodes import BORN, DIED, EARLY, FILLED, FORGOTTEN, GAP, LEFT, NBIRTH, Event, Node
+from gateway.core.base.identity import quoted
+from gateway.core.model.sparkplug_nodes import (
+    BORN,
+    DIED,
+    DOUBT,
+    EARLY,
+    FILLED,
+    FORGOTTEN,
+    GAP,
+    LEFT,
+    NBIRTH,
+    Event,
+    Node,
+)
 from gateway.core.sparkplug.port import BridgePort
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
@@ -18,6 +31,11 @@ from sparkplug.source import REBIRTH
 
 _BURST: Final = 10  # requests at once
 _MINUTE_MS: Final = 60_000
+_DOUBT_MS: Final = 30_000  # between two requests to a node whose every birth raises a doubt
+_IN_DOUBT: Final = (
+    "Sparkplug node {}: its messages may be live or a backlog, so they count as history until a rebirth or its "
+    "sequence decides; values whose names are uncertain become dead letters"
+)
 
 
 @final
@@ -43,6 +61,8 @@ class Asking:
         self._per_minute = 0
         self._rebirths: Rebirths[str] = Rebirths()
         self._holes: dict[str, _Hole] = {}
+        self._doubts: dict[Node, tuple[int, bool]] = {}  # when they are asked; also if the doubt is settled by then
+        self._doubted: dict[str, int] = {}  # when they were last asked for that reason
         self._answering: set[str] = set()  # asked, and neither born nor dead since
         self._early: dict[str, int] = {}  # nodes whose data came without a birth -> gateway ms when they are asked
 
@@ -69,12 +89,18 @@ class Asking:
             self._observer.gap(event.node, None)
         elif kind == EARLY:
             self._early[key] = now + self.reorder_ms
+        elif kind == DOUBT:
+            due = max(now + self.reorder_ms, self._doubted.get(key, -_MINUTE_MS) + _DOUBT_MS)
+            due, anyway = self._doubts.get(event.node, (due, False))
+            self._doubts[event.node] = due, anyway or bool(event.a)
         elif kind == FORGOTTEN:
+            self._doubted.pop(key, None)
             self._early.pop(key, None)
             self._holes.pop(key, None)
             self._rebirths.done(key)
             self._answering.discard(key)
         elif kind in (BORN, DIED, LEFT):
+            self._doubts.pop(event.node, None)
             self._early.pop(key, None)
             self._close(key)
             self._rebirths.done(key)
@@ -102,6 +128,12 @@ class Asking:
         for key in [key for key, due in self._early.items() if due <= now]:
             del self._early[key]
             self._rebirths.want(key)
+        for node in [node for node, (due, _) in self._doubts.items() if due <= now]:
+            if self._doubts.pop(node)[1] or node.in_doubt:
+                self._doubted[node.key] = now
+                self._port.warn(node.key, _IN_DOUBT.format(quoted(node.key)))
+                self._observer.doubted(node.key)
+                self._rebirths.want(node.key)
         if not self._per_minute:
             self._rebirths.clear()
             return
@@ -123,6 +155,7 @@ class Asking:
         metric = Metric(REBIRTH, None, self._port.utc_ms(now), DataType.Boolean, True)
         payload = encode(Payload(self._port.utc_ms(now), [metric]), with_datatypes=False)
         self._port.publish(topic, payload, 0, False, now)
+        node.asked = True
         self._answering.add(key)
         self._observer.asked(key)
         return True

@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.core.base.ingest_properties import is_late
+from gateway.core.base.ingest_properties import is_late, split_origin
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.message import Message
 from gateway.net.connection import Turn
-from sparkplug.record import Record
+from sparkplug.record import Origin, Record
 
 READ_BYTES: Final = 262_144
 
@@ -82,10 +82,7 @@ class Stream:
         if len(self._rows) > 8:
             self._rows.clear()
         self._rows[read.upto] = read.row
-        records = [
-            Record(m.seq, m.topic.decode(), m.payload, m.received, m.single or is_late(m.tail)) for m in read.messages
-        ]
-        return Batch(records, after, read.upto, read.more)
+        return Batch([_record(m) for m in read.messages], after, read.upto, read.more)
 
     def release(self, offset: int) -> None:
         """Acknowledge the messages up to an offset. Some may be read again, also after a restart."""
@@ -101,3 +98,10 @@ class Stream:
             copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
         return copies
+
+
+def _record(m: Message) -> Record:
+    if not is_late(m.tail):
+        return Record(m.seq, m.topic.decode(), m.payload, m.received, m.single)
+    _, origin, since = split_origin(m.props)
+    return Record(m.seq, m.topic.decode(), m.payload, m.received, True, Origin(origin), since)

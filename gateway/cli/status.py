@@ -121,10 +121,12 @@ def _replay(row: dict[str, Any]) -> tuple[str, str]:
     parts = [row["state"].replace("_", " "), f"{row['nodes_live']} of {row['nodes_alive']} nodes live"]
     if row["backlog"]:
         parts.append(f"about {row['backlog']} messages of history queued")
+    if row.get("seconds_left"):
+        parts.append(f"{span(1000 * row['seconds_left'])} left")
     if row["dead_letters"]:
         parts.append(f"{row['dead_letters']} dead letters")
     name = f"Sparkplug {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
-    return name, ", ".join(filter(None, (*parts, row["error"])))
+    return name, ", ".join(filter(None, (*parts, row["error"], row.get("ignored_state"))))
 
 
 def _decoded(row: dict[str, Any]) -> str:

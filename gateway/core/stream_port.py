@@ -97,6 +97,10 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         return -1 if s is None else self._core.ledger.dropped(s.sid) - self._refused.get(s.sid, 0)
 
+    def queued(self, name: str) -> int:
+        s = self._core.sessions.get(STREAM_PREFIX + name)
+        return 0 if s is None else s.owed()
+
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
         core = self._core

@@ -54,6 +54,7 @@ def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> dic
     return {
         "node": facts.node,
         "client_id": facts.client_id,
+        "data_qos": facts.data_qos(),
         "step": stands.step.value,
         "remains": stands.remains,
         "why": stands.why,

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from gateway.bridge.facts import DATA
 from gateway.core.base.commands import is_command
 from gateway.doctor.case import Case, span
 from gateway.doctor.finding import (
@@ -85,7 +86,8 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
             product.word(QOS), PUBLISHER, machine, topic=_topics(low),
             loses=loses if gateway.store_qos0 else (COLLECTOR_AWAY, GATEWAY_KILLED, *loses), **common,
         )  # fmt: skip
-    if raised and gateway.bridge:
+    data = [route for route in routes if route.sparkplug and route.topic.split("/")[2] in DATA]
+    if raised and gateway.bridge and (not data or _has_data_at_qos0(case, data)):  # a birth can be asked for again
         yield _sparkplug_qos0(case, client, raised)
     if raised and gateway.bridge and gateway.bridge_elide:
         yield Finding(
@@ -94,6 +96,12 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
             "bridge.elide = false", GATEWAY, "this gateway", topic=_topics(raised), loses=(GATEWAY_KILLED,),
             only_while="the gateway does not crash", **common,
         )  # fmt: skip
+
+
+def _has_data_at_qos0(case: Case, routes: list[Route]) -> bool:
+    """Judge by the data since a node's last connection or upgrade, where that is known."""
+    now = {node["node"]: node.get("data_qos") for node in case.snapshot.nodes}
+    return any(0 in route.qos and not now.get("/".join(route.topic.split("/")[1:4:2])) for route in routes)
 
 
 def _sparkplug_qos0(case: Case, client: Client, routes: list[Route]) -> Finding:

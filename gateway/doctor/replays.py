@@ -13,11 +13,19 @@ def check(replays: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
         name = f"uplink {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
         table = "uplink.sparkplug" if row["uplink"] else "primary_host"
         yield from _delivery(row, name, table)
+        if row.get("unlimited"):
+            key = "the uplink's max_rate" if row["uplink"] else "primary_host.max_rate"
+            yield Finding(
+                "replay_unlimited", WARNING, f"{name} replays Sparkplug history at an unlimited rate",
+                "nothing acknowledges QoS 0: a slower host or its broker drops messages, often unnoticed",
+                f"remove {key}, or set it to what the host can take", GATEWAY, HERE,
+            )  # fmt: skip
         if row["dead_letters"]:
             yield Finding(
                 "replay_dead_letters", WARNING, f"{name}: {row['dead_letters']} Sparkplug messages were dead-lettered",
-                "they are unreadable or too large, or no birth defines their metrics",
-                f"the nodes that sent them: forebay queue peek '$dead/{row['session']}'", GATEWAY, HERE,
+                "they are unreadable or too large, or no birth defines their metrics for certain",
+                f"the causes in forebay queue peek '$dead/{row['session']}'; queue requeue then tries again",
+                GATEWAY, HERE,
             )  # fmt: skip
         if not row["primary_host"]:
             yield Finding(
@@ -35,7 +43,14 @@ def check(replays: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
 
 def _delivery(row: Mapping[str, Any], name: str, table: str) -> Iterator[Finding]:
     waits = f"about {row['backlog']} messages wait on disk"
-    if row["state"] in ("disconnected", "waiting_for_host"):
+    if row.get("ignored_state"):
+        kept = "all data stays queued until a valid STATE arrives" if row["host_in_doubt"] else waits
+        again = f", or forebay uplink pause {row['uplink']} and resume to accept it" if row["uplink"] else ""
+        yield Finding(
+            "replay_state_ignored", WARNING, f"{name} {row['ignored_state']}", kept,
+            f"the host's clock or STATE payload; then restart the host{again}", GATEWAY, HERE,
+        )  # fmt: skip
+    elif row["state"] in ("disconnected", "waiting_for_host"):
         unreachable = row["uplink"] and row["state"] == "disconnected"
         why = row["error"] or "it is connecting" if unreachable else f"{row['primary_host']} has no online STATE"
         key = f"{table}.primary_host" if row["uplink"] else f"{table}.id"

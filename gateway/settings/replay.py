@@ -12,6 +12,7 @@ from sparkplug.topic import check_id
 
 LIVE_FIRST: Final = "live_first"
 IN_ORDER: Final = "in_order"
+AUTO: Final = -1  # of primary_host.max_rate
 NODE_TOPICS: Final = "spBv1.0/+/+/+/#"  # messages of edge nodes and commands to them; not STATE
 
 _HISTORY: Final = Choice(LIVE_FIRST, IN_ORDER)
@@ -33,6 +34,8 @@ class SparkplugRow:
     commands: bool
     stand_in: bool
     nodes: tuple[str, ...]  # empty = all
+    keep_timestamps: bool = False
+    unlimited: bool = False  # the uplink's max_rate says so explicitly
 
 
 @final
@@ -65,6 +68,7 @@ KEYS: Final[dict[str, tuple[str, Kind, object]]] = {  # attribute, kind and defa
     "commands": ("commands", Boolean(), True),
     "stand_in": ("stand_in", Boolean(), False),
     "nodes": ("nodes", NodeNames(), []),
+    "keep_timestamps": ("keep_timestamps", Boolean(), False),
 }
 
 
@@ -118,8 +122,14 @@ class ReplaySettings(BridgeSettings):
     primary_host_replay_window: int = setting("primary_host.replay_window", _WINDOW, "2m", _WINDOW_HELP)
     primary_host_max_rate: int = setting(
         "primary_host.max_rate",
-        Integer(0, 1_000_000, {"unlimited": 0}),
-        "unlimited",
-        "Maximum messages per second of history.",
+        Integer(0, 1_000_000, {"unlimited": 0, "auto": AUTO}),
+        "auto",
+        "Maximum messages per second of history; auto = 1,000 beyond the live traffic, and 1 MiB.",
+    )
+    primary_host_keep_timestamps: bool = setting(
+        "primary_host.keep_timestamps",
+        Boolean(),
+        False,
+        "Keep each payload's original timestamp, for a host that ignores those of the metrics.",
     )
     primary_host_stand_in: bool = setting("primary_host.stand_in", Boolean(), False, _STAND_IN_HELP)

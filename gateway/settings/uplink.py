@@ -301,6 +301,8 @@ def parsed(row: object, at: str) -> UplinkRow:
             ) from None
     uplink = UplinkRow(**values)  # type: ignore[arg-type] # as the kinds make them
     _check_together(uplink, at)
+    if uplink.sparkplug is not None and "max_rate" in row and not uplink.max_rate:
+        return dataclasses.replace(uplink, sparkplug=dataclasses.replace(uplink.sparkplug, unlimited=True))
     return uplink
 
 
@@ -364,7 +366,8 @@ def pairs(uplink: UplinkRow) -> list[str]:
     defaults = PRESETS.get(uplink.preset, NO_PRESET).defaults()
     for key, field in FIELDS.items():
         value = getattr(uplink, field.name)
-        if field.default is None or value != field.kind.parse(defaults.get(key, field.default)):
+        explicit = key == "max_rate" and uplink.sparkplug is not None and uplink.sparkplug.unlimited
+        if explicit or field.default is None or value != field.kind.parse(defaults.get(key, field.default)):
             found.append(f"{key} = " + ('"***"' if key == "password" else field.kind.show(value)))
     return found
 

@@ -1,6 +1,7 @@
 """A Sparkplug uplink catches up after an outage, with live_first, while its nodes keep publishing.
 
-The backlog is published at full speed. The central broker is mosquitto, and the host only counts what it receives.
+The backlog is published at full speed, and max_rate is unlimited. The central broker is mosquitto, and the host only
+counts what it receives.
 """
 
 import json
@@ -124,6 +125,7 @@ def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
     """Measure from the first birth at the host until it has the whole backlog."""
     port, backlog = free_port(), RATE * outage_s
     uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{port}"], "sparkplug": {"primary_host": "host"}}
+    uplink["max_rate"] = "unlimited"
     settings = {"uplink": json.dumps([uplink]), "store.max_bytes": "4GiB", "log.level": "warning"}
     central = Mosquitto(bench.directory / "central", port=port)
     with bench.serving(FOREBAY, settings, 32) as gateway, pinned(cores()[1]), central:

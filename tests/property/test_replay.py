@@ -24,7 +24,6 @@ from tests.sparkplug_rig import T0
 
 WALKS = int(os.environ.get("FOREBAY_WALKS", "25"))
 WINDOW_MS = 20_000
-CHANGES_MAX = 6  # of a source in one walk; the cache keeps that many
 
 
 class Walk:
@@ -42,7 +41,6 @@ class Walk:
         self.deaf_since: int | None = None  # the host is lost, which nobody has noticed yet
         self.in_transit: dict[NodeId, list[tuple[str, bytes]]] = {}
         self.bd_seqs: dict[NodeId, int] = {}
-        self.changes = 0
         self.sources = [Source(name, self.store, lambda: self.now) for name in ("n1", "n2")]
         for source in self.sources:
             source.layout["io"] = {"c": 4}
@@ -72,8 +70,7 @@ class Walk:
             source.births()
 
     def maybe_change(self, source: Source) -> None:
-        if self.changes < CHANGES_MAX and self.random.random() < 0.4:
-            self.changes += 1
+        if self.random.random() < 0.8:
             aliases = self.random.sample(range(1, 7), 6)
             source.layout = {device: {name: aliases.pop() for name in names} for device, names in source.layout.items()}
 
@@ -142,6 +139,8 @@ class Walk:
         nodes = self.replay.nodes
         if not any(node.holding for node in nodes.values()):
             self.saved = self.replay.head, {id: json.dumps(snapshot_of(node)) for id, node in nodes.items()}
+            for node in nodes.values():
+                node.saved()
         self.released = max(self.released, min(self.replay.floor(), self.saved[0]))
 
     def wait(self) -> None:
@@ -199,6 +198,7 @@ class Walk:
         self.linked = True
         for _ in range(1000):
             self.step()
+            self.checkpoint()
             self.now += 100
             for node in self.replay.nodes.values():
                 node.host_seen(self.now)
@@ -208,7 +208,9 @@ class Walk:
 
     def settled(self) -> bool:
         nodes = self.replay.nodes.values()
-        return all(node.live == node.cache.alive for node in nodes) and not any(self.in_transit.values())
+        return all(node.live == node.cache.alive and not node._overtaken for node in nodes) and not any(
+            self.in_transit.values()
+        )
 
 
 @pytest.mark.parametrize("live_first", [False, True])
@@ -223,6 +225,7 @@ def test_every_value_arrives_and_the_host_ends_with_the_current_state(live_first
             assert walk.host.live == {
                 key: one for s in walk.sources for key, one in s.latest.items() if key[0] in online
             }
+            assert walk.host.last == walk.host.live
             assert [one for one in walk.checker.findings() if one.outcome is Outcome.FAIL] == []
         except AssertionError as error:
             error.add_note(f"seed {seed}")

@@ -44,7 +44,7 @@ RULES: dict[str, list[tuple[str, str]]] = {
     ],
     "an NDEATH of another bdSeq is ignored": [
         (INGEST, "a_death_of_another_session_is_stale"),
-        (REBIRTHS, "a_stale_death_and_an_old_birth_ask_for_nothing"),
+        (REBIRTHS, "a_stale_death_asks_for_nothing_but_a_birth_in_doubt_does"),
         (VIEW, "a_death_of_another_session_is_ignored_and_the_node_shows_that_it_lives"),
     ],
     "an NBIRTH with the bdSeq of the last NDEATH is doubted and asked for": [

@@ -43,7 +43,7 @@ class Result(NamedTuple):
 
 @final
 class Decoder:
-    """``births`` returns the stored births that define a message, so the caches may be forgotten at any time."""
+    """``births`` returns the stored births up to a message, in order, so the caches may be forgotten at any time."""
 
     def __init__(self, shape: Shape, births: Callable[[Topic, int], list[Record]]) -> None:
         self.shape = shape
@@ -89,10 +89,14 @@ class Decoder:
             cache = self._caches[topic.id] = NodeCache(self._budget)
             self._bytes += SOURCE_BYTES
         if topic.device not in cache.sources:
+            known = set(cache.sources)
             for birth in self._births(topic, offset):
                 of = parse(birth.topic)
-                if isinstance(of, Topic) and of.device not in cache.sources:
+                if isinstance(of, Topic) and of.device not in known and (birth.offset, of) != (offset, topic):
                     self._take(cache, birth, of)
+            source, node = cache.sources.get(topic.device), cache.sources.get(None)
+            if source is not None and node is not None and source.values.birth.offset < node.values.birth.offset:
+                cache.died(topic.device)  # its last birth precedes the node's
         return cache
 
     def _take(self, cache: NodeCache, record: Record, topic: Topic) -> Taken:

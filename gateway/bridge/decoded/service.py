@@ -181,5 +181,5 @@ class Decoding:
 
     def _births(self, topic: Topic, offset: int) -> list[Record]:
         node = self._site.turn.router.bridge.node(str(topic.id))
-        found = [] if node is None else node.births_at(topic.device or "", offset)
+        found = [] if node is None else node.births_until(topic.device or "", offset)
         return [Record(birth.id, source.topic, birth.payload, birth.received) for source, birth in found]

@@ -105,6 +105,7 @@ class Checkpoints:
     def _save(self, node: NodeReplay) -> int:
         data = zlib.compress(json.dumps(snapshot_of(node), separators=(",", ":")).encode(), 1)
         self._keep(f"node {node.id}", data)
+        node.saved()
         self._unsaved.pop(node, None)
         self._sizes[node.id] = len(data)
         return len(data)

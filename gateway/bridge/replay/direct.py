@@ -3,12 +3,13 @@
 from contextlib import suppress
 from typing import Any, Final, final
 
+from gateway.bridge.replay.host_view import HostView
 from gateway.bridge.replay.pump import Pump
 from gateway.core.model.session import Client
-from sparkplug import state
 from sparkplug.announcer import node_death, topic_of
 from sparkplug.model import PayloadError
 from sparkplug.node_replay import NodeReplay
+from sparkplug.state import State
 from sparkplug.topic import NAMESPACE, NodeId, Topic, parse
 
 BUFFER_BYTES_MAX: Final = 65_536  # unsent; no history is added beyond it
@@ -26,7 +27,8 @@ class Direct:
         self.host_id = host_id
         self.stand_in = stand_in
         self.paused = True
-        self.state: state.State | None = None  # of the host on its current connection
+        self._host = HostView(NAMESPACE)  # on its current connection
+        self._states: dict[str, bytes] = {}  # the last payloads that it was given, by topic
         self._pump, self._site = pump, pump.site
         self._port = pump.site.turn.router.host
         self._client: Client | None = None  # while it is online
@@ -41,21 +43,25 @@ class Direct:
         return self._client is not None
 
     @property
+    def state(self) -> State | None:
+        return self._host.state
+
+    @property
     def online(self) -> bool:
         """Whether the host is connected, and says that it is online."""
-        return self.state is not None and self.state.online
+        return self._host.online
 
     def look(self) -> None:
         """Follow the host's connection, STATE and rebirth requests."""
         client = self._port.client()
-        before = self.state
         if client is not self._connection:
-            self._connection, self.state = client, None
+            self._connection, self._host, self._states = client, HostView(NAMESPACE), {}
+        ended = False
         for topic, payload in self._port.states() if client is not None else ():
-            self._on_state(topic, payload)
+            ended |= self._on_state(topic, payload)
         bypass = self.paused or self._port.store_fails()
         online = client if self.online and not bypass else None
-        if online is not self._client or self.state != before:
+        if online is not self._client or ended:
             self._end_all()
             self._client, self._online_at, self._receives = online, self._site.turn.now(), False
             self._pump.replay.touched.update(self._pump.replay.nodes.values())
@@ -102,7 +108,7 @@ class Direct:
     def tick(self) -> None:
         self.look()
         client = self._client
-        if client is not None:
+        if client is not None and not self._host.in_doubt:
             at = client.heard if client.keep_alive_ms else self._site.turn.now()
             for node in self._pump.replay.nodes.values():
                 node.host_seen(at)
@@ -124,6 +130,8 @@ class Direct:
             "error": "the host does not subscribe to any node, or may not read them"
             if deaf
             else next(iter(failing), ""),
+            "ignored_state": self._host.ignored or None,
+            "host_in_doubt": self._host.in_doubt,
             "nodes_failing": len(failing),
             "commands": 0,
             "commands_dropped": self._port.commands_dropped(),
@@ -142,16 +150,17 @@ class Direct:
             return True
         return self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
 
-    def _on_state(self, topic: str, payload: bytes) -> None:
-        legacy = not topic.startswith(NAMESPACE)
-        if legacy and self.state is not None and self.state.timestamp is not None:
-            return  # a host that publishes both forms
-        try:
-            said = state.decode(payload, legacy=legacy)
-        except state.StateError:
-            return
-        if said is not None and said.follows(self.state):
-            self.state = said
+    def _on_state(self, topic: str, payload: bytes) -> bool:
+        """Return True if the host's session has ended, or may have."""
+        if self._states.get(topic) == payload:
+            return False
+        self._states[topic] = payload
+        if not topic.startswith(NAMESPACE) and self.state is not None and self.state.timestamp is not None:
+            return False  # a host that publishes both forms
+        ended = self._host.update(payload)
+        if self._host.ignored:
+            self._site.log.noise("state host", f"primary host {self.host_id}: {self._host.ignored}", "warning")
+        return ended
 
     def _on_request(self, topic: str, payload: bytes) -> None:
         found = parse(topic)

@@ -3,7 +3,7 @@
 import asyncio
 from typing import TYPE_CHECKING, Final, final
 
-from gateway.bridge.replay.host_watch import HostView
+from gateway.bridge.replay.host_watch import view_of
 from gateway.bridge.replay.link import Link, LinkError
 from gateway.mqtt.packets import Will
 from gateway.uplink.dial import DialError
@@ -30,7 +30,7 @@ class EdgeSession:
         self.began_at = upstream.site.turn.now()
         self.history_bytes = 0  # sent and not confirmed
         self._upstream = upstream
-        self._host = HostView(upstream.sparkplug)
+        self._host = view_of(upstream.sparkplug)
         self._subscribed = False
         self._started = False
         self._leaving = False

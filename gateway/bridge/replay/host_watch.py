@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final, final
 
+from gateway.bridge.replay.host_view import HostView
 from gateway.bridge.replay.link import Link, LinkError
 from gateway.bridge.replay.pump import Site
 from gateway.mqtt.packets import V5, Connect, Properties, Will
@@ -21,35 +22,14 @@ from gateway.uplink.login import password_of
 from sparkplug import state
 from sparkplug.topic import build_state
 
-HOST_WAIT_MS: Final = 30_000  # for the host, before the next address is tried
+HOST_WAIT_MS: Final = 30_000  # for a STATE, before the next address is tried
+OFFLINE_WAIT_MS: Final = 5000  # the same after an offline one, once all addresses have had that
 LASTING_ROUNDS: Final = 10  # the backoff after a refusal: the longest one
 
 
-@final
-class HostView:
-    """The primary host as one connection sees it. Without a host, it is always online."""
-
-    def __init__(self, sparkplug: SparkplugRow) -> None:
-        host = sparkplug.primary_host
-        self.topic = build_state(host, legacy=sparkplug.legacy_state) if host else ""
-        self.state: state.State | None = None if host else state.State(True, 0)
-        self._legacy = sparkplug.legacy_state
-
-    @property
-    def online(self) -> bool:
-        return self.state is not None and self.state.online
-
-    def update(self, payload: bytes) -> bool:
-        """Take a STATE; return True if it ends the host's session. An invalid or outdated one is ignored."""
-        try:
-            said = state.decode(payload, legacy=self._legacy)
-        except state.StateError:
-            return False
-        if said is None or not said.follows(self.state):
-            return False
-        ended = self.online and said != self.state
-        self.state = said
-        return ended
+def view_of(sparkplug: SparkplugRow) -> HostView:
+    host = sparkplug.primary_host
+    return HostView(build_state(host, legacy=sparkplug.legacy_state) if host else "")
 
 
 @final
@@ -63,7 +43,7 @@ class HostWatch:
         self, site: Site, row: UplinkRow, sparkplug: SparkplugRow, client_id: str, lost: Callable[[bool], None],
         found: Callable[[int], None], seen: Callable[[int], None],
     ) -> None:  # fmt: skip
-        self.host = HostView(sparkplug)
+        self.host = view_of(sparkplug)
         self.link: Link | None = None
         self.error = ""
         self.client_id = client_id
@@ -75,6 +55,8 @@ class HostWatch:
         self._session: tuple[int, state.State | None] | None = None  # of the host, with its broker
         self._seen_at = self._waiting_since = site.turn.now()
         self._announced = False
+        self._moving = False  # the connection was closed to try the next address
+        self._moves = 0  # since the host was last online
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property
@@ -109,8 +91,22 @@ class HostWatch:
         if now - link.pinged_at >= min(link.keep_alive_ms // 2, max(self._sparkplug.replay_window_ms // 4, 250)):
             link.ping(self._on_pong)
         link.check()
-        if not self.host.online and len(self._row.addresses) > 1 and now - self._waiting_since > HOST_WAIT_MS:
-            link.abort(f"the primary host {self._sparkplug.primary_host} is not online there")
+        wait_ms = OFFLINE_WAIT_MS if self._moves >= len(self._row.addresses) else 0
+        if not self.host.online and now - self._waiting_since >= (wait_ms if self.host.offline else HOST_WAIT_MS):
+            self.move_on(f"the primary host {self._sparkplug.primary_host} is not online there")
+
+    def move_on(self, why: str) -> bool:
+        """Go to the next address; return False if there is no other.
+
+        [tck-id-operational-behavior-primary-application-state-with-multiple-servers-walk]
+        """
+        if len(self._row.addresses) < 2:
+            return False
+        if self.link is not None and not self._moving:
+            self._moving = True
+            self._moves += 1
+            self.link.abort(why)
+        return True
 
     def close(self) -> None:
         self._task.cancel()
@@ -135,15 +131,19 @@ class HostWatch:
             if (text := f"{self.address}: {error}") != self.error:
                 self._site.log.noise(f"sparkplug {self._row.name}", f"uplink {self._row.name}: Sparkplug: {text}")
             self.error, count = text, len(self._row.addresses)
-            if failures:
+            moving, self._moving = self._moving, False
+            if failures or moving:
                 self._address, self._tls = (self._address + 1) % count, None
+            if moving:
+                failures = 0
+                continue
             rounds = 1 if failures % count else LASTING_ROUNDS if lasting else failures // count
             await asyncio.sleep(pause_ms(rounds, random.random()) / 1000)
 
     async def _watch(self) -> str:
         """Run one connection, and return why it ended."""
         connect = self.connect_packet("state", None)
-        self.host = HostView(self._sparkplug)
+        self.host = view_of(self._sparkplug)
         held = await self.dial()
         link = Link(self._row.version, self._site.turn.now, self._on_message)
         try:
@@ -161,15 +161,18 @@ class HostWatch:
             self._site.log.info(f"uplink {self._row.name}: the primary host's session has ended")
             self._waiting_since = self._site.turn.now()
             self._end(True)
+        if topic == self.host.topic and self.host.ignored:
+            self._site.log.noise(f"state {self._row.name}", f"uplink {self._row.name}: {self.host.ignored}", "warning")
         self._announce()
 
     def _announce(self) -> None:
         if self._announced or self.link is None or not self.host.online:
             return
         now, session = self._site.turn.now(), (self._address, self.host.state)
-        if session != self._session or self._sparkplug.legacy_state:  # a 2.2 STATE does not identify a session
+        anonymous = self._sparkplug.legacy_state or (self.host.state and self.host.state.timestamp) is None
+        if session != self._session or anonymous:  # a 2.2 STATE does not identify a session
             self._lost(True)
-        self._session, self._announced = session, True
+        self._session, self._announced, self._moves = session, True, 0
         self._site.log.info(f"uplink {self._row.name}: forwarding Sparkplug nodes to {self.address}")
         self._found(now - self._seen_at)
         self._seen_at = now
@@ -180,6 +183,6 @@ class HostWatch:
             self._lost(host_lost)
 
     def _on_pong(self, sent_at: int) -> None:
-        if self._announced and sent_at >= self._seen_at:
+        if self._announced and not self.host.in_doubt and sent_at >= self._seen_at:
             self._seen_at = sent_at
             self._seen(sent_at)

@@ -60,6 +60,7 @@ class Link(asyncio.Protocol):
 
     def __init__(self, version: int, now: Callable[[], int], on_message: Callable[[str, bytes, bool], None]) -> None:
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self.offered = False  # a CONNECT was sent
         self.accepted = False  # by a CONNACK
         self.max_bytes = 0  # of a packet; 0 = no limit
         self.keep_alive_ms = 0
@@ -76,6 +77,7 @@ class Link(asyncio.Protocol):
     async def open(self, held: OpenConnection, connect: Connect, filters: list[str]) -> list[str]:
         """Connect and subscribe; return the filters that were refused. Raises LinkError."""
         held.take(self)
+        self.offered = True
         answer = await self._request(connect, "CONNECT")
         if not isinstance(answer, Connack):
             raise LinkError("CONNECT: the answer is not a CONNACK")

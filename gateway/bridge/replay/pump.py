@@ -3,9 +3,12 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, final
 
 from gateway.bridge.replay.checkpoint import INTERVAL_MS, Checkpoints
+from gateway.bridge.replay.forecast import Forecast
+from gateway.bridge.replay.missed_births import MissedBirths, birth_at
 from gateway.bridge.replay.pace import Pace
 from gateway.bridge.stream import Batch, Stream, StreamError
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
@@ -38,7 +41,10 @@ class Site(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class Options:
-    """0 = no limit. The rates apply to history."""
+    """0 = no limit. The rates apply to history; ``default_rate`` replaces ``max_rate``.
+
+    ``relayed``: a broker is in between, which may drop messages for the host.
+    """
 
     live_first: bool
     window_ms: int
@@ -48,6 +54,9 @@ class Options:
     max_bytes: int = 0
     max_age_s: int = 0
     keep_dead_letters: bool = True
+    default_rate: bool = False
+    keep_timestamps: bool = False
+    relayed: bool = False
 
 
 class Destination(Protocol):
@@ -88,6 +97,9 @@ class Pump:
         self._port = site.turn.router.streams
         self._task: asyncio.Task[None] | None = None
         self._pace = Pace(0, 0)
+        self._forecast = Forecast()
+        self._missed = MissedBirths(self.replay)
+        self._checked_lost: int | None = None  # when the live cursor last looked for lost births
         self._stored_at = site.turn.now()  # when the store last worked
         self._history: Batch | None = None  # read, and not sent yet
         self._room = 0  # bytes of history that this step may still send
@@ -105,10 +117,10 @@ class Pump:
 
     def configure(self, options: Options) -> None:
         self.options = options
-        self.replay.configure(options.live_first, options.window_ms)
+        self.replay.configure(options.live_first, options.window_ms, options.keep_timestamps)
         self.checkpoints.interval_ms = min(max(options.window_ms, 1000), INTERVAL_MS)
-        self._pace = Pace(options.max_rate, options.max_bytes_per_s)
-        nodes = [node for node in self.site.turn.router.bridge.nodes() if _selects(options.nodes, node)]
+        self._pace = Pace(options.max_rate, options.max_bytes_per_s, options.default_rate)
+        nodes = self._selected()
         name = self.stream.name
         missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
         self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
@@ -153,7 +165,10 @@ class Pump:
             "nodes_alive": sum(node.cache.alive for node in nodes),
             "nodes_live": sum(node.live for node in nodes),
             "nodes_behind": len(behind),
-            "backlog": self._estimate_backlog(behind, queued),
+            "backlog": min(sum(node.backlog for node in behind), queued),
+            "seconds_left": self._forecast.seconds_left() if sending else None,
+            "rate": self._pace.rate or None,
+            "unlimited": not (self.options.default_rate or self.options.max_rate or self.options.max_bytes_per_s),
             "history_age_s": max(self.site.utc() - self._history_at, 0) // 1000 if sending and self._history_at else 0,
             "queued": queued,
             "dropped": max(self._port.lost(self.stream.name), 0),
@@ -164,12 +179,8 @@ class Pump:
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
         }
 
-    def _estimate_backlog(self, behind: list[NodeReplay], queued: int) -> int:
-        """Estimate the unsent part of the queue from its offsets. The rest is kept for the replay window."""
-        if not behind:
-            return 0
-        unsent = sum(node.backlog_end - node.position for node in behind) // len(self.replay.nodes)
-        return min(max(queued * unsent // max(self.replay.head - self.stream.start, 1), len(behind)), queued)
+    def _selected(self) -> list[Node]:
+        return [node for node in self.site.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
 
     async def _run(self) -> None:
         while True:
@@ -208,14 +219,20 @@ class Pump:
             return
         now, utc = self.site.turn.now(), self.site.utc()
         replay.expecting = self.destination is not None and self.destination.available
+        if self._checked_lost != (lost := self._port.lost(self.stream.name)):
+            self._checked_lost = lost
+            self._missed.expect(self._selected())
         for record in batch.records:
             try:
+                self._missed.before(record, utc)
                 node = replay.take(record, utc)
             except Exception as e:  # one message must not block all others
                 self._message_failed(record, e)
                 continue
             if node is not None:
                 self.checkpoints.changed(node, batch.after, now)
+                if node.connected and not node.live:
+                    self._pace.earn(1)
         replay.head = batch.upto
         self._serve()
 
@@ -242,6 +259,7 @@ class Pump:
             records = [record for record in batch.records if record.offset <= self.replay.head]
             batch = Batch(records, start, min(batch.upto, self.replay.head), False)
             self._skip_dropped()
+        self.replay.burst = self.options.relayed and self._pace.is_burst(self.site.turn.now())
         used = self.replay.recall(batch.records, batch.after, batch.upto, self.site.utc(), self._spend)
         self._history = None
         if used:
@@ -270,7 +288,8 @@ class Pump:
                 node.refused = []
             if node.host_missed:
                 node.host_missed = False
-                self._pace.host_missed(self.site.turn.now())
+                if self._pace.host_missed(self.site.turn.now()):
+                    self._slowed()
             if node.needs_birth:
                 node.needs_birth = False
                 self.site.ask(str(node.id))
@@ -283,6 +302,12 @@ class Pump:
         for id in replay.forgotten:
             self.checkpoints.forget(id)
         replay.refused, replay.failed, replay.forgotten, replay.unknown = [], [], [], set()
+
+    def _slowed(self) -> None:
+        text = f"the host has missed messages; history is repeated at {self._pace.rate} messages/s"
+        self.site.log.warning(f"{self.stream.client_id}: {text}")
+        for node in self.replay.nodes.values():
+            node.allow_rewinds()
 
     def _report_unrepeated(self, node: NodeReplay) -> None:
         text = (
@@ -317,14 +342,37 @@ class Pump:
             try:
                 node.tick(utc)
                 if blind or (self._is_suspect(node) and self._suspects[node] <= self._read_commit):
-                    node.source_lost(utc)
+                    self._source_lost(node, now, utc, not blind)
+                if node.pinned is not None and node.pinned < node.safe:
+                    self.checkpoints.changed(node, self.replay.head, now)
             except Exception as e:  # one node must not block all others
                 self._node_failed(node, e)
         if self.destination is not None:
             self.destination.tick()
         self.replay.touched.update(self.replay.nodes.values())
+        self._count_backlog(now)
         self.checkpoints.tick(now)
         self.stream.release(min(self.replay.floor(), self.checkpoints.head))
+
+    def _source_lost(self, node: NodeReplay, now: int, utc: int, gone: bool) -> None:
+        local = self.site.turn.router.bridge.node(str(node.id))
+        left = gone and local is not None and local.client is None and local.heard > 0  # and not before a restart
+        node.source_lost(utc, left)
+        if left:
+            self.checkpoints.changed(node, self.replay.head, now)
+
+    def _count_backlog(self, now: int) -> None:
+        """Share out the messages that have left the queue unsent, since only their total is known."""
+        nodes = self.replay.nodes.values()
+        stored = sum(node.stored for node in nodes)
+        excess = stored - self._port.queued(self.stream.name)
+        for node in nodes if excess > 0 else ():
+            if own := node.stored:
+                share = excess * own // stored
+                node.tally.drop(share)
+                excess, stored = excess - share, stored - own
+        sending = self.destination is not None and self.destination.available
+        self._forecast.note(sum(node.backlog for node in nodes) if sending else 0, now)
 
     def _is_suspect(self, node: NodeReplay) -> bool:
         """Tell whether a node that is alive in the cache has left or is deselected. Its NDEATH may be unread."""
@@ -343,7 +391,7 @@ class Pump:
         self._lost = lost
         for node in self.replay.nodes.values():
             if node.safe < min(start, node.last):
-                node.dropped(start)
+                node.dropped(start, partial(birth_at, self.site.turn.router.bridge.node(str(node.id))))
             node.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:

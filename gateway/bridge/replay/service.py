@@ -9,7 +9,7 @@ from gateway.bridge.replay.direct import Direct
 from gateway.bridge.replay.local_state import LocalState
 from gateway.bridge.replay.pump import Options, Pump, Site
 from gateway.bridge.replay.upstream import Upstream
-from gateway.settings.replay import LIVE_FIRST
+from gateway.settings.replay import AUTO, LIVE_FIRST
 from gateway.settings.table import Settings
 from gateway.uplink.course import PAUSED
 
@@ -35,6 +35,7 @@ class Replays:
             options = Options(
                 sparkplug.history == LIVE_FIRST, sparkplug.replay_window_ms, sparkplug.nodes, row.max_rate,
                 row.max_bytes_per_s, row.max_bytes, row.max_age_s, bool(row.dead_letter),
+                not (row.max_rate or sparkplug.unlimited), sparkplug.keep_timestamps, True,
             )  # fmt: skip
             pump = self._pump(f"uplink/{row.name}", options)
             upstream = pump.destination
@@ -46,7 +47,11 @@ class Replays:
             wanted.add(pump.stream.name)
         if settings.primary_host_id:
             live_first = settings.primary_host_history == LIVE_FIRST
-            options = Options(live_first, settings.primary_host_replay_window, (), settings.primary_host_max_rate)
+            rate = settings.primary_host_max_rate
+            options = Options(
+                live_first, settings.primary_host_replay_window, (), max(rate, 0), default_rate=rate == AUTO,
+                keep_timestamps=settings.primary_host_keep_timestamps,
+            )  # fmt: skip
             pump = self._pump("host", options)
             direct = pump.destination
             if not isinstance(direct, Direct):

@@ -34,7 +34,7 @@ class Upstream:
         self._watch: HostWatch | None = None
         self._sessions: dict[NodeReplay, EdgeSession] = {}
         self._retries: dict[NodeId, tuple[int, int, str]] = {}  # failures in a row, next attempt, error
-        self._unused: dict[NodeId, int] = {}  # the bdSeq of an attempt that no broker accepted
+        self._unused: dict[NodeId, int] = {}  # the bdSeq of an attempt that sent no CONNECT
         self._window = 2 * WINDOW_BYTES_MIN
         self._limited = False  # by the window, since it last changed
         self._adapted_at = 0
@@ -108,6 +108,8 @@ class Upstream:
             "stand_in": self.sparkplug.stand_in,
             "state": "" if self.available else state,
             "error": (watch.error if watch is not None else "") or error,
+            "ignored_state": (watch and watch.host.ignored) or None,
+            "host_in_doubt": watch is not None and watch.host.in_doubt,
             "nodes_failing": len(failing),
             "commands": self._commands,
             "commands_dropped": self._commands_dropped,
@@ -136,7 +138,7 @@ class Upstream:
         if self._sessions.get(node) is not session:
             return
         del self._sessions[node]
-        if not session.link.accepted:
+        if not session.link.offered:
             self._unused[node.id] = session.bd_seq
         failures, _, before = self._retries.pop(node.id, (0, 0, ""))
         if error:
@@ -147,7 +149,7 @@ class Upstream:
         self.pump.wake(node)
 
     def command(self, node: NodeReplay, topic: str, payload: bytes, age_ms: int | None) -> None:
-        """Answer a rebirth request, and deliver the rest at once or never. ``age_ms`` is an upper bound, if known."""
+        """Handle Rebirth and Next Server; deliver the rest at once or never. ``age_ms`` is an upper bound."""
         turn = self.site.turn
         try:
             found = parse(topic)
@@ -156,19 +158,23 @@ class Upstream:
             if age_ms is None:
                 raise PayloadError("it is retained, so its age is unknown")
             rest = node.command(found.device, payload, self.site.utc())
-            if rest is None:
+            if rest is None and not node.next_server:
                 return
             if not self.sparkplug.commands:
                 raise PayloadError("commands = false")
             if age_ms > (self.command_expiry_ms or 1000 * self.row.keep_alive_s):
                 raise PayloadError(f"the link was stalled, so it may be {age_ms // 1000} s old")
-            if not turn.router.bridge.command(str(node.id), topic, rest, turn.now()):
-                raise PayloadError("the node is not connected, or not subscribed to it")
+            if rest is not None and not turn.router.bridge.command(str(node.id), topic, rest, turn.now()):
+                raise PayloadError("the node is not connected, not subscribed to it, or its births are in doubt")
+            if node.next_server and not self.watch.move_on("the host has requested the next server"):
+                raise PayloadError("it requests the next server, but the uplink has only one address")
         except (TopicError, PayloadError) as e:
             self._commands_dropped += 1
             text = f"uplink {self.row.name}: dropped a command on {quoted(topic)}: {e}"
             self.site.log.noise(f"command {self.row.name}", text, "warning")
             return
+        finally:
+            node.next_server = False
         self._commands += 1
         turn.touch()
 

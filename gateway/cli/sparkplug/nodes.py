@@ -101,6 +101,9 @@ def _facts(row: dict[str, Any]) -> list[tuple[str, str]]:
             f"unreadable, {row['resends']} retransmitted after a reconnect",
         ),
     ]
+    if row.get("doubts"):
+        now = "; it still does, so its data counts as history until a rebirth" if row["in_doubt"] else ""
+        facts.append(("in doubt", f"the evidence for its current birth conflicted {row['doubts']} times{now}"))
     if open_loss is not None:
         facts.append(("may be lost", f"since {time_of(open_loss['from_ms'])}: {open_loss['why']}"))
     return facts
@@ -111,6 +114,8 @@ def _can(row: dict[str, Any]) -> str:
 
 
 def _state(row: dict[str, Any]) -> str:
+    if row.get("in_doubt"):
+        return "in doubt"
     if row["connected"]:
         return "online" if row["born"] else "connected"
     return "offline"

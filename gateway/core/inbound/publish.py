@@ -32,7 +32,8 @@ from gateway.core.routing.fanout import (
 )
 from gateway.core.routing.route_cache import local_route, resolve
 from gateway.core.sparkplug.births import store_birth
-from gateway.core.sparkplug.ingest import LIVE, REPEATED, admits_command, classify, command_deadline, for_collectors
+from gateway.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
+from gateway.core.sparkplug.order import LIVE
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
@@ -195,7 +196,7 @@ def ingest(
     now: i64,
 ) -> None:
     """Publish a Sparkplug node's message of any QoS. ``c`` and ``p`` are None for a will."""
-    late = classify(core, c, source, m.payload, m.qos, now)
+    late = classify(core, c, source, m.payload, m.qos, p is not None and p.dup, now)
     if c is None or s is None or p is None:
         # A will may have the same bytes as the last one, but another connection has ended.
         _log_upgraded(core, s, route, m, LIVE if late == REPEATED else late, now)

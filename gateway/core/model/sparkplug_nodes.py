@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
 
+from gateway.core.base.ingest_properties import UNKNOWN, UNSURE
 from sparkplug.scan import Scan
 from sparkplug.topic import Topic, TopicError
 from sparkplug.topic import parse as parse_topic
@@ -28,6 +29,7 @@ TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD"
 ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
 SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
+EARLIER_BIRTHS: Final = 4  # of a source, that stay stored for a backlog that arrives late
 REQUESTS_MAX: Final = 4096  # of the primary host, waiting for the replay
 REQUEST_BYTES_MAX: Final = 1024
 
@@ -41,6 +43,7 @@ FILLED: Final = 5  # the messages of a sequence gap arrived late
 OLD_BIRTH: Final = 6  # a birth older than the current one
 LEFT: Final = 7  # its connection is gone; ``a`` = 1: by DISCONNECT 0x00
 FORGOTTEN: Final = 8  # evicted at the node limit
+DOUBT: Final = 9  # the evidence for the current birth or sequence conflicts; ``a`` = 1: live data was taken for late
 
 ROOM: Final = 10  # a tenth of the nodes is evicted at a time
 PATIENCE: Final = 1000  # refused topics between two eviction attempts
@@ -80,6 +83,34 @@ class Tap:
 
 
 @final
+class EarlierSequence:
+    """The sequence of a node's messages that were made before its current birth (sparkplug/order.py)."""
+
+    def __init__(self) -> None:
+        self.seq: i64 = -1  # the next one, -1 = unknown
+        self.next_seq: i64 = -1  # with which it may go on in a later session
+        self.time: i64 = -1  # of its last message
+        self.origin: i64 = UNSURE
+        self.since: i64 = 0  # the log offset at which the node last had no backlog
+        self.running: bool = False  # some of it has arrived since the birth
+        self.shadows: bool = False  # it began with the birth's next seq, so it may be live
+        self.contested: bool = False  # it has a birth that may be the current one
+        self._skew: i64 = 0
+        self._steady_at: i64 = 0
+
+    def mark(self, time: i64, now: i64) -> None:
+        self._skew = time - now
+        self._steady_at = now
+
+    def keeps_pace(self, time: i64, now: i64, jitter_ms: i64, for_ms: i64) -> bool:
+        """Take the next timestamp, and tell whether they have advanced like real time for so long."""
+        drift = time - now - self._skew
+        if drift > jitter_ms or drift < -jitter_ms:
+            self.mark(time, now)
+        return now - self._steady_at >= for_ms
+
+
+@final
 class Node:
     """An edge node, with the state to tell sequence gaps from late and duplicate messages. Payload times are in ms."""
 
@@ -94,8 +125,21 @@ class Node:
         self.expected: i64 = -1  # the next sequence number, -1 = any
         self.bd_seq: i64 = -1
         self.dead_bd_seq: i64 = -1  # of the last death
-        self.birth_time: i64 = -1
-        self.newest: i64 = -1
+        self.will_bd_seq: i64 = -1  # of the birth's connection
+        self.wills_match: bool = False  # its first birth had that bdSeq
+        self.born_at: i64 = 0  # monotonic ms
+        self.reconnected: bool = False  # the birth was the first on a connection that followed another
+        self.born_dup: bool = False  # the birth was itself a retransmission
+        self.birth_time: i64 = -1  # lowered when the node's clock is set back
+        self.newest: i64 = -1  # of the last live message
+        self.left_time: i64 = -1  # the same, of the previous connection
+        self.skew: i64 = 0  # its clock minus monotonic time
+        self.in_sequence: bool = False  # its last data continued the birth
+        self.backlog = EarlierSequence()
+        self.in_doubt: bool = False
+        self.asked: bool = False  # for a rebirth, since its birth
+        self.late_id: i64 = -1  # ingest id of the last message that may need earlier births
+        self.gap_id: i64 = 0  # the last offset before the open gap
         self.heard: i64 = 0  # UTC ms of the last message that was in order
         self.early: bool = False
         self.missing: set[int] = set()  # sequence numbers that a gap left out
@@ -116,6 +160,19 @@ class Node:
             if source is not None and birth is not None and birth.id >= since:
                 found.append((source, birth))
                 since = birth.id
+        return found
+
+    def births_until(self, device: str, offset: int) -> "list[tuple[Source, Birth]]":
+        """Return ``births_at``, preceded by the source's last stored births before those, in order of arrival."""
+        found = self.births_at(device, offset)
+        for name in ["", device] if device else [""]:
+            source = self.birth_sources.get(name)
+            if source is not None:
+                at = bisect_right(source.births, offset, key=birth_id)
+                for birth in source.births[max(at - EARLIER_BIRTHS - 1, 0) : at]:
+                    if birth.payload and (source, birth) not in found:
+                        found.append((source, birth))
+        found.sort(key=_arrival)
         return found
 
     def stays(self) -> bool:
@@ -212,6 +269,10 @@ def birth_id(birth: Birth) -> int:
     return birth.id
 
 
+def _arrival(found: tuple[Source, Birth]) -> tuple[int, int]:
+    return found[1].id, found[0].kind
+
+
 def last_heard(node: Node) -> int:
     return node.heard
 
@@ -231,6 +292,9 @@ class Nodes:
         self.commands_from: i64 = 0  # the commands below this log offset are of unknown age
         self.events: list[Event] = []
         self.scan = Scan()
+        self.will_scan = Scan()
+        self.origin: i64 = UNKNOWN  # of the message that was just classified, and the offset that it refers to
+        self.since: i64 = 0
         # services that read the stored messages
         self.streams: bool = False
         self.stream_limits: dict[str, tuple[int, int]] = {}  # bytes and seconds, by client id

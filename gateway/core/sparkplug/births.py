@@ -18,13 +18,15 @@ from gateway.core.model import quota
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import Corrupt, Reader, u64
-from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Source, birth_id
+from gateway.core.model.sparkplug_nodes import EARLIER_BIRTHS, NBIRTH, Birth, Source, birth_id
 from gateway.core.routing.fanout import deliver_own
 from gateway.core.routing.route_cache import route_of
+from gateway.core.sparkplug.order import is_resuming
 from sparkplug.aware import certificate
 
 KEY: Final = "birth "  # a row is "birth ID TOPIC"
 SUPERSEDED_BYTES_MAX: Final = 4_194_304  # of payloads in RAM
+RESUMED_MS: Final = 600_000  # a backlog of before a birth this recent may continue after a restart
 
 
 def row_key(source: Source, birth: Birth) -> str:
@@ -112,7 +114,11 @@ def prune(core: Core, now: i64) -> None:
     left: list[Source] = []
     for source in core.nodes.superseded:
         births = source.births
+        node = source.node
+        backlog = node.late_id >= low or is_resuming(node, now)  # it may need the last few
         while len(births) > 1 and births[1].id <= low:
+            if backlog and len(births) <= EARLIER_BIRTHS + 1 and births[1].id > node.backlog.since:
+                break
             delete_oldest(core, source, now)
         if len(births) > 1:
             left.append(source)
@@ -181,7 +187,12 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             node = source.node
             node.born = True
             node.bd_seq = scan.bd_seq
-            node.birth_time = scan.timestamp
+            node.birth_time = node.left_time = scan.timestamp
+            node.born_at = now
+            node.wills_match = True
+            node.late_id = core.log.next_seq - 1
+            recent = [one.id for one in births[1:] if now + core.nodes.utc_offset_ms - one.received < RESUMED_MS]
+            node.backlog.since = recent[0] - 1 if recent else core.log.next_seq - 1
             source.rebirth = scan.rebirth
 
 

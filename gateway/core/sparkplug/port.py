@@ -57,9 +57,15 @@ class BridgePort:
         return any(t.owner is c.session for t in route_of(self._core, topic).targets)
 
     def command(self, key: str, topic: str, payload: bytes, now: int) -> bool:
-        """Publish a command if its node can receive it at once; return False otherwise."""
+        """Publish a command if its node can receive it at once and its births are certain; else return False."""
         node = self.node(key)
-        return node is not None and self.listens(node, topic) and self.publish(topic, payload, 0, False, now)
+        if node is None or node.backlog.contested:
+            return False
+        return self.listens(node, topic) and self.publish(topic, payload, 0, False, now)
+
+    def warn(self, key: str, line: str) -> None:
+        """Log a warning about a node, at most once a minute."""
+        self._core.alarm_once("node " + key, line)
 
     def retained(self, topic: str) -> bytes:
         found = self._core.retained.get(topic)

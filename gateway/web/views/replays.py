@@ -25,6 +25,8 @@ def card(row: dict[str, Any]) -> dict[str, Any]:
     ]
     if row["history_age_s"]:
         facts.append(("replaying", f"data of {span(row['history_age_s'] * 1000)} ago"))
+    if row.get("seconds_left"):
+        facts.append(("time left", span(row["seconds_left"] * 1000)))
     facts += [
         ("sent", f"{count(row['sent_live'])} live, {count(row['sent_history'])} historical"),
         ("dead letters", count(row["dead_letters"])),
@@ -32,11 +34,12 @@ def card(row: dict[str, Any]) -> dict[str, Any]:
     ]
     if row["unrepeated"]:
         facts.append(("possibly missed", f"up to {count(row['unrepeated'])} messages, after repeated rebirth requests"))
+    error = row["error"] or row.get("ignored_state") or ""
     return {
         "name": title(row),
         "state": row["state"].replace("_", " "),
         "waits": count(row["backlog"]),
-        "level": "warn" if row["error"] else LEVELS.get(row["state"], "warn"),
-        "error": row["error"] or "",
+        "level": "warn" if error else LEVELS.get(row["state"], "warn"),
+        "error": error,
         "facts": facts,
     }

@@ -34,3 +34,8 @@ def test_the_same_birth_again_is_kept_once_and_few_are_kept() -> None:
     current = found.current(None)
     assert current is not None
     assert current.at == 10
+
+
+def test_a_time_that_two_births_share_names_nothing() -> None:
+    found = epochs((20, "a", True), (10, "b", True))
+    assert [name_at(found, at) for at in (15, 25, None)] == ["b", None, "b"]

@@ -1,13 +1,16 @@
 """The order of messages in the replay's main cases. tests/property/test_replay.py covers their combinations."""
 
+import json
+
 import pytest
 
 from sparkplug import replay as limits
+from sparkplug.cache import EPOCHS_MAX
 from sparkplug.compression import COMPRESSED
 from sparkplug.model import PayloadError
-from sparkplug.node_replay import REWINDS_MAX, TOO_LARGE, NodeReplay
+from sparkplug.node_replay import NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
 from sparkplug.record import Record
-from sparkplug.replay import Replay
+from sparkplug.replay import Replay, snapshot_of
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId
 from tests.replay_rig import Source, StrictHost, rebirth_request
@@ -78,7 +81,8 @@ def test_live_first_sends_current_births_and_live_values_ahead_of_history() -> N
     rig.source.data()
     assert rig.sent() == ["NBIRTH", "DBIRTH", "DDATA"]
     assert rig.host.live == rig.source.latest
-    assert rig.catch_up() == ["ddata", "ddata"]
+    assert rig.catch_up() == ["ddata", "ddata", "ddata"]  # the last one repeats the current value
+    assert rig.host.last == rig.source.latest
 
 
 def test_history_of_a_changed_birth_goes_first_and_blocks_commands() -> None:
@@ -101,7 +105,8 @@ def test_a_node_that_died_in_the_outage_shows_no_live_value() -> None:
     rig.source.death(None)
     assert rig.node.wanted
     rig.node.start(1, T0)
-    assert rig.catch_up() == ["nbirth", "dbirth", "ddata"]
+    assert rig.catch_up() == ["nbirth", "dbirth", "ddata", "ndata", "ddata"]
+    assert [(one.name, one.timestamp) for one in rig.host.nulls] == [("speed", T0), ("a", T0), ("b", T0)]
     assert rig.node.finished
 
 
@@ -110,7 +115,7 @@ def test_a_dead_device_is_born_for_its_history_without_stopping_the_node() -> No
     rig.source.data()
     rig.source.death("plc")
     rig.node.start(1, T0)
-    assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "DDEATH"]
+    assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "ddata", "DDEATH"]
 
 
 def test_a_node_that_was_lost_without_a_death_returns_with_its_next_value() -> None:
@@ -216,6 +221,7 @@ def test_a_dead_node_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -
     other.birth(None)
     assert len(rig.replay.refused) == 1
     rig.source.death(None)
+    rig.after_delivery()
     other.birth(None)
     assert (list(rig.replay.nodes), rig.replay.forgotten) == ([NodeId("g", "m")], [NodeId("g", "n")])
 
@@ -256,3 +262,81 @@ def test_an_empty_command_is_dropped_and_one_with_only_a_body_is_delivered() -> 
         with pytest.raises(PayloadError, match="empty"):
             rig.node.command(device, b"", T0)
         assert rig.node.command(device, Pb(body=b"x").SerializeToString(), T0)
+
+
+def test_any_number_of_births_survives_rewinds_and_restarts() -> None:
+    rig = Rig().after_delivery()
+    for change in range(40):
+        rig.source.layout["plc"] = {"a": 2 + change, "b": 3 + change}
+        rig.source.births()
+        rig.source.data(times=3)
+    assert len(rig.node.cache.sources["plc"].epochs) <= EPOCHS_MAX
+    for session in range(1, 100):
+        rig.node.start(session, T0)
+        start = rig.node.position
+        rig.replay.recall(rig.log[start : start + 7], start, min(start + 7, len(rig.log)), T0)
+        rig.sent()
+        rig.node.ask()
+        rig.node.confirmed(session * 20_000)
+        rig.node.host_seen(session * 20_000 + 10_000)
+        assert (rig.node.refused, rig.node.stored) == ([], len(rig.log) - rig.node.safe)
+        snapshot, rig.replay = json.loads(json.dumps(snapshot_of(rig.node))), Replay(True, 10_000)
+        rig.replay.restore(NodeId("g", "n"), snapshot, len(rig.log))
+    assert rig.host.got == set(rig.source.made)
+
+
+def test_a_birth_that_was_evicted_before_it_was_reread_is_not_replaced_by_an_older_one() -> None:
+    for stored in (False, True):
+        rig = Rig().after_delivery()
+        for change in range(20):
+            rig.source.layout["plc"] = {"a": 2 + change % 2, "b": 3 - change % 2}
+            rig.source.birth("plc")
+            rig.source.data()
+        birth = rig.log[-10]
+        rig.node.dropped(birth.offset, lambda *_, birth=birth, stored=stored: birth if stored else None)
+        rig.node.start(1, T0)
+        rig.catch_up()
+        assert rig.host.got <= set(rig.source.made)
+        assert [record.offset for record, _ in rig.node.refused] == ([] if stored else [birth.offset + 1])
+
+
+def test_a_silence_without_a_death_is_replayed_as_an_offline_period() -> None:
+    rig = Rig().after_delivery()
+    rig.node.source_lost(T0 + 7, left=True)
+    rig.source.births()
+    rig.node.start(1, T0)
+    rig.catch_up()
+    assert [(one.name, one.timestamp) for one in rig.host.nulls] == [("speed", T0 + 7), ("a", T0 + 7), ("b", T0 + 7)]
+    assert rig.host.last == rig.source.latest
+
+
+def test_probes_let_the_host_notice_that_it_missed_the_end_of_a_dead_nodes_backlog() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=3)
+    rig.source.death(None)
+    rig.replay.burst = True
+    rig.node.start(1, T0)
+    rig.catch_up()
+    for ms in PROBES_MS[:3]:
+        assert not rig.node.finished
+        rig.node.advance(T0 + ms)
+        assert rig.sent() == ["NDATA"]
+    assert rig.node.finished
+
+
+def test_payload_timestamps_are_kept_on_request() -> None:
+    rig = Rig(live_first=False)
+    rig.source.data(times=2)
+    rig.replay.configure(False, 10_000, keep_timestamps=True)
+    rig.node.start(1, T0 + 999)
+    rig.catch_up()
+    assert [message.timestamp - T0 for _, message in rig.host.messages[:4]] == [0, 1, 2, 3]
+
+
+def test_next_server_is_not_for_the_source() -> None:
+    rig = Rig()
+    rig.source.layout[None][NEXT_SERVER] = 9
+    rig.source.births()
+    rig.after_delivery().node.start(1, T0)
+    assert rig.node.command(None, Pb(metrics=[Pb.Metric(alias=9, boolean_value=True)]).SerializeToString(), T0) is None
+    assert rig.node.next_server

@@ -393,3 +393,10 @@ def test_a_template_keeps_the_members_that_data_leaves_out() -> None:
     value = seen.value(name="t")
     assert isinstance(value, Template)
     assert [one.value for one in value.metrics] == [1, 8]
+
+
+def test_a_birth_after_the_clock_was_set_back_names_the_data_that_follows() -> None:
+    seen, at = Seen(nbirth(T0)), T0 - 3_600_000
+    seen.get(nbirth(at, metrics=[metric("load", 1)]))
+    (told,) = seen.get(data(at + 1, 1, 7))
+    assert (told.late, [one.name for one in told.metrics]) == (False, ["load"])

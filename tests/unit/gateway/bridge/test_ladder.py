@@ -165,3 +165,12 @@ def test_an_upgrade_is_judged_by_what_came_since() -> None:
     assert outcome(before, after, 2) == (True, "all 2 messages arrived at QoS 1 or 2")
     saw(after, "NDATA", 0)
     assert outcome(before, after, 2) == (False, "1 of 3 messages still arrived at QoS 0")
+
+
+def test_an_upgrade_that_had_no_effect_is_not_advised_again() -> None:
+    upgradable = profile(upgrade={"possible": True, "text": "Write the QoS.", "ncmd": NCMD})
+    seen = facts(0)
+    seen.upgrade_written = seen.data_counts()
+    assert stand(upgradable, seen, None).advice[0].text == "Write the QoS."
+    saw(seen, "DDATA", 0)
+    assert "had no effect" in stand(upgradable, seen, None).advice[0].text

@@ -34,3 +34,21 @@ def test_the_configured_rate_holds() -> None:
             pace.spend(1, now)
             count += 1
     assert 950 <= count <= 1050
+
+
+def drained(pace: Pace, size: int, arriving: int = 0) -> int:
+    """Return how many messages are sent in 10 s, while so many join the backlog every 10 ms."""
+    count = 0
+    for now in range(1000, 11_000, 10):
+        pace.earn(arriving)
+        while not pace.wait_ms(now):
+            pace.spend(size, now)
+            count += 1
+    return count
+
+
+def test_the_default_rate_is_on_top_of_the_live_traffic_and_bounded_in_bytes() -> None:
+    assert 9900 <= drained(Pace(0, 0, True), 100) <= 10_200
+    assert 39_900 <= drained(Pace(0, 0, True), 100, 30) <= 40_200
+    assert 100 <= drained(Pace(0, 0, True), 100_000) <= 110
+    assert 9900 <= drained(Pace(1000, 0), 100, 30) <= 10_200

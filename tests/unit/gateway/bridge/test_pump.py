@@ -110,3 +110,14 @@ async def test_a_direct_host_gets_the_output_of_an_aborted_session_later(rig: Ri
     rig.broker.advance(RETRY_MS)
     await rig.until(lambda: any("/DDATA/" in call.args[0] for call in port.send.call_args_list))
     assert ("/NBIRTH/" in port.send.call_args_list[0].args[0], direct.view()["nodes_failing"]) == (True, 0)
+
+
+async def test_a_birth_that_was_dropped_unread_still_names_the_data(rig: Rig) -> None:
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    rig.broker.advance(1000)
+    assert rig.router.discard(rig.pump.stream.client_id, rig.broker.now)
+    rig.source.data()
+    await rig.until(lambda: rig.cache.sources["plc"].values.updated)
+    metrics = rig.cache.sources["plc"].values.message().metrics
+    assert {one.name: one.long_value for one in metrics}["b"] == rig.source.made[-1].value

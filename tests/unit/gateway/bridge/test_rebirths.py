@@ -164,13 +164,15 @@ def test_a_birth_in_doubt_is_asked_for_again() -> None:
     assert plant.commands() == 0
 
 
-def test_a_stale_death_and_an_old_birth_ask_for_nothing() -> None:
+def test_a_stale_death_asks_for_nothing_but_a_birth_in_doubt_does() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(1, 0, T + 9))
     plant.say("NDEATH", ndeath(0), 1)
-    plant.say("NBIRTH", nbirth(0, 0, T), 1)
     plant.pass_on(10)
     assert plant.commands() == 0
+    plant.say("NBIRTH", nbirth(0, 0, T), 1)  # an older session's, but it has the bdSeq of the will
+    plant.pass_on(4)
+    assert plant.commands() == 1
 
 
 def test_a_node_whose_holes_never_end_is_left_in_peace() -> None:

@@ -20,3 +20,9 @@ def test_the_cause_of_a_wait_is_named() -> None:
 def test_settings_that_lose_data_and_dead_letters_are_reported() -> None:
     assert list(found(primary_host=None, stand_in=False)) == ["replay_no_host"]
     assert list(found(stand_in=False, dead_letters=2)) == ["replay_dead_letters", "replay_no_stand_in"]
+
+
+def test_an_unlimited_rate_and_an_ignored_state_are_reported() -> None:
+    assert list(found(unlimited=True)) == ["replay_unlimited"]
+    said = found(state="waiting_for_host", ignored_state="ignored an online STATE: its timestamp is 9 ms older")
+    assert said == {"replay_state_ignored": "uplink wan ignored an online STATE: its timestamp is 9 ms older"}

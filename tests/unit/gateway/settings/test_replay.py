@@ -4,6 +4,7 @@ from pathlib import Path
 import pytest
 
 from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
+from gateway.settings.uplink import pairs, parsed
 
 UPLINK = '[[uplink]]\nname = "wan"\naddresses = ["mqtt://central.example"]\n[uplink.sparkplug]\n'
 
@@ -38,3 +39,10 @@ def test_a_sparkplug_uplink_needs_no_rules_and_is_shown_as_it_was_given(tmp_path
 def test_errors_name_their_cause(tmp_path: Path, text: str, error: str) -> None:
     with pytest.raises(SettingsError, match=re.escape(error)):
         loaded(tmp_path, text)
+
+
+def test_an_unlimited_rate_is_an_explicit_choice() -> None:
+    row = {"name": "wan", "addresses": ["mqtt://127.0.0.1"], "sparkplug": {}}
+    unset, chosen = parsed(row, ""), parsed({**row, "max_rate": "unlimited"}, "")
+    assert (unset.sparkplug.unlimited, chosen.sparkplug.unlimited) == (False, True)
+    assert 'max_rate = "unlimited"' in pairs(chosen)

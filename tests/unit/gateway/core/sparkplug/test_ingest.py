@@ -334,6 +334,8 @@ def test_a_birth_with_the_bd_seq_of_the_death_is_in_doubt() -> None:
 
 def test_an_old_birth_never_takes_the_place_of_a_newer_one() -> None:
     plant = Plant()
+    plant.edge.disconnect()
+    plant.come(1)
     plant.born(1, T + 100)
     assert late(plant.say("NBIRTH", nbirth(0, 0, T), 1)) == "1"
     assert plant.events() == [(sparkplug_nodes.OLD_BIRTH, T, T + 100)]
@@ -351,7 +353,7 @@ def test_a_birth_after_a_clock_was_set_back_counts() -> None:
     assert plant.node.birth_time == T + 1
     plant.broker.router.bridge.set_utc(T, False, plant.broker.now)  # nobody knows who is right
     plant.say("NBIRTH", nbirth(1, 0, T + 3_600_000))
-    assert late(plant.say("NBIRTH", nbirth(1, 0, T + 3), 1)) == "1"
+    assert late(plant.say("NBIRTH", nbirth(1, 0, T + 3), 1)) == "0"
 
 
 def test_an_old_device_birth_is_late_and_names_nothing() -> None:
@@ -360,7 +362,7 @@ def test_an_old_device_birth_is_late_and_names_nothing() -> None:
     plant.born(1, T + 100)
     plant.edge.put(topic, payload(metric("new", 1, 7), time=T + 101, seq=1), 1)
     plant.edge.put(topic, payload(metric("old", 1, 7), time=T + 1, seq=9), 1)
-    assert plant.events() == [(sparkplug_nodes.OLD_BIRTH, T + 1, T + 100)]
+    assert plant.events() == [(sparkplug_nodes.OLD_BIRTH, T + 1, T + 100), (sparkplug_nodes.DOUBT, 0, 0)]
     births = core_of(plant.broker).nodes.sources[topic].births
     assert [birth.payload for birth in births] == [payload(metric("new", 1, 7), time=T + 101, seq=1)]
 

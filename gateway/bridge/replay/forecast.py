@@ -1,0 +1,31 @@
+"""Estimate when a backlog ends."""
+
+from collections import deque
+from typing import Final, final
+
+SPAN_MS: Final = 10_000
+SPAN_MS_MIN: Final = 1000
+
+
+@final
+class Forecast:
+    """Extrapolates how the backlog has shrunk lately, so new messages that join it are allowed for."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[int, int]] = deque()
+
+    def note(self, backlog: int, now: int) -> None:
+        """``backlog`` is 0 while nothing is being replayed."""
+        while self._samples and (not backlog or now - self._samples[0][0] > SPAN_MS):
+            self._samples.popleft()
+        if backlog:
+            self._samples.append((now, backlog))
+
+    def seconds_left(self) -> int | None:
+        """Return None if it is too early to tell, or the backlog is not shrinking."""
+        if not self._samples:
+            return None
+        (began, before), (now, backlog) = self._samples[0], self._samples[-1]
+        if now - began < SPAN_MS_MIN or backlog >= before:
+            return None
+        return -(-backlog * (now - began) // (1000 * (before - backlog)))

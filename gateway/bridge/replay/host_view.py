@@ -1,0 +1,50 @@
+"""Follow a primary host's STATE, and remember why one was ignored."""
+
+from typing import final
+
+from sparkplug import state
+
+
+@final
+class HostView:
+    """The primary host as one connection sees it. Without a ``topic``, there is none, which counts as online.
+
+    ``ignored`` explains the last STATE if it was ignored. An online host is then ``in_doubt``: it may have left.
+    """
+
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.state: state.State | None = None if topic else state.State(True, 0)
+        self.ignored = ""
+
+    @property
+    def online(self) -> bool:
+        return self.state is not None and self.state.online
+
+    @property
+    def offline(self) -> bool:
+        """Whether it is known to be offline, and not just unheard of."""
+        return self.state is not None and not self.state.online
+
+    @property
+    def in_doubt(self) -> bool:
+        return self.online and bool(self.ignored)
+
+    def update(self, payload: bytes) -> bool:
+        """Take a STATE; return True if the host's session has ended, or may have."""
+        try:
+            said = state.decode(payload, legacy=True)
+        except state.StateError as e:
+            self.ignored = f"ignored the STATE {payload[:60]!r}: {e}"
+            return False
+        if said is None:
+            self.ignored = "ignored an empty STATE, which only clears the retained one"
+            return False
+        if not said.follows(self.state):
+            assert self.state is not None and self.state.timestamp is not None and said.timestamp is not None
+            word, ms = "online" if said.online else "offline", self.state.timestamp - said.timestamp
+            self.ignored = f"ignored an {word} STATE: its timestamp is {ms} ms older than that of the previous one"
+            return False
+        ended = self.in_doubt or (self.online and said != self.state)
+        self.state, self.ignored = said, ""
+        return ended

@@ -1,0 +1,36 @@
+"""Count a node's stored messages, since offsets do not: they are shared with all other traffic, and they jump."""
+
+from collections import deque
+from typing import final
+
+
+@final
+class Tally:
+    """How many messages were ``taken``, are ``sent`` and are ``safe``; ``end``: taken when the session went live."""
+
+    __slots__ = ("_marks", "end", "safe", "sent", "taken")
+
+    def __init__(self) -> None:
+        self.taken = self.sent = self.safe = self.end = 0
+        self._marks: deque[tuple[int, int]] = deque()  # the positions in the replay window, each with ``sent``
+
+    def confirmed(self, position: int, sent: int, merged: bool) -> None:
+        """Follow ``ReplayWindow.confirmed``."""
+        if merged and self._marks:
+            position, sent = max(self._marks.pop(), (position, sent))
+        self._marks.append((position, sent))
+
+    def delivered(self, position: int) -> None:
+        """Note that the host has everything up to a confirmed position."""
+        while self._marks and self._marks[0][0] <= position:
+            self.safe = max(self.safe, self._marks.popleft()[1])
+
+    def rewind(self, host_lost: bool) -> None:
+        self.sent = self.safe
+        if host_lost:
+            self._marks.clear()
+
+    def drop(self, count: int) -> None:
+        """Note that the oldest messages are no longer stored."""
+        self.safe = min(self.safe + count, self.taken)
+        self.sent = max(self.sent, self.safe)

@@ -1,0 +1,66 @@
+"""Single cases of telling live data from a backlog. tests/property/test_sparkplug_model.py combines them."""
+
+import pytest
+
+from gateway.core.model import sparkplug_nodes
+from gateway.core.sparkplug.order import PACE_MS
+from tests.plant import TOPIC, Plant, T, late
+from tests.spb_bytes import data, nbirth
+
+HOUR = 3_600_000
+
+
+def reconnected(time=T + 60_000):
+    plant = Plant()
+    plant.born(0, T)
+    plant.say("NDATA", data(1, time=T + 1), 1)
+    plant.edge.drop()
+    plant.collector.take()
+    plant.come(1)
+    plant.born(1, time)
+    return plant
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_clock_step_changes_nothing_with_or_without_a_birth(qos):
+    plant = reconnected()
+    assert late(plant.say("NDATA", data(1, time=T + 60_001), qos)) == "0"
+    assert late(plant.say("NBIRTH", nbirth(1, 0, T - HOUR), qos)) == "0"
+    assert late(plant.say("NDATA", data(1, time=T - HOUR), qos)) == "0"
+    assert late(plant.say("NDATA", data(2, time=T - HOUR + 1), qos)) == "0"
+    assert late(plant.say("NDATA", data(3, time=T - 2 * HOUR), qos)) == "0"
+
+
+@pytest.mark.parametrize("first", [1, 2, 200])
+@pytest.mark.parametrize("born", [T + 60_000, T - HOUR])
+def test_a_backlog_is_late_and_no_gap_whatever_its_seq_and_the_clock(first, born):
+    plant = reconnected(born)
+    flags = {late(plant.say("NDATA", data((first + n) % 256, n, T + 10 + n), 1)) for n in range(300)}
+    assert (flags, late(plant.say("NDATA", data(1, time=born + 1), 1))) == ({"1"}, "0")
+    assert sparkplug_nodes.GAP not in [kind for kind, *_ in plant.events()]
+
+
+def test_the_dup_flag_outranks_seq_and_timestamp():
+    plant = reconnected()
+    plant.edge.publish(TOPIC.format("NDATA"), data(1, 5, T + 60_001), qos=1, pid=9, dup=True)
+    assert late(plant.collector.take()) == "1"
+
+
+def test_what_looked_like_a_backlog_is_live_once_it_keeps_pace_with_real_time():
+    plant, flags = reconnected(), []
+    for n in range(PACE_MS // 1000 + 2):
+        flags.append(late(plant.say("NDATA", data(1 + n, time=T - HOUR + 1000 * n), 1)))
+        plant.broker.advance(1000)
+    assert "".join(flags) == "1111100"
+
+
+def test_a_birth_that_may_be_either_blocks_commands_until_the_requested_one():
+    plant = reconnected()
+    plant.edge.subscribe(TOPIC.format("NCMD"))
+    port = plant.broker.router.bridge
+    assert late(plant.say("NBIRTH", nbirth(1, 0, T + 30_000), 1)) == "1"
+    assert late(plant.say("NDATA", data(1, time=T + 30_001), 1)) == "1"
+    assert plant.node.in_doubt and not port.command("g/e", TOPIC.format("NCMD"), b"x", plant.broker.now)
+    plant.node.asked = True
+    assert late(plant.say("NBIRTH", nbirth(1, 0, T + 30_002), 1)) == "0"
+    assert not plant.node.in_doubt and port.command("g/e", TOPIC.format("NCMD"), b"x", plant.broker.now)
