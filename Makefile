@@ -1,4 +1,4 @@
-.PHONY: help run test test-slow image soak soak-uplinks sweep-settings lint format bench drill docs lock clean
+.PHONY: help run test test-slow image soak soak-uplinks sweep-settings sparkplug-model lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -46,6 +46,9 @@ format: .venv/.dev  ## format the code
 
 bench: .venv/.dev .venv/.installed  ## benchmark plant traffic beside mosquitto and nats-server, in about ten minutes; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
+
+sparkplug-model: .venv/.dev .venv/.installed  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
+	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(INSTALLED) tests/property/test_sparkplug_model.py tests/system/test_sparkplug_backlog.py
 
 drill: .venv/.dev .venv/.installed  ## simulate a ten-hour collector outage with Sparkplug nodes, two crashes and a link failure
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill

@@ -1,0 +1,29 @@
+"""Every receiver gets each value under its name and at its time, or the gateway reports what is missing.
+
+FOREBAY_SEEDS sets the number of seeds and FOREBAY_FIRST_SEED the first; ``make sparkplug-model`` runs 5,000.
+"""
+
+import os
+
+import pytest
+
+from tests.sparkplug_model.world import World
+
+FIRST = int(os.environ.get("FOREBAY_FIRST_SEED", "0"))
+SEEDS = int(os.environ.get("FOREBAY_SEEDS", "100"))
+BATCH = 50
+
+
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, BATCH))
+def test_receivers_record_the_true_history(first):
+    arrived = refused = 0
+    for seed in range(first, min(first + BATCH, FIRST + SEEDS)):
+        world = World(seed)
+        try:
+            world.run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+        arrived += len(world.arrived)
+        refused += len(world.refused["uplink"])
+    assert refused <= max(arrived // 5, 300), "dead letters are the exception"

@@ -1,0 +1,179 @@
+"""An edge node with one device. Every value that it makes is a new number, so a receiver's record can be checked."""
+
+from typing import NamedTuple
+
+from gateway.mqtt.packets import Will
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.sparkplug_model.peer import Peer
+
+NAMES = {None: ("speed", "load"), "plc": ("a", "b")}
+
+
+class Truth(NamedTuple):
+    source: str  # NODE or NODE/DEVICE
+    name: str
+    timestamp: int  # by the node's clock
+    made: int  # UTC
+
+
+class Message(NamedTuple):
+    topic: str
+    payload: bytes
+    qos: int
+    values: tuple
+    dup: bool = False
+
+
+class Edge:
+    """At QoS 1 it behaves like a client library: it queues while offline, and retransmits before or after its births.
+
+    At QoS 0 it drops what it makes offline, or ``stores`` the values and sends them later as historical.
+    """
+
+    def __init__(self, world, name):
+        self.world, self.name, self.random = world, name, world.random
+        self.qos = self.random.choice([0, 1, 1])
+        self.birth_qos = self.qos and self.random.choice([0, 1])
+        self.stores = not self.qos and self.random.random() < 0.6
+        self.queue_first = self.random.random() < 0.3
+        self.peer = None
+        self.skew = self.bd_seq = self.seq = self.changes = 0
+        self.skews = {0}
+        self.device_alive = True
+        self.current = {}
+        self.unacknowledged, self.queue, self.store = [], [], []
+
+    @property
+    def online(self):
+        return self.peer is not None and self.peer.open
+
+    def source(self, device):
+        return f"{self.name}/{device}" if device else self.name
+
+    def clock(self):
+        return self.world.utc() + self.skew
+
+    def alias(self, device, name):
+        """Each change swaps two aliases and moves the others, so no birth equals an earlier one."""
+        at = NAMES[device].index(name) + self.changes
+        return (1 if device is None else 2) + 2 * at
+
+    # What it does
+
+    def connect(self):
+        if self.online:
+            return
+        self.left()
+        self.bd_seq = (self.bd_seq + 1) % 256
+        death = Pb(timestamp=self.clock(), metrics=[Pb.Metric(name="bdSeq", datatype=4, long_value=self.bd_seq)])
+        will = Will(self.topic("DEATH", None).encode(), death.SerializeToString(), 1, False)
+        self.peer = Peer(self.world.broker, self.name, self.topic("CMD", None), will=will)
+        queue, self.queue = self.queue, []
+        if not self.queue_first:
+            self.births(queue)
+        for at, message in enumerate(queue):
+            if self.random.random() < 0.02:  # the link fails again
+                self.queue = queue[at:]
+                return self.disconnect()
+            self.transmit(message, True)
+        if self.queue_first:
+            self.births()
+        while self.store:
+            device, metric = self.store.pop(0)
+            if device is None or self.device_alive:
+                metric.alias = self.alias(device, self.world.truth[metric.long_value].name)
+                self.send("DATA", device, [metric], self.random.choice([metric.timestamp, self.clock()]))
+
+    def disconnect(self):
+        if self.online:
+            self.world.dies(self)
+            self.peer.link.close()
+        self.left()
+
+    def left(self):
+        if self.peer is not None and not self.peer.open:
+            self.queue[:0] = [message._replace(dup=True) for message in self.unacknowledged]
+            self.peer, self.unacknowledged = None, []
+
+    def data(self):
+        device = "plc" if self.device_alive and self.random.random() < 0.7 else None
+        metric = self.metric(device, self.random.choice(NAMES[device]))
+        if self.stores and not self.online:
+            metric.is_historical = True
+            self.world.old.add(metric.long_value)
+            self.store.append((device, metric))
+        else:
+            self.send("DATA", device, [metric])
+
+    def device_changes_state(self):
+        if not self.online and not self.birth_qos:
+            return
+        self.device_alive = not self.device_alive
+        if self.device_alive:
+            self.birth("plc")
+        else:
+            self.send("DEATH", "plc", [])
+
+    def change_aliases(self):
+        if not self.online and self.qos and not self.birth_qos and self.queue_first:
+            if all(message.dup for message in self.queue):
+                return  # no trace of this birth would precede its data: a documented limit
+        self.changes += 1
+        self.births()
+
+    def step_clock(self):
+        self.skew += self.random.choice([-3_600_000, -3_600_000, -20_000, 20_000, 3_600_000])
+        self.skews.add(self.skew)
+
+    def listen(self):
+        """Answer rebirth requests. The acknowledgements of its messages have arrived by now."""
+        if self.online:
+            self.unacknowledged = []
+            if any(b"Rebirth" in packet.payload for packet in self.peer.receive()):
+                self.births()
+
+    # Messages
+
+    def births(self, queue=()):
+        """The first seq is arbitrary, and often such that the queue meets the new sequence."""
+        self.seq = self.random.choice([0, 0, 250, self.random.randrange(256)])
+        if queue and self.random.random() < 0.5:
+            self.seq = (Pb.FromString(self.random.choice(queue).payload).seq - 1 - self.device_alive) % 256
+        self.birth(None)
+        if self.device_alive:
+            self.birth("plc")
+
+    def birth(self, device):
+        metrics = [self.metric(device, name, name=name, datatype=4) for name in NAMES[device]]
+        if device is None:
+            metrics.append(Pb.Metric(name="bdSeq", datatype=4, long_value=self.bd_seq))
+            metrics.append(Pb.Metric(name="Node Control/Rebirth", datatype=11, boolean_value=False))
+        self.send("BIRTH", device, metrics)
+
+    def metric(self, device, metric, **more):
+        truth = self.world.truth
+        value = self.current[self.source(device), metric] = len(truth) + 1
+        truth[value] = Truth(self.source(device), metric, self.clock(), self.world.utc())
+        return Pb.Metric(alias=self.alias(device, metric), timestamp=self.clock(), long_value=value, **more)
+
+    def topic(self, kind, device):
+        return f"spBv1.0/g/{'D' if device else 'N'}{kind}/{self.source(device)}"
+
+    def send(self, kind, device, metrics, at=0):
+        payload = Pb(timestamp=at or self.clock(), seq=self.seq, metrics=metrics).SerializeToString()
+        self.seq = (self.seq + 1) % 256
+        values = tuple(metric.long_value for metric in metrics if metric.alias)
+        message = Message(self.topic(kind, device), payload, self.birth_qos if kind == "BIRTH" else self.qos, values)
+        if self.online:
+            self.transmit(message, False)
+        elif message.qos:
+            self.left()
+            self.queue.append(message)
+        elif kind == "BIRTH":
+            self.world.unsent.update(values)
+
+    def transmit(self, message, queued):
+        if message.qos:
+            self.unacknowledged = [*self.unacknowledged[-2:], message]
+        self.world.published(self, message, queued)
+        self.peer.publish(message.topic, message.payload, message.qos, message.dup)

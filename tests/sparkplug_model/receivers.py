@@ -1,0 +1,194 @@
+"""What the gateway's four kinds of receivers record. Each checks every value against the truth when it arrives."""
+
+import json
+
+from gateway.mqtt.packets import V5, Will
+from gateway.mqtt.user_properties import encode_pair
+from sparkplug.announcer import node_death
+from sparkplug.node_replay import LIVE_MS
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.replay_rig import StrictHost, rebirth_request
+from tests.sparkplug_model.peer import Peer
+
+LATE = encode_pair(b"forebay-late", b"1")
+REPEATED = encode_pair(b"forebay-repeated", b"1")
+STATE = "spBv1.0/STATE/scada"
+
+
+class Receiver:
+    def __init__(self, world, name):
+        self.world, self.name, self.got, self.peer = world, name, set(), None
+
+    def record(self, source, name, value, timestamp, historical):
+        truth = self.world.truth[value]
+        assert (source, name, timestamp) == truth[:3], f"{self.name}: {truth} arrived as {source} {name} {timestamp}"
+        assert historical or value not in self.world.old, f"{self.name}: {truth} is old, but arrived as live"
+        self.got.add(value)
+
+    def leave(self):
+        if self.peer is not None:
+            self.peer.link.close()
+        self.peer = None
+
+
+class Collector(Receiver):
+    """A persistent session on the original stream. It has no aliases after a reconnect, and names only live data."""
+
+    def __init__(self, world):
+        super().__init__(world, "collector")
+        self.stream, self.names = {}, {}
+
+    def connect(self):
+        if self.peer is None or not self.peer.open:
+            filters = [f"spBv1.0/g/{kind}/#" for kind in ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH")]
+            self.peer, self.names = Peer(self.world.broker, self.name, *filters, version=V5, clean=False), {}
+
+    def read(self):
+        for packet in self.peer.receive() if self.peer else ():
+            topic, message = packet.topic.decode(), Pb.FromString(packet.payload)
+            source, late = topic.split("/", 3)[3], LATE in packet.props
+            assert b"forebay-origin" not in packet.props
+            if "BIRTH" in topic and (not late or REPEATED in packet.props):
+                self.names[source] = {metric.alias: metric.name for metric in message.metrics}
+            if REPEATED in packet.props:
+                continue
+            self.stream.setdefault((topic, packet.payload))
+            for metric in message.metrics:
+                if metric.alias and late:
+                    self.got.add(metric.long_value)
+                elif metric.alias:
+                    self.record(
+                        source, self.names[source].get(metric.alias), metric.long_value, metric.timestamp, False
+                    )
+
+
+class JsonReader(Receiver):
+    """A persistent session on the decoded topics."""
+
+    def connect(self):
+        if self.peer is None or not self.peer.open:
+            self.peer = Peer(self.world.broker, self.name, "uns/#", clean=False)
+
+    def read(self):
+        for packet in self.peer.receive() if self.peer else ():
+            row = json.loads(packet.payload)
+            source = "/".join(filter(None, (row["node"], row["device"])))
+            self.record(source, row["name"], row["value"], row["timestamp"], row["historical"])
+
+
+class Host(Receiver):
+    """A Sparkplug host. ``offline`` has the source and time of each death or null value that it was told."""
+
+    def __init__(self, world, name):
+        super().__init__(world, name)
+        self.strict, self.offline = StrictHost(), set()
+
+    def take(self, topic, payload):
+        strict = self.strict
+        strict.got.clear()
+        strict.live_data.clear()
+        strict.take(topic, payload)
+        message, source = strict.messages.pop()[1], topic.split("/", 3)[3]
+        if "DEATH" in topic:
+            self.offline.add((source, message.timestamp))
+        self.offline |= {(one.source, one.timestamp) for one in strict.nulls}
+        for value in strict.got:
+            self.record(*value, strict.live.get(value[:2]) != value or value.value in self.got)
+        for value in strict.live_data:
+            assert value.value not in self.world.old, f"{self.name}: {value} is old, but arrived as live"
+            assert self.world.utc() - self.world.truth[value.value].made <= LIVE_MS + 1000, f"{self.name}: {value}"
+
+
+class DirectHost(Host):
+    def connect(self):
+        if self.peer is None or not self.peer.open:
+            state = b'{"online":%%s,"timestamp":%d}' % self.world.utc()
+            will = Will(STATE.encode(), state % b"false", 1, True)
+            self.peer, self.strict = Peer(self.world.broker, self.name, "spBv1.0/g/#", will=will), StrictHost()
+            self.peer.publish(STATE, state % b"true", 1, retain=True)
+
+    def read(self):
+        for packet in self.peer.receive() if self.peer else ():
+            if b"CMD/" not in packet.topic:
+                self.take(packet.topic.decode(), packet.payload)
+
+
+class CentralHost(Host):
+    """A host behind a link and a broker. It is the pump's destination, in place of the uplink's sockets."""
+
+    def __init__(self, world):
+        super().__init__(world, "uplink")
+        self.available, self.pump = True, None
+        self.deaf_since = None  # the host is lost, which nobody has noticed yet
+        self.in_transit = {}
+
+    def room(self):
+        return self.world.random.choice([0, 1, 300, 100_000])
+
+    def serve(self, node, ready):
+        utc = self.world.utc()
+        if not node.connected and self.available and ready and node.wanted:
+            self.in_transit[node] = []
+            node.start(self.pump.checkpoints.next_bd_seq(node.id), utc)
+        if not node.connected:
+            return
+        if ready:
+            node.advance(utc)
+        self.in_transit[node] += node.drain()
+        finished = node.finished
+        if finished and node.end():
+            self.in_transit[node].append(node_death(node.id, node.bd_seq, utc))
+        node.ask()
+        if finished or self.world.random.random() < 0.7:
+            self.deliver(node)
+            node.confirmed(self.world.broker.now)
+
+    def deliver(self, node):
+        for message in self.in_transit[node] if self.deaf_since is None else ():
+            self.take(*message)
+        self.in_transit[node] = []
+
+    def read(self):
+        for node in self.in_transit:
+            self.deliver(node)
+
+    def tick(self):
+        now = self.world.broker.now
+        if self.deaf_since is not None and now - self.deaf_since > self.pump.options.window_ms // 2:
+            self.restart()
+        for node in self.pump.replay.nodes.values() if self.available else ():
+            node.host_seen(now)
+
+    def abort(self, node, error):
+        raise AssertionError(error)
+
+    def view(self):
+        return {}
+
+    def close(self, host_lost=False):
+        for node in self.pump.replay.nodes.values():
+            if node.connected:
+                self.in_transit[node] = [node_death(node.id, node.bd_seq, self.world.utc())]
+                self.deliver(node)
+            node.rewind(host_lost)
+        self.in_transit = {}
+
+    def leave(self):
+        self.close()
+        self.available = False
+
+    def connect(self):
+        self.available = True
+
+    def hang(self):
+        self.deaf_since = self.deaf_since or self.world.broker.now
+
+    def restart(self):
+        self.close(True)
+        self.strict, self.deaf_since = StrictHost(), None
+
+    def ask(self):
+        for node in self.pump.replay.nodes.values():
+            if node.connected and not node.finished and self.deaf_since is None:
+                assert node.command(None, rebirth_request(), self.world.utc()) is None
+                self.pump.wake(node)

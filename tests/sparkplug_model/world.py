@@ -1,0 +1,248 @@
+"""One seed: nodes, a gateway and its receivers act and fail at random; then everything heals and is compared.
+
+The gateway is the real core, bridge, decoder, replay pumps and direct host driver, on a store in memory and in
+simulated time. Only the uplink's sockets are modelled (``receivers.CentralHost``).
+"""
+
+import copy
+import functools
+import random
+from types import SimpleNamespace
+
+from gateway.bridge.bridge import Bridge
+from gateway.bridge.decoded.keys import POSITION_KEY
+from gateway.bridge.decoded.service import Decoding
+from gateway.bridge.replay.checkpoint import prefix_of
+from gateway.bridge.replay.direct import Direct
+from gateway.bridge.replay.pump import Options, Pump, Site
+from gateway.core.model.sparkplug_nodes import ALIVE_KEY
+from gateway.settings.table import Sources, load
+from sparkplug.lineage import AMBIGUOUS
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
+from tests.sparkplug_model.edge import Edge
+from tests.sparkplug_model.receivers import CentralHost, Collector, DirectHost, JsonReader
+
+SETTINGS = {"primary_host.id": "scada", "decoded.enabled": "true", "decoded.retain": "true"}
+WINDOW_MS = 8000
+ACTIONS = 45
+
+
+@functools.cache
+def _templates():
+    return MemoryBroker(SETTINGS), load(Sources(sets=tuple(f"{k}={v}" for k, v in SETTINGS.items())), {})
+
+
+class Log:
+    def defect(self, where, error):
+        raise error
+
+    def noise(self, *line):
+        pass
+
+    warning = noise
+
+
+def finish(coroutine):
+    """Run a step of a service. It never has to wait, since the store answers at once."""
+    try:
+        while True:
+            coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+
+
+class World:
+    def __init__(self, seed):
+        self.random = random.Random(seed)
+        self.live_first = {"uplink": seed % 2 == 0, "host": seed % 4 < 2}
+        template, self.settings = _templates()
+        self.broker = copy.copy(template)  # loading the settings takes longer than a seed
+        self.broker.store, self.broker.links = DictStore(), {}
+        self.broker.crash()
+        self.crashes = 0
+        self.truth = {}  # by value
+        self.old = set()  # values that reached the gateway only after a later birth, or from the node's store
+        self.arrived = set()
+        self.unsent = set()  # values of births that a node made offline at QoS 0
+        self.stream = {}  # the messages that reached the gateway, in order
+        self.deaths = []  # source, node, and the times that a host may be told
+        self.refused = {name: set() for name in ("uplink", "host", "decoded")}
+        self.edges = [Edge(self, f"n{n}") for n in range(1 + (seed % 5 == 0))]
+        self.collector, self.reader = Collector(self), JsonReader(self, "decoded")
+        self.central, self.direct = CentralHost(self), DirectHost(self, "host")
+        self.receivers = [self.collector, self.reader, self.central, self.direct]
+        self.start_services()
+        for one in (*self.receivers, *self.edges):
+            one.connect()
+
+    def utc(self):
+        return self.broker.now + UTC_OFFSET_MS
+
+    # The gateway
+
+    def start_services(self):
+        broker = self.broker
+        rows = dict(broker.store.bridge)
+        turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
+        self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0))
+        self.bridge.configure(self.settings, broker.now)
+        site = Site(turn, Log(), self.bridge.want_birth)
+        self.pumps = {}
+        for name, live_first in self.live_first.items():
+            own = {key: data for key, data in rows.items() if key.startswith(prefix_of(name))}
+            options = Options(live_first, WINDOW_MS, default_rate=True, relayed=name == "uplink")
+            self.pumps[name] = Pump(site, name, options, own)
+        self.central.pump = self.pumps["uplink"]
+        self.central.pump.destination = self.central
+        self.driver = self.pumps["host"].destination = Direct(self.pumps["host"], "scada", False)
+        self.driver.paused = False
+        self.decoding = Decoding(site, self.settings, int(rows.get(POSITION_KEY, 0)))
+        for name, service in {**self.pumps, "decoded": self.decoding}.items():
+            service.stream.dead_letter = functools.partial(self.dead_letter, name)
+
+    def dead_letter(self, name, record, why, keep=True):
+        edge = next(edge for edge in self.edges if record.topic.split("/")[3] == edge.name)
+        unseen = self.unsent and why.startswith("the birth does not define alias")
+        assert (edge.changes or self.unsent or (self.crashes and edge.queue_first)) and (why == AMBIGUOUS or unseen), (
+            f"{name} refused {record.topic}: {why}"
+        )
+        self.refused[name].update(metric.long_value for metric in Pb.FromString(record.payload).metrics)
+        return []
+
+    def commit(self):
+        """Close the crash window of QoS 0, which the store's own tests cover."""
+        self.broker.router.streams.hurry()
+        self.broker.pump()
+
+    def step(self):
+        self.commit()
+        self.bridge.tick(self.broker.now)
+        self.driver.look()
+        for pump in self.pumps.values():
+            finish(pump._step())
+        finish(self.decoding._step())
+        self.broker.pump()
+        for receiver in self.receivers:
+            receiver.read()
+        for edge in self.edges:
+            edge.listen()
+
+    def wait(self, ms=None):
+        self.step()
+        self.broker.now += ms or self.random.choice(
+            [300, 1500, 3000, 6000][: 4 - (self.central.deaf_since is not None)]
+        )
+        self.broker.router.on_tick(self.broker.now)
+        self.step()
+
+    def crash(self):
+        self.bridge.run(self.broker.now)
+        self.commit()
+        self.direct.read()
+        self.central.close()
+        self.broker.now += self.random.choice([500, 8000])
+        self.broker.crash()
+        self.crashes += 1
+        self.start_services()
+        if self.central.deaf_since is not None:
+            self.central.restart()
+        for one in (*self.receivers, *self.edges):
+            if self.random.random() < 0.6:
+                one.connect()
+
+    # The truth
+
+    def published(self, edge, message, queued):
+        if queued:
+            self.old.update(set(message.values) - self.arrived)
+        if "DDEATH" in message.topic and (message.topic, message.payload) not in self.stream:
+            at = Pb.FromString(message.payload).timestamp
+            self.deaths.append((edge.source("plc"), {at} if queued else {at, self.utc()}))
+        self.arrived.update(message.values)
+        self.stream.setdefault((message.topic, message.payload))
+
+    def dies(self, edge):
+        node = self.broker.router.bridge.node(f"g/{edge.name}")
+        if node is not None and node.born and node.client is not None:
+            self.deaths.append((edge.name, {self.utc() + skew for skew in edge.skews}))
+
+    # A seed
+
+    def act(self):
+        edge, receiver = (
+            self.random.choice(self.edges),
+            self.random.choice([*self.receivers, self.central, self.direct]),
+        )
+        actions = [
+            (edge.data, 26), (self.step, 8), (self.wait, 10), (edge.disconnect, 5), (edge.connect, 9),
+            (edge.device_changes_state, 3), (edge.change_aliases, 3), (edge.births, 1), (edge.step_clock, 2),
+            (functools.partial(self.reconfigure, edge), 0.4), (functools.partial(self.flood, edge), 0.02),
+            (receiver.leave, 8), (receiver.connect, 7), (self.central.hang, 1), (self.central.restart, 1),
+            (self.central.ask, 1), (self.crash, 2),
+        ]  # fmt: skip
+        self.broker.now += self.random.randint(1, 40)
+        self.random.choices(*zip(*actions, strict=True))[0]()
+        self.bridge.run(self.broker.now)
+
+    def reconfigure(self, edge):
+        """Change the births more often than the cache keeps them."""
+        for _ in range(10 if edge.online else 0):
+            self.broker.now += 1
+            edge.change_aliases()
+            edge.data()
+
+    def flood(self, edge):
+        for _ in range(270):
+            self.broker.now += 1
+            edge.data()
+
+    def run(self):
+        for _ in range(ACTIONS):
+            self.act()
+        if self.central.deaf_since is not None:
+            self.central.restart()
+        for _ in range(200):
+            self.broker.now += 1
+            for one in (*self.receivers, *self.edges):
+                one.connect()
+            self.wait(3000)
+            if self.settled():
+                self.wait(1500)
+                if self.settled():
+                    return self.check()
+        raise AssertionError("the gateway does not catch up")
+
+    def settled(self):
+        nodes = [node for pump in self.pumps.values() for node in pump.replay.nodes.values()]
+        return (
+            all(edge.online for edge in self.edges)
+            and all(node.live and not node.backlog for node in nodes)
+            and not self.bridge._asking._doubts
+            and not self.bridge._asking._rebirths.waiting
+        )
+
+    def check(self):
+        assert list(self.collector.stream) == list(self.stream), "the collector's stream differs"
+        for receiver in self.receivers:
+            missing = self.arrived - receiver.got - self.refused.get(receiver.name, set())
+            assert not missing, f"{receiver.name} lacks {[self.truth[value] for value in sorted(missing)]}"
+        windows = {row["node"]: row["loss_windows"] for row in self.bridge.nodes()}
+        assert not [one for node in windows.values() for one in node if one["why"] == "seq_gap"], "a false gap"
+        for value in self.truth.keys() - self.arrived - self.unsent:
+            source, _, _, made = self.truth[value]
+            node = windows[f"g/{source.partition('/')[0]}"]
+            assert any(one["from_ms"] <= made <= one["to_ms"] for one in node), f"{self.truth[value]} is lost unseen"
+        current = {
+            key: value for edge in self.edges for key, value in edge.current.items()
+            if edge.device_alive or "/" not in key[0]
+        }  # fmt: skip
+        for (source, name), value in current.items():
+            retained = self.broker.router.bridge.retained(f"uns/g/{source}{'' if '/' in source else '/_'}/{name}")
+            assert b'"value":%d,' % value in retained, f"the retained {source} {name} is not {value}"
+        for host in (self.central, self.direct):
+            for view in (host.strict.live, host.strict.last):
+                assert {key: one.value for key, one in view.items()} == current, f"{host.name} has old values"
+            for source, times in self.deaths:
+                told = [at for name, at in host.offline if name in (source, source.partition("/")[0])]
+                assert any(-100 <= at - time <= 5500 for at in told for time in times), f"{host.name}: {source} died"
