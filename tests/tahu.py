@@ -80,6 +80,12 @@ class Tahu:
         assert self._running is not None
         self._running[0].send_signal(number)
 
+    def is_stopped(self) -> bool:
+        """Tell whether a SIGSTOP has reached all threads."""
+        assert self._running is not None
+        threads = Path(f"/proc/{self._running[0].pid}/task").glob("*/stat")
+        return all(stat.read_text().rpartition(") ")[2].startswith("T") for stat in threads)
+
     def command(self, line: str) -> None:
         assert self._running is not None and self._running[0].stdin is not None
         self._running[0].stdin.write(f"{line}\n".encode())

@@ -109,7 +109,7 @@ class Plant:
         assert (status["refused"], status["dropped"]) == (0, 0)
 
     def received(self) -> set[tuple[Any, ...]]:
-        return {event[1:5] for event in self.host.of("data") if event.name == "Counter"}
+        return {event[1:5] for event in self.host.of("data") if event.name == "Counter" and event.value is not None}
 
     def replay(self) -> dict[str, Any]:
         return control(self.gateway, "status")["replays"][0]
@@ -235,6 +235,7 @@ async def test_host_that_hangs_gets_the_replay_window(tmp_path: Path, history: s
     async with central(tmp_path, history) as plant:
         sent = plant.replay()["sent_live"]
         plant.host.signal(signal.SIGSTOP)
+        await until(plant.host.is_stopped)
         await plant.count_unseen()
         await asyncio.sleep(1.5)  # the broker confirms what the host never reads
         assert plant.replay()["sent_live"] > sent

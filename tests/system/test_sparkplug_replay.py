@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import trustme
 
+from gateway.bridge.replay.host_watch import HOST_WAIT_MS
 from gateway.client import Client, Delivery, Subscription, Will
 from sparkplug.compression import COMPRESSED
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -219,10 +220,13 @@ async def test_what_cannot_be_forwarded_is_dead_lettered_and_reported(site: Site
     row = await site.status(lambda row: row["dead_letters"] == 3)
     assert row["refused"] == control(site.gateway, "status")["drops"]["refused"] == 3
     assert "live, 1 of 1 nodes live, 3 dead letters" in " ".join((await site.forebay("status")).split())
-    assert "alias 99" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan", "--json")
+    assert "define" in await site.forebay("queue", "peek", "$dead/$sparkplug/uplink/wan")
+    assert "alias 99" in await site.forebay("uplink", "dead-letters", "wan", "--json")
     findings = json.loads(await site.forebay("doctor", "--json", code=1))["findings"]
     assert "replay_dead_letters" in {one["code"] for one in findings}
     assert [one["code"] for one in findings if "$sparkplug" in one["collector"]] == ["messages_dropped"]
+    assert "permissions" not in json.dumps(findings)
+    assert "3 dead letters queued again" in await site.forebay("uplink", "replay", "wan")
 
 
 async def test_rules_do_not_carry_the_nodes_or_the_state_and_local_nodes_see_the_link(site: Site) -> None:
@@ -363,3 +367,61 @@ async def test_the_web_ui_and_the_metrics_show_it(site: Site) -> None:
 
     await until(lambda: shows("/metrics", 'replay_nodes_live{primary_host="scada",uplink="wan"} 1'))
     await until(lambda: shows("/uplinks", "wan (Sparkplug)"))
+
+
+async def test_the_uplink_follows_next_server_and_leaves_an_offline_host(site: Site, tmp_path: Path) -> None:
+    with Mosquitto(tmp_path / "second") as second:
+        site.configure()
+        site.file.write_text(site.file.read_text().replace('"]', f'", "mqtt://127.0.0.1:{second.port}"]'))
+        twin = await site.host(second.port)
+        host = await site.live()
+        move = Pb(metrics=[Pb.Metric(name="Node Control/Next Server", boolean_value=True)]).SerializeToString()
+        await host.client.send("spBv1.0/g/NCMD/n", move, 0, False)
+        await twin.has(site.source)
+        site.wire.ping()  # it would fail on a command
+        await twin.client.send(STATE, b"OFFLINE", 1, True)
+        site.source.data()
+        await until(lambda: host.got >= set(site.source.made), HOST_WAIT_MS / 1000 - 5)
+
+
+async def test_data_is_kept_while_an_ignored_state_leaves_the_host_in_doubt(site: Site) -> None:
+    site.configure("replay_window = 0")
+    host = await site.live()
+    await host.client.send(STATE, b'{"online":false,"timestamp":5}', 1, True)
+    await site.status(lambda row: row["host_in_doubt"])
+    await host.client.close()
+    site.source.data(times=20)
+    await site.status(lambda row: row["sent_live"] + row["sent_history"] >= 20)
+    assert "ignored an offline STATE" in " ".join((await site.forebay("status")).split())
+    assert "ignored an offline STATE" in site.gateway.log()
+    later = await site.host()
+    await until(lambda: later.got >= set(site.source.made[-20:]))
+
+
+async def test_a_host_that_misses_the_end_of_a_dead_nodes_backlog_gets_it_again(site: Site) -> None:
+    site.configure()
+    await site.start()
+    site.node_connects()
+    site.source.data(times=1200)
+    site.source.death(None)
+    await site.status(lambda row: row["backlog"] > 1200 and not row["nodes_alive"])
+    host = Host(site.central.port)
+    site.hosts.append(host)
+    take = host.take
+    host.take = lambda topic, data: None if len(host.got) > 1100 and b"Rebirth" not in data else take(topic, data)
+    await host.open()
+    await until(lambda: host.faults)
+    assert "out of sequence" in host.faults[0]
+    host.take = take
+    await host.client.send("spBv1.0/g/NCMD/n", rebirth_request(), 0, False)
+    assert (await site.status(lambda row: row["rate"] < 1000))["rate"] <= 250
+    await until(lambda: host.got >= set(site.source.made))
+
+
+async def test_doctor_judges_a_node_by_the_qos_of_its_data(site: Site) -> None:
+    site.configure()
+    host = await site.live()
+    site.source.publish = lambda topic, payload: site.wire.publish(topic, payload, 1)
+    site.source.data()
+    await host.has(site.source)
+    assert "publishes Sparkplug at QoS 0" not in await site.forebay("doctor", "--json")
