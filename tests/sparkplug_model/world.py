@@ -75,6 +75,7 @@ class World:
         self.start_services()
         for one in (*self.receivers, *self.edges):
             one.connect()
+        self.bridge.run(self.broker.now)
 
     def utc(self):
         return self.broker.now + UTC_OFFSET_MS
@@ -104,9 +105,9 @@ class World:
     def dead_letter(self, name, record, why, keep=True):
         edge = next(edge for edge in self.edges if record.topic.split("/")[3] == edge.name)
         unseen = self.unsent and why.startswith("the birth does not define alias")
-        assert (edge.changes or self.unsent or (self.crashes and edge.queue_first)) and (why == AMBIGUOUS or unseen), (
-            f"{name} refused {record.topic}: {why}"
-        )
+        retired = why.startswith("no known birth") and record.late and "plc" in record.topic  # two NBIRTHs ago
+        uncertain = edge.changes or self.unsent or (self.crashes and edge.queue_first)
+        assert retired or (uncertain and (why == AMBIGUOUS or unseen)), f"{name} refused {record.topic}: {why}"
         self.refused[name].update(metric.long_value for metric in Pb.FromString(record.payload).metrics)
         return []
 

@@ -133,6 +133,7 @@ class Node:
         self.birth_time: i64 = -1  # lowered when the node's clock is set back
         self.newest: i64 = -1  # of the last live message
         self.left_time: i64 = -1  # the same, of the previous connection
+        self.peak_time: i64 = -1  # the highest of these since a connection had live data
         self.skew: i64 = 0  # its clock minus monotonic time
         self.in_sequence: bool = False  # its last data continued the birth
         self.backlog = EarlierSequence()

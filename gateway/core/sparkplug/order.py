@@ -124,6 +124,7 @@ def on_birth(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, 
             old.nodes.remove(node)
         c.nodes.append(node)
         node.left_time = max(node.newest, node.birth_time)
+        node.peak_time = node.left_time if node.in_sequence else max(node.left_time, node.peak_time)
         node.will_bd_seq = will
         node.wills_match = will == bd_seq
     node.client = c
@@ -228,7 +229,7 @@ def continues_backlog(core: Core, c: Client | None, source: Source, qos: i64, no
         node.in_doubt = backlog.running = backlog.shadows = False
         backlog.seq = -1
         node.in_sequence = True
-        node.left_time = -1
+        node.left_time = node.peak_time = -1
         emit(core, DOUBT, node, source, now, 1, 0)
         return False
     if paced:
@@ -260,7 +261,7 @@ def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
         if suspect and not (both and (qos > 0 or backlog.running)):
             suspect = not scan.historical and (qos > 0 or source.kind != DBIRTH)
     else:
-        set_back = node.left_time > node.birth_time or (backlog.running and (both or not node.in_sequence))
+        set_back = node.peak_time > node.birth_time or (backlog.running and (both or not node.in_sequence))
         suspect = qos > 0 and set_back and is_ahead(node, time, now) and (both or is_resuming(node, now))
     if suspect:  # a backlog, or the node's clock was set
         backlog.origin = UNSURE if qos or both else CURRENT
@@ -352,6 +353,8 @@ def on_backlog(core: Core, source: Source, now: i64) -> i64:
 
 def follow_backlog(core: Core, node: Node, seq: i64, time: i64) -> i64:
     backlog = node.backlog
+    if seq == backlog.next_seq:
+        backlog.next_seq = -1
     backlog.seq = -1 if seq < 0 else (seq + 1) % SEQ
     backlog.time = time
     backlog.running = True
