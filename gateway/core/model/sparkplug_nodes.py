@@ -92,6 +92,7 @@ class EarlierSequence:
         self.time: i64 = -1  # of its last message
         self.origin: i64 = UNSURE
         self.since: i64 = 0  # the log offset at which the node last had no backlog
+        self.stored: i64 = -1  # ``since`` as it is on disk, -1 = no row
         self.running: bool = False  # some of it has arrived since the birth
         self.shadows: bool = False  # it began with the birth's next seq, so it may be live
         self.contested: bool = False  # it has a birth that may be the current one

@@ -18,7 +18,7 @@ from gateway.core.model import quota
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import Corrupt, Reader, u64
-from gateway.core.model.sparkplug_nodes import EARLIER_BIRTHS, NBIRTH, Birth, Source, birth_id
+from gateway.core.model.sparkplug_nodes import EARLIER_BIRTHS, NBIRTH, Birth, Node, Source, birth_id
 from gateway.core.routing.fanout import deliver_own
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.order import is_resuming
@@ -26,7 +26,7 @@ from sparkplug.aware import certificate
 
 KEY: Final = "birth "  # a row is "birth ID TOPIC"
 SUPERSEDED_BYTES_MAX: Final = 4_194_304  # of payloads in RAM
-RESUMED_MS: Final = 600_000  # a backlog of before a birth this recent may continue after a restart
+BACKLOG_KEY: Final = "backlog "  # a row is "backlog GROUP/NODE", with the offset ``since``
 
 
 def row_key(source: Source, birth: Birth) -> str:
@@ -61,6 +61,18 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
     m = certify(core, source, payload)
     if m is not None:
         deliver_own(core, route_of(core, m.topic.decode()), m, None, now)
+
+
+def store_backlog(core: Core, node: Node, now: i64) -> None:
+    """Store since when a node's backlog may be unfinished, so that a restart does not name it by the last birth."""
+    backlog = node.backlog
+    since: i64 = -1
+    if not node.in_sequence and (node.reconnected or backlog.running or backlog.stored >= 0):
+        since = backlog.since
+    if since != backlog.stored and not disk_behind(core):
+        backlog.stored = since
+        core.commit.bridge[BACKLOG_KEY + node.key] = None if since < 0 else u64(since)
+        core.commit_lazily(now)
 
 
 def make_room(core: Core, source: Source, cost: i64, now: i64) -> bool:
@@ -147,7 +159,10 @@ def in_force(since: int, until: int, heads: set[tuple[int, int]]) -> bool:
 
 def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None:
     """Restore births, certificates and node state. With the bridge off, delete them, since they would go stale."""
+    backlogs: dict[str, bytes] = {}
     for key, data in rows:
+        if key.startswith(BACKLOG_KEY):
+            backlogs[key] = data
         if not key.startswith(KEY):
             continue
         if not core.limits.bridge:
@@ -172,6 +187,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         core.log.skip_to(birth.id)
         births = source.births
         births.append(birth)
+    load_backlogs(core, backlogs, now)
     for source in core.nodes.sources.values():
         births = source.births
         if not births:
@@ -191,9 +207,18 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             node.born_at = now
             node.wills_match = True
             node.late_id = core.log.next_seq - 1
-            recent = [one.id for one in births[1:] if now + core.nodes.utc_offset_ms - one.received < RESUMED_MS]
-            node.backlog.since = recent[0] - 1 if recent else core.log.next_seq - 1
+            node.backlog.since = core.log.next_seq - 1 if node.backlog.stored < 0 else node.backlog.stored
             source.rebirth = scan.rebirth
+
+
+def load_backlogs(core: Core, rows: dict[str, bytes], now: i64) -> None:
+    for key, data in rows.items():
+        node = core.nodes.by_key.get(key[len(BACKLOG_KEY) :])
+        if node is None or len(data) != 8:
+            core.commit.bridge[key] = None
+            core.commit_lazily(now)
+        else:
+            node.backlog.stored = Reader(data).u64()
 
 
 def forget_births(core: Core, now: i64) -> None:
@@ -204,4 +229,6 @@ def forget_births(core: Core, now: i64) -> None:
         node.born = False
         node.expected = -1
         node.missing.clear()
+        node.in_sequence = True
+        store_backlog(core, node, now)
     core.nodes.superseded = []

@@ -24,6 +24,7 @@ from gateway.core.model.sparkplug_nodes import (
     Node,
     Source,
 )
+from gateway.core.sparkplug.births import store_backlog
 from gateway.core.sparkplug.order import LATE, LIVE, SEQ, emit, end_sequence, on_birth, on_data, on_death
 from gateway.mqtt.user_properties import without_prefix
 
@@ -85,6 +86,8 @@ def classify(core: Core, c: Client | None, source: Source, payload: bytes, qos: 
         verdict = on_birth(core, c, source, qos, dup, now)
     else:
         verdict = on_data(core, c, source, qos, dup, now)
+    if node.backlog.stored >= 0 or not node.in_sequence:
+        store_backlog(core, node, now)
     if verdict == LATE:
         source.late += 1
     else:

@@ -33,6 +33,7 @@ LATE: Final = 1
 
 SEQ: Final = 256
 JITTER_MS: Final = 1000  # between a node's clock and the arrival of its live messages
+STEP_MS: Final = 5000  # a clock that went back by less explains nothing by itself
 PACE_MS: Final = 5000  # messages that keep pace with real time for this long are no backlog
 RESUME_MS: Final = 60_000  # after a birth, within which a backlog begins
 
@@ -261,7 +262,8 @@ def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
         if suspect and not (both and (qos > 0 or backlog.running)):
             suspect = not scan.historical and (qos > 0 or source.kind != DBIRTH)
     else:
-        set_back = node.peak_time > node.birth_time or (backlog.running and (both or not node.in_sequence))
+        running = backlog.running and (both or not node.in_sequence)
+        set_back = running or node.peak_time > node.birth_time + (0 if both else STEP_MS)
         suspect = qos > 0 and set_back and is_ahead(node, time, now) and (both or is_resuming(node, now))
     if suspect:  # a backlog, or the node's clock was set
         backlog.origin = UNSURE if qos or both else CURRENT

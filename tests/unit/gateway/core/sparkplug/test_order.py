@@ -64,3 +64,12 @@ def test_a_birth_that_may_be_either_blocks_commands_until_the_requested_one():
     plant.node.asked = True
     assert late(plant.say("NBIRTH", nbirth(1, 0, T + 30_002), 1)) == "0"
     assert not plant.node.in_doubt and port.command("g/e", TOPIC.format("NCMD"), b"x", plant.broker.now)
+
+
+@pytest.mark.parametrize("finished", [False, True])
+def test_a_restart_remembers_whether_a_backlog_may_still_need_the_earlier_birth(finished):
+    plant = reconnected()
+    since = plant.node.backlog.since
+    plant.say("NDATA", data(1, time=T + 60_001) if finished else data(2, time=T + 2), 1)
+    plant.broker.crash()
+    assert (plant.node.backlog.since == since) is not finished
