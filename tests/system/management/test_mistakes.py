@@ -80,6 +80,18 @@ def outcome(unit: Supervised, name: str, change: dict[str, object]) -> str:
     return "runs"
 
 
+def gather(batches: list[dict], name: str, value: object) -> None:
+    """Let mistakes in different settings share a restart, if they concern neither listeners nor users."""
+    if name == "uplink":
+        batches[:] = batches or [{}]
+        rows = batches[0].setdefault(name, [])
+        rows.append(value[0] | {"name": f"up{len(rows)}"})
+    elif (batch := next((one for one in batches if name not in one), None)) is not None:
+        batch[name] = value
+    else:
+        batches.append({name: value})
+
+
 def cuts_off(unit: Supervised, name: str, change: dict[str, object]) -> bool:
     """By hand, nothing keeps an owner from moving management or its users to another place."""
     is_valid = isinstance(change[name], str) or (name in MANAGEMENT_KEYS and isinstance(change[name][0], str))
@@ -90,6 +102,7 @@ def cuts_off(unit: Supervised, name: str, change: dict[str, object]) -> bool:
 @pytest.mark.parametrize("way", ["api", "card", "by hand"])
 def test_each_mistake(way: str) -> None:
     counts: Counter[str] = Counter()
+    batches: list[dict] = []
     with supervised() as unit, socket.create_server(("127.0.0.1", 0)) as busy:
         good, record = unit.config.read_text(), unit.config.with_name("forebay.toml.good")
         good_record, restarts = record.read_bytes(), 0
@@ -120,7 +133,11 @@ def test_each_mistake(way: str) -> None:
                 assert unit.config.read_text() == good, change
                 counts["refused"] += 1
                 continue
-            if EVERYTHING or restarts < SAMPLE:
+            is_alone = name in READ_AT_START or name.startswith(("listeners.", "http.", "tls."))
+            if not is_alone:
+                counts["restarted with others"] += 1
+                gather(batches, name, change[name])
+            elif EVERYTHING or restarts < SAMPLE:
                 restarts += 1
                 counts[outcome(unit, name, change)] += 1
             if way == "card":
@@ -128,9 +145,14 @@ def test_each_mistake(way: str) -> None:
             unit.config.write_text(good)
             record.write_bytes(good_record)
             if way == "api":
-                if name in READ_AT_START or name.startswith(("listeners.", "http.", "tls.")):
+                if is_alone:
                     unit.restart()
                 unit.service.wait_for(lambda: unit.call("POST", "/settings/reload", {})[0] == 200, "no reload")
+        for batch in batches if EVERYTHING else batches[:1]:
+            unit.config.write_text(edited(good, batch))
+            counts[f"batch {outcome(unit, '', batch)}"] += 1
+            unit.config.write_text(good)
+            record.write_bytes(good_record)
         for key, (template, values) in CARD.items() if way == "card" else ():
             for value in values:
                 assert unit.provision(more=template.format(toml(value))), (key, value)
