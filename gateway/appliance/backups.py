@@ -18,6 +18,7 @@ from gateway.store.admin.online_copy import Progress
 from gateway.store.admin.restore import Confinement, require_room, restore, targets
 from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import COMPRESSED
+from gateway.store.space import room_of
 from gateway.system.clock import utc_now
 from gateway.system.impersonate import refuse_planted_links
 from gateway.uplink.remembered import FILE as UPLINKS
@@ -26,13 +27,16 @@ FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
 REPLACED: Final = "before-restore"  # a fixed suffix, so that repeated restores cannot fill the disk
 
 
-def create(settings: Settings, target: Path, progress: Progress, warn: Callable[[str], None]) -> Manifest:
+def create(
+    settings: Settings, target: Path, progress: Progress, warn: Callable[[str], None], keeps: bool = True
+) -> Manifest:
     """Write a backup, with the host name and network of a flashed gateway. Raises BackupError and OSError."""
     try:
         machine = privileged.machine_backup() if facts.PATH.exists() else None
     except privileged.PrivilegedError as error:
         raise BackupError(f"the host name and network cannot be read: {error}") from None
-    return take(settings.data_dir, _files(settings, warn), target, __version__, utc_now(), progress, machine)
+    files, room = _files(settings, warn), room_of(settings)
+    return take(settings.data_dir, files, target, __version__, utc_now(), progress, machine, room, keeps)
 
 
 def verify_upload(file: Path | int, settings: Settings, data_only: bool = False) -> Manifest:
@@ -40,7 +44,7 @@ def verify_upload(file: Path | int, settings: Settings, data_only: bool = False)
     archive = _archive(file)
     manifest = check(archive)
     targets(archive, manifest, settings.data_dir if data_only else None, not data_only, _confinement(settings))
-    require_room(archive, manifest, settings.data_dir)
+    require_room(archive, manifest, room_of(settings))
     return manifest
 
 

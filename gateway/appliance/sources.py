@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from gateway.appliance.disks import DiskError, ask_lsblk
+from gateway.store.space import NoRoomError, Room
 from gateway.util.units import size
 
 SUFFIX: Final = ".raucb"
@@ -28,7 +29,6 @@ _TIMEOUT_S: Final = 30.0
 _STALL_S: Final = 300.0
 _CHUNK_BYTES: Final = 1 << 20
 _INDEX_BYTES_MAX: Final = 65_536
-ROOM_BYTES: Final = 64 << 20  # of the data partition, that a download leaves to messages
 
 Progress = Callable[[int, int], None]
 """Gets bytes and of how many (0: not known)."""
@@ -77,13 +77,13 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
         raise SourceError(f"{address}: invalid update index: {type(error).__name__}: {error}") from None
 
 
-def download(url: str, target: Path, progress: Progress) -> None:
+def download(url: str, target: Path, progress: Progress, room: Room) -> None:
     """Fetch all of it, or leave nothing. Raises SourceError."""
     with _open(url) as answer:
-        _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress)
+        _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress, room)
 
 
-def receive(descriptor: int, target: Path, progress: Progress) -> None:
+def receive(descriptor: int, target: Path, progress: Progress, room: Room) -> None:
     """Copy a whole regular file, or read a pipe or socket to its end. Raises SourceError and OSError."""
     found = os.fstat(descriptor)
     is_file = stat.S_ISREG(found.st_mode)
@@ -95,42 +95,34 @@ def receive(descriptor: int, target: Path, progress: Progress) -> None:
             raise SourceError(f"{UPLOAD}: no data for {_STALL_S:.0f} s")
         return os.read(descriptor, _CHUNK_BYTES)
 
-    _store(UPLOAD, read, found.st_size if is_file else 0, target, progress)
+    _store(UPLOAD, read, found.st_size if is_file else 0, target, progress, room)
 
 
-def _store(name: str, read: Callable[[], bytes], total: int, target: Path, progress: Progress) -> None:
+def _store(name: str, read: Callable[[], bytes], total: int, target: Path, progress: Progress, room: Room) -> None:
     part = target.with_name(target.name + ".part")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         with part.open("wb") as out:
-            _require_room(name, target.parent, total)
+            room.require(target.parent, total)
             done = 0
             while chunk := read():
                 done += len(chunk)
                 if max(done, total) > BUNDLE_BYTES_MAX:
                     raise SourceError(f"{name}: larger than {size(BUNDLE_BYTES_MAX)}, so it is not a bundle")
                 if done > total:
-                    _require_room(name, target.parent, len(chunk))
+                    room.require(target.parent, len(chunk))
                 out.write(chunk)
                 progress(done, total)
             if total and done != total:
                 raise SourceError(f"{name}: ended after {done} of {total} bytes")
         os.replace(part, target)
+    except NoRoomError as error:
+        raise SourceError(f"{name}: {error.strerror}") from None
     except OSError as error:
         raise SourceError(f"{target.parent}: {error.strerror or error}") from None
     finally:
         with contextlib.suppress(OSError):
             part.unlink(missing_ok=True)
-
-
-def _require_room(url: str, folder: Path, count: int) -> None:
-    """Raise SourceError when messages would have too little room beside so many bytes."""
-    there = os.statvfs(folder)
-    left = there.f_bavail * there.f_frsize
-    if count + ROOM_BYTES > left:
-        raise SourceError(
-            f"{url}: needs {size(count)}, but {folder} has {size(left)} left, and {size(ROOM_BYTES)} must stay free"
-        )
 
 
 @contextmanager

@@ -4,7 +4,7 @@ import fcntl
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -19,6 +19,7 @@ from gateway.appliance.updating import LEAVE, Updates, Verdict, download_path, f
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
+from gateway.store.space import Room, room_of
 from gateway.system.clock import utc_now
 from gateway.system.impersonate import as_owner_of
 
@@ -62,7 +63,7 @@ class Updater:
                 index = sources.newest(source, updates.where.compatible)
                 version, name = index["version"], index["bundle"]
             else:
-                with _verified(updates, source, progress) as bundle:
+                with _verified(updates, source, progress, self._room()) as bundle:
                     version = bundle.holds.version
                     name = sources.UPLOAD if isinstance(source, int) else source or bundle.path.name
                     try:
@@ -76,7 +77,7 @@ class Updater:
         """Verify a bundle and write it to the inactive slot, which is tried at the next boot."""
         with self._exclusive() as updates:
             updates.require_ready()
-            with _verified(updates, source, progress) as bundle, self._switching():
+            with _verified(updates, source, progress, self._room()) as bundle, self._switching():
                 updates.require_fit(bundle, self._data_min_reader(), no_rollback)
                 network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
                 updates.install(bundle, no_rollback, progress)
@@ -110,6 +111,8 @@ class Updater:
                 return 0  # which may be the very problem that the other version does not have
 
         with self._exclusive(wait=True) as updates:
+            with suppress(OSError):
+                forget_download(updates.where)  # of an update that a crash has interrupted
             verdict = updates.confirm(lambda: failed or problem(), data_min_reader)
             if verdict.result != LEAVE:
                 (self._root / TRIAL).unlink(missing_ok=True)
@@ -171,22 +174,26 @@ class Updater:
         with as_owner_of(self._root / "var/lib/forebay"):
             yield load(Sources(self._config or (usual if usual.exists() else None), (), options))
 
+    def _room(self) -> Room:
+        with self._gateway() as settings:
+            return room_of(settings)
+
     def _data_min_reader(self) -> int:
         with self._gateway() as settings:
             return min_reader_of(settings.data_dir / DATABASE)
 
 
 @contextmanager
-def _verified(updates: Updates, source: Source, progress: Progress) -> Iterator[Bundle]:
+def _verified(updates: Updates, source: Source, progress: Progress, room: Room) -> Iterator[Bundle]:
     """Fetch a bundle and verify its signature and payload."""
     trust = (f"--conf={rauc.write_conf(updates.where)}",)
-    with _fetched(updates, source, progress) as path:
+    with _fetched(updates, source, progress, room) as path:
         progress(0, "verifying")
         yield read_bundle(path, trust)
 
 
 @contextmanager
-def _fetched(updates: Updates, source: Source, progress: Progress) -> Iterator[Path]:
+def _fetched(updates: Updates, source: Source, progress: Progress, room: Room) -> Iterator[Path]:
     where = updates.where
     if isinstance(source, int) or sources.is_web(source):
 
@@ -197,9 +204,9 @@ def _fetched(updates: Updates, source: Source, progress: Progress) -> Iterator[P
         copy = download_path(where)
         try:
             if isinstance(source, int):
-                sources.receive(source, copy, fetching)
+                sources.receive(source, copy, fetching, room)
             else:
-                sources.download(sources.newest(source, where.compatible)["bundle"], copy, fetching)
+                sources.download(sources.newest(source, where.compatible)["bundle"], copy, fetching, room)
             yield copy
         except BundleError as error:
             name = sources.UPLOAD if isinstance(source, int) else source

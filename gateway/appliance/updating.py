@@ -226,5 +226,5 @@ def download_path(where: Appliance) -> Path:
 
 def forget_download(where: Appliance) -> None:
     """Its room is the queue's. Raises OSError."""
-    if download_path(where).exists():
-        remove(download_path(where))
+    for path in where.state_dir.glob(f"{download_path(where).name}*"):
+        remove(path)

@@ -19,6 +19,7 @@ from gateway.cli.status import JsonOption, size
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import backups as operations
 from gateway.settings.file import stamp
+from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opened
 from gateway.store.db.connection import DATABASE
 from gateway.system.impersonate import refuse_planted_links
@@ -110,7 +111,11 @@ def restore_backup(
         if name == DATABASE or not data_only:
             for path in (place, place.with_name(f"{place.name}.restoring"), place.with_name("forebay.lock")):
                 refuse_planted_links(path)
-    for line in restore(file, folder, stamp(), replace, not data_only):
+    try:
+        min_free = load(Sources(config)).store_min_free_bytes
+    except SettingsError:  # the backup may be what replaces them
+        min_free = Settings().store_min_free_bytes
+    for line in restore(file, folder, stamp(), replace, not data_only, min_free_bytes=min_free):
         typer.echo(shown(line))
 
 

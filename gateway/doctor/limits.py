@@ -40,6 +40,7 @@ _DROP_SETTINGS: Final = {
 
 def check(case: Case) -> Iterator[Finding]:
     yield from store.check(case.snapshot.store)
+    yield from store.old_copies(case.snapshot.store)
     yield from pacing.check(case.snapshot.store)
     yield from settings_faults.check(case.snapshot.settings_faults)
     yield from certificates.check(case.snapshot.certificates)

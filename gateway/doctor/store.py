@@ -9,6 +9,7 @@ from gateway.util.units import size, span
 HERE: Final = "this gateway"
 FILLING: Final = 0.5  # of the quota; the trend of an emptier store is mostly that of a burst
 SHARE_FULL: Final = 0.9
+_COPIES_SHOWN: Final = 5
 _SHARES: Final = {
     "retained": ("retained messages", "store.max_bytes, or delete retained messages"),
     "retained_ram": ("retained messages in RAM", "mqtt.max_retained_bytes, or delete retained messages"),
@@ -34,6 +35,14 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
         what = "the disk returns read errors" + (f": {skipped} messages cannot be read" if skipped else "")
         why = "the messages are kept and retried, and delivered when they can be read"
         yield Finding("store_read_errors", ERROR, what, why, "replace the disk", GATEWAY, HERE)
+
+
+def old_copies(store: Mapping[str, Any]) -> Iterator[Finding]:
+    if copies := store.get("old_copies"):
+        names = ", ".join(copy["name"] for copy in copies[-_COPIES_SHOWN:])
+        what = f"old copies of the database take {size(sum(copy['bytes'] for copy in copies))}: {names}"
+        why = "a salvage or restore has kept them outside the quota; the gateway never reads them"
+        yield Finding("store_old_copies", WARNING, what, why, "delete them from the data folder", GATEWAY, HERE)
 
 
 def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:

@@ -84,6 +84,7 @@ class Reporter:
         assert isinstance(store, dict)
         store["free_bytes"] = stats.free_bytes
         store["file_bytes"] = stats.file_bytes
+        store["old_copies"] = [{"name": name, "bytes": size} for name, size in stats.old_copies.items()]
         store["commits"] = stats.commits
         store["failed_commits"] = stats.failed_commits
         store["bytes_written"] = stats.bytes_written

@@ -8,7 +8,7 @@ from typing import Final, final
 from gateway.core.base.store_batch import Batch
 from gateway.store.db import retained_log, spans, write_batch
 from gateway.store.db.compression import Compressor, Dictionary
-from gateway.store.db.dictionaries import SMALL_BYTES, DictionaryReader, DictionaryWriter
+from gateway.store.db.dictionaries import SMALL_BYTES, DictionaryReader, DictionaryWriter, LiveDictionaries
 from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, versions
 
 _log: Final = logging.getLogger("forebay.store")
@@ -25,10 +25,11 @@ class Committer:
     """Used by the writer thread only. Methods raise sqlite3.Error."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
+        self.live = LiveDictionaries()
         self.compresses = versions(connection)[1] >= COMPRESSED
         self.retained_log_bytes_max = RETAINED_LOG_BYTES
         self._plain = Compressor()
-        self._dictionaries = DictionaryWriter(self._plain)
+        self._dictionaries = DictionaryWriter(self._plain, self.live)
         self._spans: deque[tuple[int, int]] = deque()
         self._span_rows = 0
         # An earlier run's rows get a checkpoint soon, so that crashes do not let them add up.

@@ -116,6 +116,7 @@ class StoreDriver:
 
     def tick(self, now: int) -> None:
         """Report disk usage to the router about once a second, and log when pacing begins or ends."""
+        self.fatal = self.fatal or self._store.damage()
         if notice := self.pacer.take_notice(now):
             self._log.warning(notice)
         if now >= self._usage_at:
@@ -156,6 +157,7 @@ class StoreDriver:
         self._answered()
 
     def _segments(self, token: int, rows: list[ReadRow]) -> None:
+        self.fatal = self.fatal or self._store.damage()
         self._router.on_segments(token, rows, self._now())
         self._answered()
 

@@ -108,6 +108,10 @@ class ReadOnlyStore:
     def compresses(self) -> bool:
         return False
 
+    def damage(self) -> str:
+        """Nothing can be salvaged."""
+        return ""
+
     def used_bytes(self) -> int:
         return 0
 

@@ -8,11 +8,12 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from queue import SimpleQueue
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.core.base.store_batch import PARTIAL, ReadRow
-from gateway.store.db.connection import Connect, one_line
-from gateway.store.db.dictionaries import DictionaryReader
+from gateway.store.damage import Damage
+from gateway.store.db.connection import Connect, is_corrupt, one_line
+from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
 from gateway.store.db.quarantine import quarantine
 from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
@@ -27,15 +28,25 @@ _LOG_EVERY_S: Final = 60.0
 OnRead = Callable[[int, list[ReadRow]], None]
 
 
+class WriterLink(NamedTuple):
+    """What the reader shares with the writer, which must learn of damage at once."""
+
+    data_dir: Path  # corrupt segments are quarantined there
+    damage: Damage
+    dictionaries: LiveDictionaries
+    wake: Callable[[], None]  # there is a dictionary to store again
+
+
 @final
 class SegmentReader:
     """Returns a ReadRow for every segment that was asked for, in that order."""
 
-    def __init__(self, connect: Connect, on_read: OnRead, data_dir: Path | None) -> None:
-        """Corrupt segments are quarantined in ``data_dir``; None if it is read-only."""
+    def __init__(self, connect: Connect, on_read: OnRead, writer: WriterLink | None) -> None:
+        """``writer`` is None if the store is read-only."""
         self.damaged = 0
         self._on_read = on_read
-        self._data_dir = data_dir
+        self._writer = writer
+        self._live = None if writer is None else writer.dictionaries
         self._reported: set[int] = set()
         self._log_at = 0.0
         self._connection = retrying(connect)
@@ -64,11 +75,14 @@ class SegmentReader:
         use_batch_scheduling()
         while (job := self._jobs.get()) is not None:
             token, ids = job
-            self._on_read(token, self.fetch(ids))
+            rows = self.fetch(ids)
+            if self._writer is not None and self._writer.dictionaries.damaged:
+                self._writer.wake()
+            self._on_read(token, rows)
 
     def fetch(self, ids: list[int]) -> list[ReadRow]:
         """Read the segments on the calling thread."""
-        dictionaries = DictionaryReader(self._connection)
+        dictionaries = DictionaryReader(self._connection, self._live)
         try:
             rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
             good = {id: dictionaries.decompress(id, data) if intact(crc, data) else None for id, crc, data in rows}
@@ -82,14 +96,18 @@ class SegmentReader:
         found = dict(self.fetch(ids))
         deadline = time.monotonic() + RETRY_S
         while (failed := [id for id in ids if found[id] is None]) and time.monotonic() < deadline:
+            if self._writer is not None and self._writer.damage.reason:
+                break
             time.sleep(PAUSE_S)
             found.update(self.fetch(failed))
         return [(id, found[id]) for id in ids]
 
     def _fetch_one(self, id: int) -> bytes | None:
         try:
-            stored = read_records(self._connection, id)
+            stored = read_records(self._connection, id, live=self._live)
         except sqlite3.Error as error:
+            if is_corrupt(error) and self._writer is not None:
+                self._writer.damage.found(error)
             if time.monotonic() >= self._log_at:
                 self._log_at = time.monotonic() + _LOG_EVERY_S
                 _log.warning("segment %d of the message log cannot be read and is kept: %s", id, one_line(error))
@@ -103,7 +121,7 @@ class SegmentReader:
             self._reported.clear()
         self._reported.add(id)
         self.damaged += 1
-        if self._data_dir is not None and stored.corrupt:
-            quarantine(self._data_dir, f"segment-{id}", stored.corrupt)
+        if self._writer is not None and stored.corrupt:
+            quarantine(self._writer.data_dir, f"segment-{id}", stored.corrupt)
         lost = "some" if stored.records.startswith(PARTIAL) else "none" if stored.records else "all"
         _log.warning("segment %d of the message log is damaged: %s of its messages are lost", id, lost)

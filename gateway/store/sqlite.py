@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
-from gateway.store.db.connection import StoreError, connect, file_bytes, one_line
+from gateway.store import space
+from gateway.store.db.connection import StoreError, beside, connect, file_bytes, one_line
 from gateway.store.db.lock import DirectoryLock
-from gateway.store.reader import OnRead, SegmentReader
+from gateway.store.reader import OnRead, SegmentReader, WriterLink
 from gateway.store.reserve_file import ReserveFile, is_full
-from gateway.store.salvage import rebuild
 from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone, Writer
@@ -41,7 +41,7 @@ class Store:
         """
         assert durability in ("fsync", "os")
         self._path = path
-        self._wal = rebuild.beside(path, "-wal")
+        self._wal = beside(path, "-wal")
         self._durability = durability
         self._cache_bytes = cache_bytes
         self._min_free_bytes = min_free_bytes
@@ -51,6 +51,7 @@ class Store:
         self._writer: Writer | None = None
         self._reader: SegmentReader | None = None
         self._running = False
+        self._old_copies: list[Path] = []
 
     def open(self) -> Snapshot:
         """Open or create, migrate, salvage if damaged, and read everything but the records.
@@ -63,8 +64,9 @@ class Store:
             raise StoreError(f"cannot create the data directory {self._path.parent}: {error.strerror}") from error
         self._lock = DirectoryLock(self._path.parent / "forebay.lock")
         try:
+            space.remove_unfinished(self._path.parent)
             startup = Startup(self._path, self._connect)
-            spare = ReserveFile(rebuild.beside(self._path, ".spare"))
+            spare = ReserveFile(beside(self._path, ".spare"))
             try:
                 snapshot, connection = startup.open()
             except sqlite3.Error as error:
@@ -72,7 +74,9 @@ class Store:
                     raise
                 snapshot, connection = startup.open()
             self._writer = Writer(connection, self._connect, self._path, self._min_free_bytes, spare, self._on_done)
-            self._reader = SegmentReader(self._connect_reader, self._on_read, self._path.parent)
+            link = WriterLink(self._path.parent, self._writer.damage, self._writer.dictionaries, self._writer.wake)
+            self._reader = SegmentReader(self._connect_reader, self._on_read, link)
+            self._old_copies = space.old_copies(self._path.parent)
         except (sqlite3.Error, OSError) as error:
             self.close()
             raise StoreError(f"cannot open {self._path}: {one_line(error)}") from error
@@ -127,6 +131,10 @@ class Store:
         assert self._reader is not None
         self._reader.submit(token, ids)
 
+    def damage(self) -> str:
+        """Return why the database needs a salvage, which the next ``open`` does; "" if it does not."""
+        return "" if self._writer is None else self._writer.damage.reason
+
     def used_bytes(self) -> int:
         """Return the used bytes without querying the file system."""
         return 0 if self._writer is None else self._writer.used_bytes()
@@ -135,6 +143,7 @@ class Store:
         """Return statistics without locking. Sizes refresh at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()
         stats.file_bytes = file_bytes(self._path) + file_bytes(self._wal)
+        stats.old_copies = {path.name: size for path in self._old_copies if (size := file_bytes(path))}
         if self._writer is not None:
             self._writer.report(stats)
         if self._reader is not None:

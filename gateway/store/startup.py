@@ -4,23 +4,25 @@ import errno
 import logging
 import sqlite3
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
 from gateway.core.base.store_batch import Snapshot
-from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, file_bytes, is_damage, one_line
+from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, beside, file_bytes, is_damage, one_line
 from gateway.store.db.migrations import migrate
 from gateway.store.db.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.sectors import BadSectors, find_bad, still_bad
 from gateway.store.db.snapshot import load
 from gateway.store.salvage import rebuild
+from gateway.store.space import can_salvage
 
 _log: Final = logging.getLogger("forebay.store")
 
 BAD_SECTOR_S: Final = 20.0  # the same sectors must fail for this long before the database is rebuilt without them
 GIVE_UP_S: Final = 60.0
-_CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole after a crash
+_CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole at each start
 _SMALLEST_BYTES: Final = 512  # SQLite treats a shorter file as new and overwrites it
 
 
@@ -31,9 +33,9 @@ class Startup:
     def __init__(self, path: Path, connect: Connect) -> None:
         self._path = path
         self._connect = connect
-        self._wal = rebuild.beside(path, "-wal")
-        self._suspect = rebuild.beside(path, SUSPECT)
-        self._crashed = file_bytes(self._wal) > 0  # a clean end leaves no log
+        self._wal = beside(path, "-wal")
+        self._suspect = beside(path, SUSPECT)
+        self._log_frames = 0  # applied from a damaged write-ahead log
         self._damage: list[str] = []
         self._bad: BadSectors = {}
         self._bad_since = 0.0
@@ -64,7 +66,11 @@ class Startup:
         reason = ""
         for _ in range(2):  # damage must show twice
             try:
-                self._damage += rebuild.set_aside_unreadable_log(self._path)
+                lines, frames = rebuild.set_aside_damaged_log(self._path)
+                self._damage += lines
+                self._log_frames = self._log_frames or frames
+                if self._log_frames:
+                    raise sqlite3.DatabaseError("some pages may be outdated")
                 return self._open_file(self._needs_check(skip_unreadable), skip_unreadable)
             except ReadError as error:
                 if not skip_unreadable:
@@ -77,15 +83,20 @@ class Startup:
                 reason = one_line(error)
         if not self._confirm_bad_sectors() and (self._bad or reason.startswith(READ_ERROR)):
             raise ReadError
+        if not can_salvage(self._path):
+            with suppress(sqlite3.Error):
+                snapshot, connection = self._open_file(False, skip_unreadable)
+                snapshot.damage.append(f"{self._path.name}: {reason}; there is no room for a salvage")
+                return snapshot, connection
         with reading():
-            self._damage += rebuild.salvage(self._path, reason, self._bad)
-        self._bad = {}
+            self._damage += rebuild.salvage(self._path, reason, self._bad, self._log_frames)
+        self._bad, self._log_frames = {}, 0
         return self._open_file(False, False)
 
     def _needs_check(self, skip_unreadable: bool) -> bool:
         if self._damage or self._suspect.exists():
             return True
-        return self._crashed and not skip_unreadable and file_bytes(self._path) <= _CHECK_BYTES
+        return not skip_unreadable and file_bytes(self._path) <= _CHECK_BYTES
 
     def _confirm_bad_sectors(self) -> bool:
         """Return whether the same sectors have been unreadable for BAD_SECTOR_S while the rest was readable."""

@@ -44,6 +44,7 @@ class StoreStats:
         self.used_bytes = 0  # pages in use
         self.file_bytes = 0  # database and write-ahead log as files
         self.free_bytes = 0  # left on the file system for this user
+        self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
         self.commits = 0
         self.failed_commits = 0
         self.last_error = ""  # why the last commit or checkpoint failed; empty once one went well

@@ -12,7 +12,9 @@ from queue import Empty, SimpleQueue
 from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
+from gateway.store import space
 from gateway.store.committer import RETAINED_LOG_BYTES, Committer
+from gateway.store.damage import Damage
 from gateway.store.db import write_batch
 from gateway.store.db.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
 from gateway.store.db.read_errors import ReadError, reading, retrying
@@ -76,6 +78,7 @@ class Writer:
         self._failed = 0
         self._last_error = ""
         self._upkeep_error = ""  # of checkpoint or vacuum
+        self._upkeep_corrupt = False
         self._wal_mark = 0  # the meter at the last checkpoint
         self._gauged_at = 0.0
         self._gauged_bytes = 0
@@ -92,6 +95,8 @@ class Writer:
         self._metered_at = 0.0
         self._maintain_at = 0.0
         self._committer = retrying(lambda: Committer(connection))
+        self.dictionaries = self._committer.live
+        self.damage = Damage(path)
         retrying(lambda: write_batch.prepare(connection))
         self._path = str(path)
         self._file = _identity(self._path)
@@ -116,6 +121,10 @@ class Writer:
     def call(self, answer: Callable[[], None]) -> None:
         """Queue a callback, to prove that the thread is alive."""
         self._jobs.put(answer)
+
+    def wake(self) -> None:
+        """Have due maintenance done without waiting for a commit."""
+        self._jobs.put(lambda: self._maintain(idle=False))
 
     def close(self) -> None:
         """Finish pending commits. Closing the last connection checkpoints and removes the write-ahead log."""
@@ -295,6 +304,8 @@ class Writer:
         left = self._free_bytes - in_log - in_file
         if left >= least:
             return None
+        if space.make_room(Path(self._directory), self._free_bytes + least - left, "messages"):
+            return self._refusal(batch)
         return f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free"
 
     def _drop_connection(self, error: Exception) -> None:
@@ -341,6 +352,8 @@ class Writer:
     def _maintain(self, idle: bool) -> None:
         if self._connection is None or self._last_error or time.monotonic() < self._maintain_at:
             return
+        if not self._committer.due(idle):
+            return
         self._checked = None
         try:
             with reading():
@@ -386,6 +399,10 @@ class Writer:
         if reason != self._upkeep_error:  # log once, not on every retry
             self._upkeep_error = reason
             _log.warning("%s", reason)
+        if is_corrupt(error):
+            if self._upkeep_corrupt:  # it must show twice
+                self.damage.found(error)
+            self._upkeep_corrupt = True
         self._drop_connection(error)
 
     def _vacuum_when_idle(self) -> float | None:

@@ -6,7 +6,6 @@ A response is ``{"result": ...}`` with optional ``warnings``, a download, or ``{
 import asyncio
 import contextlib
 import json
-import shutil
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, BinaryIO, Final, final
@@ -19,6 +18,7 @@ from gateway.manage.catalog import catalog
 from gateway.manage.errors import ForbiddenError
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import PREFIX, UPLOAD, Download, Operation
+from gateway.store.space import NoRoomError, room_of
 from gateway.util.json_schema import check
 from gateway.util.units import size
 from gateway.web import openapi
@@ -31,7 +31,6 @@ BYTES_MAX: Final = 65_536  # of a JSON request
 REQUEST_S: Final = 10.0  # for a whole JSON request
 UPLOAD_IDLE_S: Final = 60.0
 UPLOADS_MAX: Final = 2  # at a time
-FREE_BYTES_MIN: Final = 32 << 20  # an upload leaves this much for the store
 
 Handler = Callable[[Request], Awaitable[Response]]
 
@@ -107,9 +106,10 @@ class Api:
             raise HttpError(429, f"{UPLOADS_MAX} uploads are running: try again later", {"retry-after": "30"})
         self._uploads += 1
         try:
-            free = shutil.disk_usage(folder).free
-            if length > free - FREE_BYTES_MIN:
-                raise HttpError(413, f"the file has {size(length)}, but the gateway's disk has only {size(free)} free")
+            try:
+                room_of(self._site.settings).require(folder, length)
+            except NoRoomError as error:
+                raise HttpError(413, f"the file {error.strerror}") from None
             with tempfile.TemporaryFile(dir=folder) as file:
                 await _copy(request, file, length)
                 yield file

@@ -15,23 +15,23 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, chunks_of, operation
 
 BACKUP_BYTES_MAX: Final = 1 << 40  # the free disk space is the usual limit
-_PREFIX: Final = "backup-download-"
 _creating: Final = threading.Lock()
 
 
 @operation("GET", "/backup", ADMIN, audited=True, slow=True)
 def download(gateway: Gateway) -> Download:
     """Download a backup: database, settings, users, keys, and a flashed gateway's host name and network."""
-    from gateway.appliance import backups  # it needs Linux
+    from gateway.appliance import backups  # these need Linux
+    from gateway.store.space import DOWNLOAD_PREFIX
 
     if not _creating.acquire(blocking=False):
         raise RefusedError("another backup is being created: try again when it has finished")
     try:
-        for leftover in gateway.data_dir.glob(f"{_PREFIX}*"):  # of a crash
+        for leftover in gateway.data_dir.glob(f"{DOWNLOAD_PREFIX}*"):  # of a crash
             shutil.rmtree(leftover, ignore_errors=True)
-        with tempfile.TemporaryDirectory(prefix=_PREFIX, dir=gateway.data_dir) as folder:
+        with tempfile.TemporaryDirectory(prefix=DOWNLOAD_PREFIX, dir=gateway.data_dir) as folder:
             path = Path(folder) / "backup"
-            backups.create(gateway.settings, path, lambda done, total: None, gateway.warn)
+            backups.create(gateway.settings, path, lambda done, total: None, gateway.warn, keeps=False)
             file = path.open("rb")
     finally:
         _creating.release()

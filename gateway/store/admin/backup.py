@@ -16,12 +16,11 @@ from pathlib import Path
 from typing import IO, Any, Final, Literal, NamedTuple, final
 
 from gateway.store.admin.online_copy import Progress, copy_database
-from gateway.store.db.connection import DATABASE, connect_read_only, one_line
+from gateway.store.db.connection import DATABASE, beside, connect_read_only, file_bytes, one_line
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import reading, retrying
-from gateway.store.salvage.rebuild import beside
-from gateway.util.files import sync_folder
-from gateway.util.units import size
+from gateway.store.space import NoRoomError, Room
+from gateway.util.files import lock_now, sync_folder
 
 _MANIFEST: Final = "manifest.json"
 _FORMAT: Final = 2
@@ -81,10 +80,13 @@ def take(
     taken: str,
     progress: Progress,
     machine: dict[str, Any] | None = None,
+    room: Room | None = None,
+    keeps: bool = True,
 ) -> Manifest:
     """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
-    Includes everything acknowledged before the call. Raises BackupError and leaves ``target`` unchanged.
+    Includes everything acknowledged before the call. ``keeps`` is False if the caller deletes it soon.
+    Raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
     if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
@@ -94,8 +96,10 @@ def take(
         raise BackupError(f"{source}: there is no database to back up")
     copy, part = beside(target, ".database"), beside(target, ".part")
     try:
-        with removed(copy, part):
-            _require_room(source, target)
+        with removed(copy, part), private(part) as out:
+            lock_now(out.fileno())  # tells a starting gateway that these files are in use
+            copy.unlink(missing_ok=True)
+            _require_room(room or Room(data_dir), source, target, keeps)
             schema, min_reader = _copy(source, copy, progress)
             with copy.open("rb") as database:
                 sources = {DATABASE: _Source(database, 0o600, source.absolute())}
@@ -104,7 +108,7 @@ def take(
                 }
                 members = {name: _member(one) for name, one in sources.items()}
                 manifest = Manifest(version, taken, schema, min_reader, members, machine)
-                _write(part, manifest, sources)
+                _write(out, manifest, sources)
             check(part)
             os.replace(part, target)
             sync_folder(target.parent)
@@ -113,16 +117,12 @@ def take(
     return manifest
 
 
-def _require_room(source: Path, target: Path) -> None:
-    """Refuse early: a backup that fills the store's own file system would pause its publishers."""
-    needed = 2 * source.stat().st_size  # the copy, and the archive made from it
-    disk = os.statvfs(source.parent)
-    shared = target.parent.is_dir() and source.stat().st_dev == target.parent.stat().st_dev
-    if shared and needed + needed // 8 > disk.f_bavail * disk.f_frsize:
-        raise BackupError(
-            f"{target}: the backup needs {size(needed + needed // 8)} beside the store, but only "
-            f"{size(disk.f_bavail * disk.f_frsize)} is left; write it to another disk, or let the queues drain"
-        )
+def _require_room(room: Room, source: Path, target: Path, keeps: bool) -> None:
+    database = file_bytes(source) + file_bytes(beside(source, "-wal"))
+    try:  # the copy, and the archive made from it
+        room.require(target.parent, 2 * database, max(0, database - file_bytes(target)) if keeps else 0)
+    except NoRoomError as error:
+        raise BackupError(f"{target}: {error.strerror}; write it to another disk, or let the queues drain") from None
 
 
 def check(file: Archive) -> Manifest:
@@ -206,18 +206,17 @@ def _member(source: _Source) -> Member:
     return Member(length, digest, str(source.place))
 
 
-def _write(part: Path, manifest: Manifest, sources: Mapping[str, _Source]) -> None:
+def _write(out: IO[bytes], manifest: Manifest, sources: Mapping[str, _Source]) -> None:
     text = json.dumps(
         {**manifest._asdict(), "format": _FORMAT, "members": {n: m._asdict() for n, m in manifest.members.items()}},
         indent=1,
     ).encode()
-    with private(part) as out:
-        with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
-            tar.addfile(_entry(_MANIFEST, len(text)), BytesIO(text))
-            for name, source in sources.items():
-                tar.addfile(_entry(name, manifest.members[name].bytes, source.mode), source.content)
-        out.flush()
-        os.fsync(out.fileno())
+    with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
+        tar.addfile(_entry(_MANIFEST, len(text)), BytesIO(text))
+        for name, source in sources.items():
+            tar.addfile(_entry(name, manifest.members[name].bytes, source.mode), source.content)
+    out.flush()
+    os.fsync(out.fileno())
 
 
 def _entry(name: str, size: int, mode: int = 0o600) -> tarfile.TarInfo:

@@ -7,9 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.store.db.connection import PAGE_BYTES, connect_read_only, file_bytes
+from gateway.store.db.connection import PAGE_BYTES, beside, connect_read_only, file_bytes
 from gateway.store.db.read_errors import reading, retrying
-from gateway.store.salvage.rebuild import beside
 
 Progress = Callable[[int, int], None]
 """(done, total)"""

@@ -9,7 +9,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from gateway.store.admin.backup import (
     Archive,
@@ -22,14 +22,12 @@ from gateway.store.admin.backup import (
     removed,
     verify,
 )
-from gateway.store.db.connection import DATABASE, is_damage
+from gateway.store.db.connection import DATABASE, beside, is_damage
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import READ_CODES, ReadError
-from gateway.store.salvage.rebuild import beside, set_aside_unreadable_log
+from gateway.store.salvage.rebuild import set_aside_damaged_log
+from gateway.store.space import Room
 from gateway.util.files import copy_owner, sync_folder
-from gateway.util.units import size
-
-_ROOM_BYTES: Final = 16 << 20  # left free for the gateway
 
 
 class Confinement(NamedTuple):
@@ -56,6 +54,7 @@ def restore(
     replace: bool,
     files: bool = True,
     within: Confinement | None = None,
+    min_free_bytes: int = 0,
 ) -> list[str]:
     """Restore a backup, and return one line per action.
 
@@ -72,6 +71,7 @@ def restore(
             origin = Path(manifest.members[DATABASE].path).parent if files else folder
             for served in {os.path.realpath(path): path for path in (folder, origin) if path.is_dir()}.values():
                 locks.callback(DirectoryLock(served / "forebay.lock").release)
+            require_room(file, manifest, Room(folder, min_free_bytes))
             restored = {os.path.realpath(place) for place in places.values()}
             state = within.state if within is not None and files else ()
             stale = [path for path in state if path.exists() and os.path.realpath(path) not in restored]
@@ -82,11 +82,13 @@ def restore(
         raise BackupError(f"{error.filename or file}: cannot be written: {error.strerror or error}") from error
 
 
-def require_room(file: Archive, manifest: Manifest, data_dir: Path) -> None:
+def require_room(file: Archive, manifest: Manifest, room: Room) -> None:
     """Raise BackupError unless the backup fits beside the files that it replaces."""
-    needed, disk = sum(member.bytes for member in manifest.members.values()), os.statvfs(data_dir)
-    if needed + _ROOM_BYTES > (free := disk.f_bavail * disk.f_frsize):
-        raise BackupError(f"{file}: needs {size(needed + _ROOM_BYTES)}, but {data_dir} has {size(free)} left")
+    needed = sum(member.bytes for member in manifest.members.values())
+    try:
+        room.require(room.data_dir, needed)
+    except OSError as error:
+        raise BackupError(f"{file}: {error.strerror}") from None
 
 
 def targets(
@@ -174,7 +176,7 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
 
     The log of a damaged database is moved aside first. Returns messages about an unusable log.
     """
-    done, damaged = set_aside_unreadable_log(database), False
+    done, damaged = set_aside_damaged_log(database)[0], False
     if database.exists():
         try:
             with closing(sqlite3.connect(database)) as old:  # the last to close it removes the log

@@ -64,6 +64,10 @@ def _opening(name: str, uri: bool) -> Iterator[sqlite3.Connection]:
         raise
 
 
+def beside(path: Path, ending: str) -> Path:
+    return path.with_name(path.name + ending)
+
+
 def file_bytes(path: Path) -> int:
     """Return the size of a file, 0 if it is missing."""
     try:

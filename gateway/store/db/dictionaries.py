@@ -3,11 +3,17 @@
 A segment that needs a dictionary uses the one with the highest id up to its own.
 """
 
+import logging
 import sqlite3
 from collections import deque
-from typing import Final, final
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple, final
 
 from gateway.store.db.compression import Compressor, Dictionary, decompress, dictionary_of, needs_dictionary, unseal
+from gateway.store.db.read_errors import reading
+
+_log: Final = logging.getLogger("forebay.store")
 
 SMALL_BYTES: Final = 16 * 1024  # larger rows gain little
 _SAMPLE_BYTES: Final = 32 * 1024
@@ -24,38 +30,88 @@ _DELETE_UNUSED: Final = (
 )
 
 
+class StoredDictionary(NamedTuple):
+    id: int
+    crc: int
+    data: bytes
+    parity: bytes
+
+
+@final
+class LiveDictionaries:
+    """What the reader and the writer thread tell each other."""
+
+    def __init__(self) -> None:
+        self.current: StoredDictionary | None = None  # the one that new rows use
+        self.damaged: dict[int, StoredDictionary] = {}  # intact copies of those that the writer must store again
+
+
 @final
 class DictionaryReader:
     """Finds the dictionaries of segments. Use one per read, since it caches. Methods raise sqlite3.Error."""
 
-    def __init__(self, connection: sqlite3.Connection) -> None:
+    def __init__(self, connection: sqlite3.Connection, live: LiveDictionaries | None = None) -> None:
         self._connection = connection
+        self._live = live
         self._covers = range(0)
         self._dictionary: Dictionary | None = None
 
     def of(self, segment_id: int) -> Dictionary | None:
         if segment_id not in self._covers:
             self._covers, self._dictionary = range(0), None
-            for id, end, *sealed in self._connection.execute(
-                f"SELECT id, ({_NEXT}), crc, CAST(data AS BLOB), CAST(parity AS BLOB) FROM dictionary"
-                f" WHERE id = ({_COVERING})",
-                (segment_id,),
-            ).fetchall():
-                self._covers = range(id, end or _ID_MAX)
-                if content := unseal(*sealed):
-                    self._dictionary = dictionary_of(content)
+            if (stored := self._stored("dictionary", segment_id)) is not None:
+                self._dictionary = _opened(stored)
+                # This reads the keys of the next page, which may be damaged although the dictionary is not.
+                with suppress(sqlite3.DatabaseError):
+                    [(end,)] = self._connection.execute("SELECT min(id) FROM dictionary WHERE id > ?", (segment_id,))
+                    self._covers = range(stored.id, end or _ID_MAX)
         return self._dictionary
 
     def decompress(self, segment_id: int, data: bytes) -> bytes | None:
-        """Return a segment's records; None if they are corrupt."""
-        return decompress(data, self.of(segment_id) if needs_dictionary(data) else None)
+        """Return a segment's records; None if they are corrupt, or if every copy of their dictionary is."""
+        if not needs_dictionary(data):
+            return decompress(data)
+        failure = None
+        try:
+            with reading():
+                if (records := decompress(data, self.of(segment_id))) is not None:
+                    return records
+        except sqlite3.Error as error:
+            failure = error
+        for copy in self._copies(segment_id):
+            if (dictionary := _opened(copy)) is not None and (records := decompress(data, dictionary)) is not None:
+                self._covers, self._dictionary = range(copy.id, segment_id + 1), dictionary
+                if self._live is not None:
+                    self._live.damaged[copy.id] = copy
+                return records
+        if failure is not None:
+            raise failure
+        return None
+
+    def _copies(self, segment_id: int) -> Iterator[StoredDictionary]:
+        if self._live is not None:
+            yield from filter(None, (self._live.current, *self._live.damaged.copy().values()))
+
+    def _stored(self, table: str, segment_id: int) -> StoredDictionary | None:
+        rows = self._connection.execute(
+            f"SELECT id, crc, CAST(data AS BLOB), CAST(parity AS BLOB) FROM {table}"
+            f" WHERE id = (SELECT max(id) FROM {table} WHERE id <= ?)",
+            (segment_id,),
+        ).fetchall()
+        return StoredDictionary(*rows[0]) if rows else None
+
+
+def _opened(stored: StoredDictionary) -> Dictionary | None:
+    content = unseal(stored.crc, stored.data, stored.parity)
+    return dictionary_of(content) if content else None
 
 
 @final
 class DictionaryWriter:
     """Samples small segments, stores a new dictionary now and then, and deletes those that no segment needs."""
 
-    def __init__(self, plain: Compressor) -> None:
+    def __init__(self, plain: Compressor, live: LiveDictionaries) -> None:
+        self._live = live
         self._plain = plain
         self._current = plain
         self._id = 0  # of the current dictionary
@@ -68,7 +124,8 @@ class DictionaryWriter:
         self._deleted = 0
 
     def compressor(self, segment_id: int, size: int) -> Compressor:
-        return self._current if size < SMALL_BYTES and segment_id >= self._id else self._plain
+        usable = size < SMALL_BYTES and segment_id >= self._id and not self._live.damaged
+        return self._current if usable else self._plain
 
     def committed(self, segment_id: int, records: bytes, dead: list[int]) -> None:
         self._newest = max(self._newest, segment_id)
@@ -83,10 +140,14 @@ class DictionaryWriter:
             self._thinned.update([id // _ROWS for id in dead])
 
     def due(self, idle: bool) -> bool:
-        return self._rows >= self._due or self._deleted >= (1 if idle else _ROWS)
+        return self._rows >= self._due or bool(self._live.damaged) or self._deleted >= (1 if idle else _ROWS)
 
     def maintain(self, connection: sqlite3.Connection) -> None:
         """Call between commits. Raises sqlite3.Error."""
+        for damaged in self._live.damaged.copy().values():
+            _store(connection, damaged, damaged.id)
+            del self._live.damaged[damaged.id]
+            _log.warning("the compression dictionary %d was damaged and is stored again", damaged.id)
         ranges = [(part * _ROWS, part * _ROWS + _ROWS) for part in self._thinned]
         self._thinned, self._deleted = set(), 0
         if self._rows >= self._due:
@@ -105,9 +166,14 @@ class DictionaryWriter:
         if len(data) == len(content):
             return
         self._id = self._newest + 1
-        with connection:
-            connection.execute("BEGIN IMMEDIATE")
-            # A restart reuses the ids of segments that were deleted at the end of the log.
-            connection.execute("DELETE FROM dictionary WHERE id >= ?", (self._id,))
-            connection.execute("INSERT INTO dictionary VALUES (?, ?, ?, ?)", (self._id, crc, data, parity))
-        self._current = Compressor(dictionary_of(content))
+        stored = StoredDictionary(self._id, crc, data, parity)
+        _store(connection, stored, _ID_MAX)  # a restart reuses the ids of segments that were deleted at the end
+        self._current, self._live.current = Compressor(dictionary_of(content)), stored
+
+
+def _store(connection: sqlite3.Connection, stored: StoredDictionary, replaces_upto: int) -> None:
+    with connection:
+        connection.execute("BEGIN IMMEDIATE")
+        # Not REPLACE: SQLite skips the write of bytes that its cache has already.
+        connection.execute("DELETE FROM dictionary WHERE id BETWEEN ? AND ?", (stored.id, replaces_upto))
+        connection.execute("INSERT INTO dictionary VALUES (?, ?, ?, ?)", stored)

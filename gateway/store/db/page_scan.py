@@ -1,14 +1,14 @@
 """Finds the leaf pages of a table whose inner pages are damaged, and lets SQLite read them one at a time.
 
 The file's pointer map (it is there because of auto_vacuum) names the parent of every page, free pages excepted, so a
-leaf can be told to belong to a table even when no path from the root leads to it. In a copy of the file each leaf in
+leaf can be told to belong to a table even when no path from the root leads to it. Each leaf in
 turn is put in the root's place, which makes it the whole table: no record has to be decoded here.
 """
 
 import os
 import sqlite3
 import struct
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -21,7 +21,7 @@ _LOCK_PAGE: Final = 0x40000000 // PAGE_BYTES + 1
 _DEPTH_MAX: Final = 20
 
 
-def each_leaf(copy: Path, roots: dict[int, str]) -> Iterator[tuple[str, sqlite3.Connection]]:
+def each_leaf(copy: Path, roots: dict[int, str]) -> Generator[tuple[str, sqlite3.Connection], None, None]:
     """(table, connection in which the table consists of one of its leaves), for every leaf below the given roots.
 
     ``copy`` is written to. What the connection reads may still be damaged.

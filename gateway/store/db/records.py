@@ -8,7 +8,7 @@ from gateway.core.base.store_batch import PARTIAL
 from gateway.core.log.checksums import intact_records
 from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import is_damage
-from gateway.store.db.dictionaries import DictionaryReader
+from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
 from gateway.store.db.parity import repair
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
 
@@ -26,31 +26,35 @@ def intact(crc: object, data: object) -> bool:
     return isinstance(data, bytes) and crc32(data) == crc
 
 
-def read_records(connection: sqlite3.Connection, id: int, decompress: bool = True) -> Stored:
+def read_records(
+    connection: sqlite3.Connection, id: int, decompress: bool = True, live: LiveDictionaries | None = None
+) -> Stored:
     """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
 
-    Raises sqlite3.Error, which always means: try later.
+    Raises sqlite3.Error, which always means: keep it. If ``is_corrupt``, only a salvage can reach the row or its
+    dictionary.
     """
-    read = _read_decompressed if decompress else _read
-    with reading():
-        stored = read(connection, id)
-        if stored.corrupt is None:
+
+    def read() -> Stored:
+        stored = _read(connection, id)
+        if not decompress:
             return stored
+        records = DictionaryReader(connection, live).decompress(id, stored.records)
+        return Stored(b"", stored.corrupt or stored.records) if records is None else Stored(records, stored.corrupt)
+
+    with reading():
+        stored = None
+        try:
+            stored = read()
+            if stored.corrupt is None:
+                return stored
+        except sqlite3.Error as error:
+            _raise_unless_corrupt(error)
         connection.execute("PRAGMA shrink_memory")  # empties the page cache
-        again = read(connection, id)
+        again = read()
     if again.corrupt is not None and again != stored:
         raise ReadError
     return again
-
-
-def _read_decompressed(connection: sqlite3.Connection, id: int) -> Stored:
-    stored = _read(connection, id)
-    records = None
-    try:
-        records = DictionaryReader(connection).decompress(id, stored.records)
-    except sqlite3.Error as error:
-        _raise_unless_corrupt(error)
-    return Stored(b"", stored.corrupt or stored.records) if records is None else Stored(records, stored.corrupt)
 
 
 def _read(connection: sqlite3.Connection, id: int) -> Stored:
@@ -63,6 +67,7 @@ def _read(connection: sqlite3.Connection, id: int) -> Stored:
             return Stored(row[1])
     except sqlite3.Error as error:
         _raise_unless_corrupt(error)
+        connection.execute("SELECT id FROM segment WHERE id = ?", (id,)).fetchall()  # raises if the row is unreachable
     raw, checksums, targets = (read_column(connection, id, name) for name in ("records", "checksums", "targets"))
     repaired = repair(raw, checksums, _crc(connection, id))
     if repaired is not None and is_compressed(repaired):

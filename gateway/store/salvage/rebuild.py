@@ -10,57 +10,65 @@ import sqlite3
 import struct
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway.store.db.connection import PAGE_BYTES, connect
+from gateway.store import space
+from gateway.store.db.connection import PAGE_BYTES, SUSPECT, beside, connect, file_bytes
 from gateway.store.db.migrations import migrate
 from gateway.store.db.page_scan import each_leaf
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
 from gateway.store.db.sectors import BadSectors, copy_readable
+from gateway.store.salvage import write_ahead_log
 from gateway.store.salvage.row_scan import TABLES, RowCopier, Table
-from gateway.util.files import sync_folder
+from gateway.util.files import replace_durably, sync_folder
 
-_WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
-_WAL_HEADER_BYTES: Final = 32
-
-
-def beside(path: Path, ending: str) -> Path:
-    return path.with_name(path.name + ending)
+_ENDINGS: Final = ("", "-wal", "-shm")
+_UNDO: Final = ".undo"  # the start of a database whose pages a salvage is changing in place
+_UNDO_PAGES: Final = 32  # the first page and the roots of all tables
 
 
 def finish_interrupted(path: Path) -> list[str]:
     """Complete a salvage that crashed between its renames, or discard an incomplete one."""
+    _undo(path)
     fresh = beside(path, ".new")
     if not fresh.exists():
         return []
     if path.exists():
-        for ending in ("", "-wal", "-shm"):
-            beside(fresh, ending).unlink(missing_ok=True)
+        _delete(fresh)
         return []
     os.rename(fresh, path)
     return ["an interrupted salvage was completed"]
 
 
-def set_aside_unreadable_log(path: Path) -> list[str]:
-    """Move aside a write-ahead log that SQLite would silently ignore: bad header, or empty database."""
+def set_aside_damaged_log(path: Path) -> tuple[list[str], int]:
+    """Move aside a write-ahead log that SQLite would silently ignore or cut short, after applying its intact frames.
+
+    Returns the lines to report, and the number of frames if any were applied: the database then needs a salvage.
+    """
     wal = beside(path, "-wal")
+    if not file_bytes(wal):
+        return [], 0
+    recovery = None
     try:
-        with wal.open("rb") as file:
-            header = file.read(_WAL_HEADER_BYTES)
-    except FileNotFoundError:
-        return []
+        if not file_bytes(path):
+            what = "a write-ahead log without its database, the commits in it are lost"
+        elif (recovery := write_ahead_log.recovery_of(wal)) is not None:
+            what = "the write-ahead log is damaged, and its intact pages are recovered"
+            beside(path, SUSPECT).touch()
+            write_ahead_log.apply(wal, recovery, path)
+        elif write_ahead_log.has_good_header(wal):
+            return [], 0
+        else:
+            what = "not a write-ahead log, the commits in it may be lost"
     except OSError as error:
         _raise_if_io_error(error)
         raise
-    alone = not path.exists() or path.stat().st_size == 0
-    if not header or (_wal_header_is_good(header) and not alone):
-        return []
     aside = _aside_name(path)
     os.rename(wal, beside(aside, "-wal"))
-    what = "a write-ahead log without its database" if alone else "not a write-ahead log"
-    return [f"{wal.name}: {what}, the commits in it are lost; set aside as {aside.name}-wal"]
+    sync_folder(path.parent)
+    return [f"{wal.name}: {what}; set aside as {aside.name}-wal"], 0 if recovery is None else recovery.frames
 
 
 def _raise_if_io_error(error: OSError) -> None:
@@ -68,45 +76,34 @@ def _raise_if_io_error(error: OSError) -> None:
         raise ReadError from error
 
 
-def _wal_header_is_good(header: bytes) -> bool:
-    if len(header) < _WAL_HEADER_BYTES or int.from_bytes(header[:4], "big") not in _WAL_MAGIC:
-        return False
-    # the checksum's byte order is the low bit of the magic; the stored sums are always big-endian
-    words = struct.unpack(">6I" if header[3] & 1 else "<6I", header[:24])
-    first = second = 0
-    for index in range(0, 6, 2):
-        first = (first + words[index] + second) & 0xFFFFFFFF
-        second = (second + words[index + 1] + first) & 0xFFFFFFFF
-    return struct.unpack(">2I", header[24:32]) == (first, second)
-
-
-def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
+def salvage(path: Path, reason: str, bad: BadSectors, log_frames: int = 0) -> list[str]:
     """Replace the damaged database by one with the rows that could be read; the lines to report.
 
-    Raises OSError or sqlite3.Error when there is no room for the new one, or when a read fails outside the ``bad``
-    sectors; then the damaged one is still in place.
+    ``log_frames`` were applied from a damaged write-ahead log. Raises OSError or sqlite3.Error when there is no room
+    for the new one, or when a read fails outside the ``bad`` sectors; then the damaged one is still in place.
     """
     fresh = beside(path, ".new")
-    for ending in ("", "-wal", "-shm"):
-        beside(fresh, ending).unlink(missing_ok=True)
-    target = connect(fresh, "fsync", 4 * 1024 * 1024)
+    _delete(fresh)
+    space.make_room(path.parent, space.salvage_bytes(path) * (2 if bad else 1), "a salvage")
     try:
-        migrate(target, fresh)
-        # A write-ahead log would hold a second copy of everything. An unfinished file is discarded anyway.
-        target.execute("PRAGMA journal_mode = MEMORY").fetchall()
-        target.execute("BEGIN")
-        harvest = RowCopier(target)
-        with _readable(path, bad, harvest) as source, reading():
-            _copy(source, harvest)
-        kept = harvest.summary()
-        harvest.record_losses()
-        losses = harvest.losses()
-        target.execute("COMMIT")
-        target.execute("PRAGMA journal_mode = WAL").fetchall()
-    finally:
-        target.close()
+        with closing(connect(fresh, "fsync", 4 * 1024 * 1024)) as target, reading():
+            migrate(target, fresh)
+            # A write-ahead log would hold a second copy of everything. An unfinished file is discarded anyway.
+            target.execute("PRAGMA journal_mode = MEMORY").fetchall()
+            target.execute("BEGIN")
+            harvest = RowCopier(target, log_frames)
+            with _readable(path, bad, harvest) as source, reading():
+                _copy(source, harvest)
+            kept = harvest.summary()
+            harvest.record_losses()
+            losses = harvest.losses()
+            target.execute("COMMIT")
+            target.execute("PRAGMA journal_mode = WAL").fetchall()
+    except BaseException:
+        _delete(fresh)
+        raise
     aside = _aside_name(path)
-    for ending in ("-shm", "-wal", ""):
+    for ending in reversed(_ENDINGS):
         if beside(path, ending).exists():
             os.rename(beside(path, ending), beside(aside, ending))
     os.rename(fresh, path)
@@ -115,46 +112,85 @@ def salvage(path: Path, reason: str, bad: BadSectors) -> list[str]:
     return [line] if kept == "nothing" else [line, *losses]
 
 
+def _delete(database: Path) -> None:
+    for ending in _ENDINGS:
+        beside(database, ending).unlink(missing_ok=True)
+
+
 @contextmanager
 def _readable(path: Path, bad: BadSectors, harvest: RowCopier) -> Iterator[Path]:
     """Yield the database, or a temporary copy without its bad sectors."""
     copy = beside(path, ".readable")
     try:
-        for ending in ("", "-wal"):
-            beside(copy, ending).unlink(missing_ok=True)
-            if bad and beside(path, ending).exists():
+        _delete(copy)
+        for ending in ("", "-wal") if bad else ():
+            if beside(path, ending).exists():
                 copy_readable(beside(path, ending), beside(copy, ending), bad)
         if beside(path, "-wal") in bad:
-            harvest.note("the write-ahead log is damaged: the commits after its unreadable sector are lost")
+            harvest.note("the write-ahead log is damaged: the pages on its unreadable sectors are lost")
+            wal = beside(copy, "-wal")
+            if (recovery := write_ahead_log.recovery_of(wal)) is not None:
+                write_ahead_log.apply(wal, recovery, copy)
+                wal.unlink()
+                harvest.log_frames = recovery.frames
         yield copy if bad else path
     finally:
-        for ending in ("", "-wal", "-shm"):
-            beside(copy, ending).unlink(missing_ok=True)
+        _delete(copy)
 
 
 def _copy(path: Path, harvest: RowCopier) -> None:
-    """Scan the tables, and recover unreachable leaf pages from a copy of the file.
+    """Scan the tables, and recover unreachable leaf pages.
 
-    A destroyed first page is replaced in the copy, since all tables depend on it.
+    A destroyed first page is replaced for the scan, since all tables depend on it.
     """
-    copy = beside(path, ".patched")
     try:
         found = _walk(path, harvest)
-        if not found and _with_first_page_of(path, copy):
-            found = _walk(copy, harvest)
-        if harvest.gapped:
-            if not copy.exists():
-                shutil.copyfile(path, copy)
-            roots = {root: table.name for root, table in found.items() if table.name in harvest.gapped}
+        if (found and not harvest.gapped) or file_bytes(path) < 2 * PAGE_BYTES:
+            return
+        with _patchable(path) as patched:
+            if not found:
+                _replace_first_page(patched)
+                found = _walk(patched, harvest)
+            gapped = {root: table for root, table in found.items() if table.name in harvest.gapped}
+            roots = {root: table.name for root, table in gapped.items() if root <= _UNDO_PAGES}
             tables = {table.name: table for table in TABLES}
-            for name, source in each_leaf(copy, roots):
-                harvest.add_leaf(source, tables[name])
-    except OSError as error:  # most likely no room for the copy: what the walk found is kept
+            with closing(each_leaf(patched, roots)) as leaves:
+                for name, source in leaves:
+                    harvest.add_leaf(source, tables[name])
+    except OSError as error:
         _raise_if_io_error(error)
-        harvest.note(f"the damaged pages could not be scanned: {error.strerror}")
+        raise
+
+
+@contextmanager
+def _patchable(path: Path) -> Iterator[Path]:
+    """Yield a database whose first pages may be changed: a copy if it fits, or else the file, which is restored."""
+    if space.free_bytes(path.parent) >= 2 * space.salvage_bytes(path):
+        copy = beside(path, ".patched")
+        try:
+            shutil.copyfile(path, copy)
+            yield copy
+        finally:
+            _delete(copy)
+        return
+    with path.open("rb") as file:
+        replace_durably(beside(path, _UNDO), file.read(_UNDO_PAGES * PAGE_BYTES), 0o600)
+    try:
+        yield path
     finally:
-        for ending in ("", "-wal", "-shm"):
-            beside(copy, ending).unlink(missing_ok=True)
+        _undo(path)
+
+
+def _undo(path: Path) -> None:
+    saved = beside(path, _UNDO)
+    if not saved.exists():
+        return
+    if path.exists():
+        with path.open("r+b", buffering=0) as file:
+            os.pwrite(file.fileno(), saved.read_bytes(), 0)
+            os.fsync(file.fileno())
+    saved.unlink()
+    sync_folder(path.parent)
 
 
 def _walk(path: Path, harvest: RowCopier) -> dict[int, Table]:
@@ -183,41 +219,28 @@ def _tables(source: sqlite3.Connection) -> dict[int, Table]:
     return {roots[table.name.encode()]: table for table in TABLES if table.name.encode() in roots}
 
 
-def _with_first_page_of(damaged: Path, patched: Path) -> bool:
-    """Copy the damaged file under the first page of a new database of the same schema.
+def _replace_first_page(path: Path) -> None:
+    """Give the file the first page of a new database of the same schema.
 
     The migrations make the same tables in the same order, so their root pages are where the new file has them.
     """
-    with damaged.open("rb") as file:
-        size = file.seek(0, os.SEEK_END)
-    probe = sqlite3.connect(":memory:")
-    try:
+    with closing(sqlite3.connect(":memory:")) as probe:
         probe.execute(f"PRAGMA page_size = {PAGE_BYTES}")
         probe.execute("PRAGMA auto_vacuum = INCREMENTAL")
-        migrate(probe, damaged)
+        migrate(probe, path)
         first_page = bytearray(probe.serialize()[:PAGE_BYTES])
-    finally:
-        probe.close()
-    pages = size // PAGE_BYTES
-    if pages < 2:
-        return False
-    struct.pack_into(">I", first_page, 28, pages)
+    struct.pack_into(">I", first_page, 28, file_bytes(path) // PAGE_BYTES)
     struct.pack_into(">II", first_page, 32, 0, 0)  # no free pages
     first_page[92:96] = first_page[24:28]  # marks the size above as valid
-    with damaged.open("rb") as source, patched.open("wb") as target:
-        target.write(first_page)
-        source.seek(PAGE_BYTES)
-        while chunk := source.read(1 << 20):
-            target.write(chunk)
-        target.truncate(pages * PAGE_BYTES)
-    return True
+    with path.open("r+b") as file:
+        file.write(first_page)
 
 
 def _aside_name(path: Path) -> Path:
     """Return forebay.db.damaged-YYYYMMDD-HHMMSS, with a counter if that exists."""
     base = beside(path, time.strftime(".damaged-%Y%m%d-%H%M%S"))
     name, number = base, 1
-    while any(beside(name, ending).exists() for ending in ("", "-wal", "-shm")):
+    while any(beside(name, ending).exists() for ending in _ENDINGS):
         number += 1
         name = beside(base, f"-{number}")
     return name

@@ -2,10 +2,14 @@
 
 import sqlite3
 from collections.abc import Iterator
+from contextlib import suppress
+from itertools import pairwise
 from typing import Final, final
 from zlib import crc32
 
+from gateway.core.model.record_format import Corrupt, unpack_segment_targets
 from gateway.store.db.compression import is_compressed
+from gateway.store.db.connection import PAGE_BYTES
 from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, optional_column
 from gateway.store.db.read_errors import raise_if_unreadable
 from gateway.store.db.records import intact, read_column, read_records
@@ -53,7 +57,8 @@ TABLES: Final = (
 class RowCopier:
     """Copies the readable rows, counts them and records the losses."""
 
-    def __init__(self, target: sqlite3.Connection) -> None:
+    def __init__(self, target: sqlite3.Connection, log_frames: int = 0) -> None:
+        self.log_frames = log_frames  # of a damaged write-ahead log, whose lost pages may have left outdated ones
         self.gapped: set[str] = set()  # tables with unreachable pages
         self._target = target
         self._losses: list[str] = []
@@ -64,6 +69,7 @@ class RowCopier:
         self._compressed = False  # the database has the format that older versions must not open
         self._identities: list[Row] = []  # from the index of the sessions
         self._log_gaps: list[int] = []  # the segment id before each unreadable part, 0 at the start of the log
+        self._retained_gaps: list[Value | None] = []
         self._before = {table.name: _count(target, table) for table in TABLES}
 
     def summary(self) -> str:
@@ -92,6 +98,8 @@ class RowCopier:
             self._lost_rows = bad
             self._first_reached = self._target.execute("SELECT min(id) FROM segment").fetchone()[0]
             self._log_gaps = [key if isinstance(key, int) else 0 for key in walk.gaps]
+        if table.name == "retained_log":
+            self._retained_gaps = walk.gaps
         if table.name in ("session", "subscription") and (bad or walk.gaps):
             self._sessions_damaged = True
             try:
@@ -108,14 +116,36 @@ class RowCopier:
         for row in self._identities:
             if identity := _checked(row, "iti"):
                 self._target.execute(INSERT_SESSION, (*identity, 0, 0, NO_CRC))
-        if lost := self._lost_rows + sum(map(self._lost_after, self._log_gaps)):
+        gaps = {*self._log_gaps, *self._recent_gaps()}
+        if lost := self._lost_rows + sum(map(self._lost_after, gaps)) + self._lost_retained():
             self._target.execute(COUNT_LOST, (lost,))
             self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
+
+    def _recent_gaps(self) -> list[int]:
+        """Return the segment ids before the holes among those that the damaged write-ahead log may have held."""
+        rows = self._target.execute("SELECT id FROM segment ORDER BY id DESC LIMIT ?", (self.log_frames,)).fetchall()
+        if len(rows) < self.log_frames:
+            rows.append((0,))
+        return [before for (after,), (before,) in pairwise(rows) if after != before + 1]
+
+    def _lost_retained(self) -> int:
+        """Estimate the updates missing from the retained log, whose rows are numbered from 1."""
+        [(rows, last, changes, size)] = self._target.execute(
+            "SELECT count(*), max(id), avg(changes), avg(length(data) + length(parity)) FROM retained_log"
+        )
+        if not rows:
+            return 0
+        missing = last - rows
+        if last in self._retained_gaps:  # nothing follows the unreadable page
+            missing += max(1, PAGE_BYTES // size)
+        return round(float(missing * changes))
 
     def _lost_after(self, id: int) -> int:
         """Estimate the messages missing after this segment from the log offsets on both sides of the gap."""
         run = self._target.execute
-        after = run("SELECT id, last, targets FROM segment WHERE id > ? ORDER BY id LIMIT 1", (id,)).fetchone()
+        after = run(
+            "SELECT id, last, targets, targets_crc FROM segment WHERE id > ? ORDER BY id LIMIT 1", (id,)
+        ).fetchone()
         if after is None:
             meta = dict(run("SELECT key, value FROM meta"))
             stamped = meta.get(KEY_LOG_END)
@@ -126,8 +156,12 @@ class RowCopier:
             end = min(int.from_bytes(after[2][:8], "big"), after[1]) - 1
         if before := run("SELECT last FROM segment WHERE id = ?", (id,)).fetchone():
             return max(1, end - int(before[0]))
-        cursors = [int.from_bytes(state[:8], "big") for (state,) in run("SELECT state FROM cursor")]
-        return end - max((cursor for cursor in cursors if cursor < end), default=end)
+        cursors = {sid: int.from_bytes(state[:8], "big") for sid, state in run("SELECT sid, state FROM cursor")}
+        if after is not None and intact(after[3], after[2]):
+            with suppress(Corrupt):  # the queues that begin behind the gap show where the log began
+                sids = {target.sid for one in unpack_segment_targets(after[2])[3] for target in one.targets}
+                cursors = {sid: cursors[sid] for sid in sids & cursors.keys()} or cursors
+        return end - max((cursor for cursor in cursors.values() if cursor < end), default=end)
 
     def add_leaf(self, source: sqlite3.Connection, table: Table) -> None:
         """Copy the rows of a leaf page that the scan could not reach."""
@@ -148,7 +182,12 @@ class RowCopier:
             if with_records:
                 if self._target.execute("SELECT 1 FROM segment WHERE id = ?", good[:1]).fetchone() is not None:
                     continue
-                good, whole = _with_records(source, good)
+                try:
+                    good, whole = _with_records(source, good)
+                except sqlite3.Error as error:  # a search does not reach it, but the scan of the leaves will
+                    raise_if_unreadable(error)
+                    self.gapped.add(table.name)
+                    continue
                 self._lost_records += not whole
             self._compressed = self._compressed or _shows_compression(table, good)
             self._target.execute(insert, good)

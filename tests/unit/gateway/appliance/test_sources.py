@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.sources import SourceError, download, is_web, newest, on_stick, removable, stick, write_index
+from gateway.store.space import Room
 from tests.unit.gateway.appliance.test_disks import part, row
 from tests.unit.gateway.cli.image.test_flash import lsblk_says
 
@@ -57,7 +58,7 @@ def test_what_a_server_has(server: str, tmp_path: Path) -> None:
     assert (told["version"], told["bytes"]) == ("1.3.0", len(DATA))
     assert told["bundle"] == f"{server}/forebay-1.3.0-test.raucb"
     steps: list[tuple[int, int]] = []
-    download(told["bundle"], tmp_path / "new" / "file", lambda *step: steps.append(step))
+    download(told["bundle"], tmp_path / "new" / "file", lambda *step: steps.append(step), Room(tmp_path))
     assert (tmp_path / "new" / "file").read_bytes() == DATA
     assert steps[-1] == (len(DATA), len(DATA)) and len(steps) > 1
     assert newest(f"{server}/x.raucb", "forebay-test")["bundle"] == f"{server}/x.raucb"
@@ -67,7 +68,7 @@ def test_what_a_server_has(server: str, tmp_path: Path) -> None:
 def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
     def refused(url: str) -> str:
         with pytest.raises(SourceError) as error:
-            download(url, tmp_path / "file", lambda *_: None)
+            download(url, tmp_path / "file", lambda *_: None, Room(tmp_path))
         assert not list(tmp_path.glob("file*"))
         return str(error.value)
 
@@ -81,7 +82,7 @@ def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
     assert refused(f"{server}/chunks.raucb").startswith(f"{server}/chunks.raucb: ")
     assert "control characters" in refused(f"{server}/a b.raucb")
     assert refused("http://../x.raucb").startswith("http://../x.raucb: ")
-    download(f"{server}/odd.raucb", tmp_path / "whole", lambda *_: None)
+    download(f"{server}/odd.raucb", tmp_path / "whole", lambda *_: None, Room(tmp_path))
     assert (tmp_path / "whole").read_bytes() == DATA[:1000]
     with pytest.raises(SourceError, match="404"):
         newest(server, "forebay-other")
@@ -99,7 +100,7 @@ def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
 def test_where_it_cannot_be_kept(server: str, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SourceError, match=f"{tmp_path}/file: (File exists|Not a directory)"):
-        download(f"{server}/forebay-1.3.0-test.raucb", tmp_path / "file" / "x", lambda *_: None)
+        download(f"{server}/forebay-1.3.0-test.raucb", tmp_path / "file" / "x", lambda *_: None, Room(tmp_path))
 
 
 def test_the_highest_version_on_a_stick(tmp_path: Path) -> None:

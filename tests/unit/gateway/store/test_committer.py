@@ -20,6 +20,7 @@ from gateway.store.read_only import ReadOnlyStore
 from tests.system.disks import until
 from tests.unit.gateway.store.opened import WAIT_S, Opened
 from tests.unit.gateway.store.plant import compressing, downgrade_to_schema_3, query, reading, readings, retained
+from tests.unit.gateway.store.salvage.test_rebuild import overwrite, pages_of
 
 Open = Callable[..., Opened]
 IDS = range(1, 101)
@@ -204,3 +205,15 @@ def test_a_corrupt_row_of_the_retained_log_is_counted_once(store: Opened, path: 
             assert [data[-1:] for _, data in after.snapshot.retained] == [b"1"] * 5 + [b"3"] * 4 + [b"1"]
             assert len(after.snapshot.damage) == reports
             assert [value for _, name, value in after.snapshot.counters if "damaged" in name] == [5]
+
+
+@pytest.mark.parametrize("leaf", [0, 2, -1])
+def test_a_destroyed_page_of_the_retained_log_is_counted(store: Opened, path: Path, leaf: int) -> None:
+    commit(store, *(retained(number, range(20 * number, 20 * number + 20)) for number in range(150)))
+    copy = crashed(path)
+    query(copy, "PRAGMA wal_checkpoint(TRUNCATE)")
+    overwrite(copy, pages_of(copy, "retained_log", "leaf")[leaf], bytes(4096))
+    with closing(Opened(copy)) as after:
+        lost = 3000 - len(after.snapshot.retained)
+        [counted] = [value for _, name, value in after.snapshot.counters if "damaged" in name]
+    assert 0 < lost <= counted <= (lost if leaf >= 0 else 600)  # the last page counts as a full one

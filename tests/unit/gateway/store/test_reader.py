@@ -5,9 +5,16 @@ import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from gateway.core.base.store_batch import Batch
+from gateway.store import damage, startup
+from gateway.store.db.compression import needs_dictionary
 from gateway.store.sqlite import Store
+from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import compressing, query, readings
+from tests.unit.gateway.store.salvage.test_rebuild import overwrite, pages_of
 
 Open = Callable[..., Opened]
 
@@ -45,7 +52,7 @@ def test_a_damaged_segment_is_empty_counted_and_costs_no_other(opened: Open, pat
 
 
 def test_a_broken_chain_of_pages_costs_one_segment_and_deleting_it_calls_for_a_salvage(
-    opened: Open, path: Path
+    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     one = opened()
     for number in (1, 2, 3):
@@ -60,8 +67,9 @@ def test_a_broken_chain_of_pages_costs_one_segment_and_deleting_it_calls_for_a_s
         file.write(b"\xff" * 4096)
         file.seek(4096)
         file.write(bytes(4096))  # the pointer map, through which a delete would find its way all the same
+    monkeypatch.setattr(startup, "_CHECK_BYTES", 0)
     one = opened()
-    assert one.snapshot.damage == []  # a start does not walk the records
+    assert one.snapshot.damage == []  # with a large file, a start does not walk the records
     assert one.read(1, 2, 3) == [(1, b"\x01" * 50_000), (2, b""), (3, b"\x03" * 50_000)]
     assert one.store.stats().damaged == 1
     batch = Batch(4)
@@ -77,3 +85,53 @@ def test_a_broken_chain_of_pages_costs_one_segment_and_deleting_it_calls_for_a_s
     assert one.commit(batch) is None
     one.close()
     assert opened().snapshot.damage == []
+
+
+IDS = range(1, 401)
+ROWS = [(id, readings(id, 2).records) for id in IDS]
+
+
+def filled(opened: Open) -> Opened:
+    one = compressing(opened(durability="os"))
+    for id in IDS:
+        assert one.commit(readings(id, 2)) is None
+    return one
+
+
+@pytest.mark.parametrize("room", [True, False])
+def test_rows_behind_a_destroyed_index_page_are_kept_for_a_salvage(
+    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, room: bool
+) -> None:
+    filled(opened).close()
+    one = opened()
+    overwrite(path, *pages_of(path, "segment", "interior"), bytes(4096))
+    monkeypatch.setattr(damage, "can_salvage", lambda _: room)
+    assert one.read(1, 200) == [(1, None), (200, None)]
+    assert one.store.damage().startswith("database damaged") == room and one.store.stats().damaged == 0
+    one.close()
+    assert opened().read(*IDS) == ROWS
+
+
+def test_a_destroyed_index_of_the_dictionaries_costs_no_message(
+    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    filled(opened).close()
+    query(path, "INSERT INTO dictionary VALUES (5000, 0, zeroblob(3000), x''), (5001, 0, zeroblob(3000), x'')")
+    overwrite(path, *pages_of(path, "dictionary", "interior"), bytes(4096))
+    monkeypatch.setattr(startup, "_CHECK_BYTES", 0)
+    one = opened()
+    assert one.read(200) == [(200, None)] and one.store.damage()
+    one.close()
+    assert opened().read(*IDS) == ROWS
+
+
+def test_a_damaged_current_dictionary_is_stored_again_from_ram(opened: Open, path: Path) -> None:
+    one = filled(opened)
+    [stored] = query(path, "SELECT id, data FROM dictionary ORDER BY id DESC LIMIT 1")
+    query(path, "UPDATE dictionary SET data = zeroblob(length(data)) WHERE id = ?", stored[0])
+    assert one.read(*IDS) == ROWS
+    until(lambda: stored in query(path, "SELECT id, data FROM dictionary"), "the dictionary is not stored again")
+    assert one.commit(readings(401)) is None
+    one.close()
+    assert needs_dictionary(query(path, "SELECT records FROM segment WHERE id = 401")[0][0])
+    assert opened().read(*IDS, 401) == [*ROWS, (401, readings(401).records)]

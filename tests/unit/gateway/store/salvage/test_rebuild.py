@@ -2,6 +2,7 @@
 
 import os
 import random
+import shutil
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
@@ -9,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import DAMAGE_COUNTER, Batch, SessionRow, Snapshot
+from gateway.store import space
+from gateway.store.db.connection import beside
 from gateway.store.db.migrations import create
-from gateway.store.salvage.rebuild import beside
 from tests.unit.gateway.store.opened import Opened
 
 Open = Callable[..., Opened]
@@ -343,3 +345,25 @@ def test_two_damages_within_a_second_get_names_of_their_own(opened: Open, path: 
         path.write_bytes(b"garbage" * 1000)
         opened().close()
     assert len(asides(path)) == 3
+
+
+@pytest.mark.parametrize("page", [1, "segment"])
+def test_a_salvage_needs_room_for_only_one_copy(
+    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, page: int | str
+) -> None:
+    before = filled(opened)
+    overwrite(path, pages_of(path, page, "interior")[0] if isinstance(page, str) else page, bytes(PAGE))
+    damaged = path.read_bytes()
+    monkeypatch.setattr(space, "free_bytes", lambda _: space.salvage_bytes(path))
+    monkeypatch.setattr(shutil, "copyfile", None)
+    assert total(opened().snapshot) == total(before)
+    assert [(path.parent / name).read_bytes() == damaged for name in asides(path)] == [True]
+    assert not beside(path, ".undo").exists()
+
+
+def test_a_salvage_that_is_killed_while_it_changes_the_file_is_undone(opened: Open, path: Path) -> None:
+    before = filled(opened)
+    beside(path, ".undo").write_bytes(path.read_bytes()[: 32 * PAGE])
+    overwrite(path, pages_of(path, "segment", "interior")[0], bytes(PAGE))
+    after = opened().snapshot
+    assert (total(after), after.damage) == (total(before), [])

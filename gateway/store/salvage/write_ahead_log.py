@@ -1,0 +1,121 @@
+"""Tells a damaged write-ahead log from one that ends in a torn write, and recovers the frames behind the damage.
+
+SQLite stops at the first bad frame and silently drops every later commit. See https://sqlite.org/fileformat2.html#walformat.
+Use only while this process has no connection to the database.
+"""
+
+import os
+import struct
+from collections.abc import Iterator
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+from gateway.store.db.connection import PAGE_BYTES
+
+_MAGIC: Final = (0x377F0682, 0x377F0683)  # the low bit is the byte order of the checksums
+_HEADER_BYTES: Final = 32
+_FRAME: Final = struct.Struct(">II8sII")  # page, size of the database if it commits, salt, checksum
+_FRAME_BYTES: Final = _FRAME.size + PAGE_BYTES
+_SALT_FRAMES: Final = 4  # later frames may be left from an earlier use of the file
+
+_Sum = tuple[int, int]
+
+
+class _Frame(NamedTuple):
+    offset: int  # of its content
+    page: int
+    pages: int  # of the database, if it ends a transaction
+    current: bool  # it has the salt of this use of the file
+    follows: bool  # its checksum continues that of the frame before it
+
+
+class Recovery(NamedTuple):
+    """What a damaged log still holds."""
+
+    offsets: dict[int, int]  # of the latest intact content of each page
+    pages: int
+    frames: int
+
+
+def has_good_header(log: Path) -> bool:
+    with log.open("rb") as file:
+        return _start(file.read(_HEADER_BYTES)) is not None
+
+
+def recovery_of(log: Path) -> Recovery | None:
+    """Return None unless a transaction began behind a bad frame, which a torn write cannot explain. Raises OSError."""
+    with log.open("rb") as file:
+        start = _start(file.read(_HEADER_BYTES))
+        salt, order, checksum = start or (_salt_of_frames(file), "<", (0, 0))
+        frames = list(_frames(file, salt, order, checksum))
+    first = next((at for at, frame in enumerate(frames) if not frame.follows), len(frames))
+    if not _continues(frames[first:]):
+        return None
+    end = max(at for at, frame in enumerate(frames) if frame.current and frame.pages)
+    # The checksum of a frame behind a destroyed header cannot be verified; the rows in it have their own.
+    good = [
+        frame
+        for at, frame in enumerate(frames[: end + 1])
+        if frame.follows or (frame.current and at and not frames[at - 1].current)
+    ]
+    pages = max((frame.pages for frame in good if frame.pages), default=0)
+    last = max((frame.page for frame in good), default=0)
+    return Recovery({frame.page: frame.offset for frame in good}, max(pages, last), end + 1)
+
+
+def apply(log: Path, recovery: Recovery, database: Path) -> None:
+    """Write the recovered pages to the database, as a checkpoint would. The result needs a salvage."""
+    with log.open("rb", buffering=0) as source, database.open("r+b", buffering=0) as target:
+        for page, offset in sorted(recovery.offsets.items()):
+            os.pwrite(target.fileno(), os.pread(source.fileno(), PAGE_BYTES, offset), (page - 1) * PAGE_BYTES)
+        if target.seek(0, os.SEEK_END) < recovery.pages * PAGE_BYTES:
+            target.truncate(recovery.pages * PAGE_BYTES)
+        os.pwrite(target.fileno(), struct.pack(">I", target.seek(0, os.SEEK_END) // PAGE_BYTES), 28)  # may be outdated
+        os.fsync(target.fileno())
+
+
+def _continues(frames: list[_Frame]) -> bool:
+    """Failed transactions leave commit frames behind the end too, but none that follow each other, and no holes."""
+    committed = hole = False
+    for before, frame in pairwise(frames):
+        ends = before.current and before.pages > 0
+        committed, hole = committed or ends, hole or not before.current
+        if (ends and frame.follows) or (committed and hole and frame.current):
+            return True
+    return False
+
+
+def _start(header: bytes) -> tuple[bytes, str, _Sum] | None:
+    if len(header) < _HEADER_BYTES or int.from_bytes(header[:4], "big") not in _MAGIC:
+        return None
+    order = ">" if header[3] & 1 else "<"
+    checksum = _checksum(header[:24], order, (0, 0))
+    return (header[16:24], order, checksum) if struct.unpack(">2I", header[24:]) == checksum else None
+
+
+def _salt_of_frames(file: BinaryIO) -> bytes:
+    """Return the salt of the first frames, if two of them follow each other."""
+    for at in range(_SALT_FRAMES):
+        salt = os.pread(file.fileno(), 8, _HEADER_BYTES + at * _FRAME_BYTES + 8)
+        if any(frame.follows for frame in islice(_frames(file, salt, "<", (0, 0)), _SALT_FRAMES)):
+            return salt
+    return b""
+
+
+def _frames(file: BinaryIO, salt: bytes, order: str, checksum: _Sum) -> Iterator[_Frame]:
+    offset = file.seek(_HEADER_BYTES)
+    while len(data := file.read(_FRAME_BYTES)) == _FRAME_BYTES:
+        page, pages, found, first, second = _FRAME.unpack_from(data)
+        current = found == salt and page > 0
+        follows = current and _checksum(data[:8] + data[_FRAME.size :], order, checksum) == (first, second)
+        yield _Frame(offset + _FRAME.size, page, pages, current, follows)
+        offset, checksum = offset + _FRAME_BYTES, (first, second)
+
+
+def _checksum(data: bytes, order: str, start: _Sum) -> _Sum:
+    first, second = start
+    for even, odd in struct.iter_unpack(f"{order}II", data):
+        first = (first + even + second) & 0xFFFFFFFF
+        second = (second + odd + first) & 0xFFFFFFFF
+    return first, second

@@ -1,0 +1,127 @@
+"""The one rule for disk space beside the store, and the files that recoveries and killed operations leave there.
+
+While it runs, an operation leaves ``store.min_free_bytes`` and room for the store's logs. What it keeps afterwards also
+leaves room for a salvage. Copies of damaged or replaced databases give way when messages or a salvage need their room.
+"""
+
+import errno
+import logging
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.settings.table import Settings
+from gateway.store.db.connection import DATABASE, beside, file_bytes
+from gateway.util.files import lock_now
+from gateway.util.units import size
+
+_log: Final = logging.getLogger("forebay.store")
+
+DOWNLOAD_PREFIX: Final = "backup-download-"
+_LOGS_BYTES: Final = 8 * 1024 * 1024  # that the write-ahead log may grow by meanwhile
+_SALVAGE_EXTRA_BYTES: Final = 1024 * 1024
+_OLD_COPIES: Final = ("damaged-*", "before-restore*", "[0-9]*T[0-9]*Z*")  # of a salvage, a remote and a local restore
+_SCRATCH: Final = (f"{DATABASE}.readable*", f"{DATABASE}.patched*", "*.restoring", "*/*.restoring")
+
+
+class NoRoomError(OSError):
+    """``strerror`` begins with "needs", for the caller to name what does."""
+
+
+class Room(NamedTuple):
+    """What the store in ``data_dir`` needs of its file system."""
+
+    data_dir: Path
+    min_free_bytes: int = 0
+    quota_bytes: int = 0
+
+    def require(self, folder: Path, peak: int, kept: int = 0) -> None:
+        """Raise NoRoomError unless an operation may take ``peak`` bytes in ``folder``, and keep ``kept`` of them."""
+        free, spared = free_bytes(folder), 0
+        if not self.data_dir.is_dir() or self.data_dir.stat().st_dev == folder.stat().st_dev:
+            spared = self.min_free_bytes + _LOGS_BYTES
+            if kept:
+                spared = max(spared, self.min_free_bytes + self._recovery_bytes(free) - (peak - kept))
+        if peak + spared > free:
+            reason = f", and {size(spared)} must stay free for messages and a salvage" if spared else ""
+            raise NoRoomError(errno.ENOSPC, f"needs {size(peak)}, but {folder} has {size(free)} left{reason}")
+
+    def _recovery_bytes(self, free: int) -> int:
+        """A disk that has room for a full store and its salvage keeps it; any other, for a salvage of today's."""
+        database = file_bytes(self.data_dir / DATABASE)
+        expendable = sum(map(file_bytes, old_copies(self.data_dir)))
+        full = max(database, 2 * self.quota_bytes - database)
+        return (full if self.min_free_bytes + full <= free + expendable else database) - expendable
+
+
+def room_of(settings: Settings) -> Room:
+    return Room(settings.data_dir, settings.store_min_free_bytes, settings.store_max_bytes)
+
+
+def free_bytes(folder: Path) -> int:
+    figures = os.statvfs(folder)
+    return figures.f_bavail * figures.f_frsize
+
+
+def salvage_bytes(database: Path) -> int:
+    return file_bytes(database) + file_bytes(beside(database, "-wal")) + _SALVAGE_EXTRA_BYTES
+
+
+def can_salvage(database: Path) -> bool:
+    return free_bytes(database.parent) + sum(map(file_bytes, old_copies(database.parent))) >= salvage_bytes(database)
+
+
+def old_copies(data_dir: Path) -> list[Path]:
+    """Return the damaged and replaced databases that were kept, oldest first."""
+    found = [path for ending in _OLD_COPIES for path in data_dir.glob(f"{DATABASE}.{ending}")]
+    with suppress(OSError):
+        found.sort(key=lambda path: path.stat().st_mtime_ns)
+    return found
+
+
+def make_room(data_dir: Path, wanted: int, purpose: str) -> bool:
+    """Delete old copies of the database until ``wanted`` bytes are free. Return whether any was deleted."""
+    deleted = False
+    for path in old_copies(data_dir):
+        if free_bytes(data_dir) >= wanted:
+            break
+        deleted |= _delete(path, f"to make room for {purpose}")
+    return deleted
+
+
+def remove_unfinished(data_dir: Path) -> None:
+    """Delete the temporary files of killed backups, restores and salvages. Call with the directory locked."""
+    found = [path for pattern in (f"{DOWNLOAD_PREFIX}*", *_SCRATCH) for path in data_dir.glob(pattern)]
+    for part in (*data_dir.glob("*.part"), *data_dir.glob("*/*.part")):
+        copies = [part.with_suffix(f".database{ending}") for ending in ("", "-journal", "-wal", "-shm")]
+        if copies[0].exists() and not part.parent.name.startswith(DOWNLOAD_PREFIX) and _is_abandoned(part):
+            found += [*filter(Path.exists, copies), part]
+    for path in found:
+        _delete(path, "because an interrupted operation left it behind")
+
+
+def _is_abandoned(part: Path) -> bool:
+    """A running backup holds a lock on its archive."""
+    try:
+        with part.open("rb") as file:
+            lock_now(file.fileno())
+    except OSError:
+        return False
+    return True
+
+
+def _delete(path: Path, why: str) -> bool:
+    try:
+        if path.is_dir() and not path.is_symlink():
+            total = sum(map(file_bytes, path.iterdir()))
+            shutil.rmtree(path)
+        else:
+            total = file_bytes(path)
+            path.unlink()
+    except OSError as error:
+        _log.warning("%s cannot be deleted: %s", path, error.strerror)
+        return False
+    _log.warning("deleted %s (%s) %s", path, size(total), why)
+    return True

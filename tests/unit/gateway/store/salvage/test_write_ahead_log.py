@@ -1,0 +1,56 @@
+"""A damaged write-ahead log is detected, kept and recovered; a torn one is not mistaken for it."""
+
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+from gateway.core.base.store_batch import Batch
+from gateway.core.model.record_format import SessionState, pack_state
+from gateway.store.db.connection import beside
+from gateway.store.salvage.write_ahead_log import recovery_of
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import readings
+from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite
+
+IDS = range(1, 41)
+
+
+def crashed(opened: Callable[..., Opened], path: Path) -> Path:
+    one, first = opened(durability="os"), Batch(0)
+    first.sessions = [(1, "collector", 0, 60, 0)]
+    first.cursors = {1: pack_state(SessionState())}
+    assert one.commit(first) is None
+    one.close()
+    one = opened(durability="os")
+    for id in IDS:
+        assert one.commit(readings(id)) is None
+    return shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
+
+
+def test_each_destroyed_block_costs_at_most_two_pages_and_is_counted(
+    opened: Callable[..., Opened], path: Path, tmp_path: Path
+) -> None:
+    saved = crashed(opened, path)
+    for block in range(1, beside(saved, "-wal").stat().st_size // PAGE - 7, 3):
+        copy = shutil.copytree(saved.parent, tmp_path / str(block)) / path.name
+        overwrite(beside(copy, "-wal"), block, bytes(PAGE))
+        with closing(Opened(copy, durability="os")) as one:
+            found = dict(one.read(*IDS))
+            lost = sum(found[id] != readings(id).records for id in IDS)
+            counted = sum(value for _, name, value in one.snapshot.counters if name == "dropped.damaged")
+            assert "the write-ahead log is damaged" in one.snapshot.damage[0]
+            assert lost == counted <= 6, block
+        assert list(copy.parent.glob("*.damaged-*-wal"))
+
+
+def test_lost_sectors_of_the_last_commit_are_a_torn_write(opened: Callable[..., Opened], path: Path) -> None:
+    one = opened()
+    assert one.commit(readings(1)) is None
+    start = beside(path, "-wal").stat().st_size
+    assert one.commit(readings(2, 40)) is None
+    log = beside(path, "-wal").read_bytes()
+    torn = path.with_name("torn")
+    for at in range(start, len(log), 1536):
+        torn.write_bytes(log[:at] + bytes(512) + log[at + 512 :])
+        assert recovery_of(torn) is None

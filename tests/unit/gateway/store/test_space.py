@@ -1,0 +1,98 @@
+"""The rule for disk space, and the files that operations leave behind."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from gateway.doctor.store import old_copies
+from gateway.store import space
+from gateway.store.admin.backup import take
+from gateway.store.db.connection import DATABASE
+from gateway.store.space import NoRoomError, Room
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import readings
+
+MIB = 1 << 20
+
+
+def sparse(path: Path, mib: int, age: int = 0) -> Path:
+    path.parent.mkdir(exist_ok=True)
+    with path.open("wb") as file:
+        file.truncate(mib * MIB)
+    os.utime(path, (1000 - age, 1000 - age))
+    return path
+
+
+def disk(monkeypatch: pytest.MonkeyPatch, folder: Path, mib: int) -> None:
+    """Make the folder look like a file system of this size."""
+
+    def figures(_: object) -> os.statvfs_result:
+        free = mib * MIB - sum(path.stat().st_size for path in folder.iterdir())
+        return os.statvfs_result((1, 1, mib * MIB, free, free, 0, 0, 0, 0, 255))
+
+    monkeypatch.setattr(os, "statvfs", figures)
+
+
+@pytest.mark.parametrize(
+    ("quota", "peak", "kept", "fits"),
+    [
+        (400, 828, 0, True),
+        (400, 829, 0, False),
+        (400, 272, 136, True),
+        (400, 274, 137, False),  # a full store and its salvage
+        (5000, 736, 736, True),
+        (5000, 737, 737, False),  # a salvage of the present one
+    ],
+)
+def test_an_operation_leaves_room_for_messages_and_a_salvage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, quota: int, peak: int, kept: int, fits: bool
+) -> None:
+    sparse(tmp_path / DATABASE, 100)
+    disk(monkeypatch, tmp_path, 1000)
+    room = Room(tmp_path, 64 * MIB, quota * MIB)
+    if fits:
+        room.require(tmp_path, peak * MIB, kept * MIB)
+    else:
+        with pytest.raises(NoRoomError, match="must stay free for messages and a salvage"):
+            room.require(tmp_path, peak * MIB, kept * MIB)
+
+
+def test_old_copies_are_reported_and_give_way_to_messages(
+    opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    older = sparse(path.with_name(f"{DATABASE}.damaged-2"), 40, age=1)
+    newer = sparse(path.with_name(f"{DATABASE}.before-restore"), 40)
+    one = opened(min_free_bytes=30 * MIB)
+    assert one.store.stats().old_copies == {older.name: 40 * MIB, newer.name: 40 * MIB}
+    disk(monkeypatch, path.parent, 100)
+    assert one.commit(readings(1)) is None
+    assert one.store.stats().old_copies == {newer.name: 40 * MIB}
+    [finding] = old_copies({"old_copies": [{"name": newer.name, "bytes": 40 * MIB}]})
+    assert newer.name in finding.what
+
+
+def test_a_salvage_takes_the_room_of_the_one_before(
+    opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = sparse(path.with_name(f"{DATABASE}.damaged-1"), 10)
+    sparse(path, 10)
+    disk(monkeypatch, path.parent, 25)
+    assert "set aside" in opened().snapshot.damage[0] and not first.exists()
+
+
+def test_a_start_deletes_what_killed_operations_left(opened: Callable[..., Opened], path: Path) -> None:
+    folder = path.parent
+    folder.mkdir()
+    left = ["backup-download-x/backup.part", "backup/b.part", "backup/b.database", "passwd.restoring"]
+    for name in (*left, f"{DATABASE}.patched", "backup/b", "notes.part"):
+        sparse(folder / name, 1)
+    opened().close()
+    found = {str(one.relative_to(folder)) for one in folder.rglob("*")}
+    assert found == {DATABASE, f"{DATABASE}.spare", "forebay.lock", "backup", "backup/b", "notes.part"}
+
+
+def test_a_running_backup_keeps_its_files(data: Path) -> None:
+    take(data, {}, data / "b", "", "", lambda *_: space.remove_unfinished(data))
+    assert [one.name for one in data.glob("b*")] == ["b"]
