@@ -1,4 +1,4 @@
-.PHONY: help run test test-slow image soak soak-uplinks sweep-settings sparkplug-model lint format bench drill docs lock clean
+.PHONY: help run test test-slow image soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -33,6 +33,9 @@ soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks for five minutes
 
 sweep-settings: .venv/.dev .venv/.installed  ## give every setting and card key its plausible mistakes, and restart after each
 	SWEEP_ALL=1 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/management/test_mistakes.py
+
+sweep-store: .venv/.dev .venv/.installed  ## destroy each block of a populated store in turn, and count what is delivered
+	FOREBAY_BLOCKS=all FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -n $(JOBS) tests/crash/test_sweep.py
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter
 	.venv/bin/ruff format --check .

@@ -65,6 +65,8 @@ class DictStore:
         for sid, name, value in batch.counters:
             self.counters[sid, name] = value
         self.meta.update(batch.meta)
+        for segment, last, targets, records in batch.more_rows:
+            self.segments[segment] = last, targets, records
         for segment in batch.dead_segments:
             self.segments.pop(segment, None)
         for segment, last, targets, records in batch.compacted:

@@ -1,7 +1,7 @@
 """Model the disk, RAM and flash wear of an outage. The model is tested against the real store.
 
-The store writes one compressed SQLite row per commit. What does not fit in a b-tree leaf goes to overflow pages. In WAL
-mode each modified page is written to the log at commit and to the database file at checkpoint.
+The store writes one compressed SQLite row per commit. What does not fit in a b-tree leaf goes to overflow pages. A
+commit writes whole pages to the journal. A flush later writes its row to the write-ahead log and to the database file.
 """
 
 import math
@@ -14,6 +14,8 @@ from gateway.system.partition_quota import quota_for
 
 PAGE: Final = 4096
 FRAME: Final = PAGE + 24  # a page in the write-ahead log
+RECORD_HEAD: Final = 120  # of a journal record beside its row
+FLUSH_SHARE: Final = 200  # of each commit in the pages that every flush rewrites
 LEAF: Final = PAGE - 8
 OVERFLOW: Final = PAGE - 4
 LOCAL_MAX: Final = PAGE - 35  # of a row without overflow
@@ -31,14 +33,16 @@ COMPRESSION_MAX: Final = 20  # that a measurement may claim
 SPREAD: Final = (0.8, 0.85, 0.9, 0.95, 1.0, 1.05, 1.1, 1.15, 1.2)  # of row sizes around their mean
 MARGIN: Final = 0.005  # of the uncompressed records, for those that compress badly
 QOS0_DELAY_MS: Final = 70
-DRAINED: Final = 0.5  # of the pages in use is written again when they are given up
+DRAINED_LEAF: Final = 1.5  # of the leaf pages in use is written again when they are given up,
+DRAINED_OVERFLOW: Final = 0.08  # and of the overflow pages
+DICTIONARY: Final = 34  # of each row in the two copies of its dictionary, at most
 
 JOURNAL: Final = 8_000  # of an ext4's own for a commit by itself: descriptor, inode, commit, and some written back
 ID_BLOCK: Final = 1024  # packet ids: a commit for so many messages to a collector that is there,
 ID_BLOCK_MAX: Final = 8192
 ID_RUSH_S: Final = 3  # for twice as many when they lasted no longer
 STAMP_S: Final = 60  # the clock is stored so often, with all quiet
-STAMP_PAGES: Final = 2
+STAMP_PAGES: Final = 1
 SEGMENT_BYTES: Final = 65_536  # small commits are one segment in RAM up to this size
 SEGMENT_S: Final = 10  # and this age
 SCALE_SEGMENTS: Final = 128  # both limits grow by their initial value with each so many segments,
@@ -127,10 +131,9 @@ def measured_compression(load: Load, board: Board, stored: float) -> float:
 def costs(load: Load, interval_ms: float) -> Costs:
     interval_ms = QOS0_DELAY_MS if load.sparkplug else interval_ms
     commits = load.rate / max(load.burst, load.rate * interval_ms / 1000, 1.0)
-    leaf, pages = pages_of(row_bytes(load, load.rate / commits))
-    used = leaf + pages * PAGE
-    written = written_bytes(leaf, pages) + PAGE  # frames are not aligned, so each sync repeats a page
-    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * (written + DRAINED * used))
+    row = row_bytes(load, load.rate / commits)
+    written = written_bytes(row) + drained_bytes(row)
+    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * written)
 
 
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
@@ -206,7 +209,7 @@ def disk_bytes(load: Load, together: float) -> float:
         leaf, pages = pages_of(row * factor)
         return leaf + pages * PAGE
 
-    return max(taken(1), sum(map(taken, SPREAD)) / len(SPREAD)) + MARGIN * records
+    return max(taken(1), sum(map(taken, SPREAD)) / len(SPREAD)) + MARGIN * records + DICTIONARY
 
 
 def record_bytes(load: Load) -> float:
@@ -225,15 +228,16 @@ def pages_of(row: float) -> tuple[float, int]:
     return PAGE / max(1, LEAF // cell), pages
 
 
-def written_bytes(leaf: float, pages: int) -> float:
-    """Return the bytes written per commit.
+def written_bytes(row: float) -> float:
+    """Return the bytes written for a commit with a row of this size."""
+    leaf, pages = pages_of(row)
+    return PAGE * math.ceil((row + RECORD_HEAD) / PAGE) + (leaf + pages * PAGE) * (1 + FRAME / PAGE) + FLUSH_SHARE
 
-    The WAL gets the commit's pages and, if it allocates any, the header page, pointer map and the leaf's parent. The
-    checkpoint then writes the new pages to the file.
-    """
-    new_leaf = leaf / PAGE
-    takes_new = 1.0 if pages else new_leaf
-    return FRAME * (1 + pages + 2 * takes_new + new_leaf) + leaf + pages * PAGE
+
+def drained_bytes(row: float) -> float:
+    """Return the bytes written to delete a row of this size."""
+    leaf, pages = pages_of(row)
+    return DRAINED_LEAF * leaf + DRAINED_OVERFLOW * pages * PAGE
 
 
 def ids_bytes_s(load: Load) -> float:

@@ -42,6 +42,7 @@ from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
+from gateway.store.db.migrations import JOURNALED
 from gateway.store.driver import StoreDriver
 from gateway.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.store.sqlite import Store
@@ -293,7 +294,7 @@ class Broker:
 
     def _stamp_rows(self, now: int) -> dict[str, int | str]:
         rows = self._wear.rows(now)
-        if not self._store.compresses() and not self._read_only:
+        if self._store.format() < JOURNALED and not self._read_only:
             rows |= self._format_gate.rows(self._settings.store_format, now)
         return rows
 

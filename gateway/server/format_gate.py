@@ -1,4 +1,4 @@
-"""Decides when the store moves to the compressed format, which version 0.1.0 cannot open."""
+"""Decides when the store moves to the newest format, which earlier releases cannot open."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import Final, final
 
 from gateway.appliance import facts
 from gateway.appliance.slots import may_switch
-from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER
+from gateway.store.db.migrations import JOURNALED, KEY_MIN_READER
 from gateway.store.driver import KEY_RUNNING
 
 AUTO: Final = "auto"
@@ -29,4 +29,4 @@ class FormatGate:
             ready = not may_switch(self._root)
         else:
             ready = setting != AUTO or now >= self._proven_at
-        return {KEY_MIN_READER: COMPRESSED} if ready else {}
+        return {KEY_MIN_READER: JOURNALED} if ready else {}

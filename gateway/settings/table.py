@@ -290,9 +290,9 @@ class Settings(CollectorSettings):
         "store.format",
         Choice("auto", "compatible", "compressed"),
         "auto",
-        'When a store switches to the compressed format, which 0.1.0 cannot open. "auto": a new store at once, an '
-        'existing one when the update is confirmed or, without an appliance, after 10 minutes; "compressed" does not '
-        'wait those minutes; "compatible": never. A store never switches back.',
+        'When a store switches to the newest format, which 0.1.0 and 0.2.0 cannot open. "auto": a new store at once, '
+        'an existing one when the update is confirmed or, without an appliance, after 10 minutes; "compressed" does '
+        'not wait those minutes; "compatible": never. A store never switches back.',
     )
     store_when_full: str = setting(
         "store.when_full",

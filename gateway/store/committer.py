@@ -1,118 +1,171 @@
-"""Writes batches in the format that the database allows, and maintains what the compressed format adds."""
+"""Writes batches in the format that the database allows, and maintains what the newer formats add."""
 
 import logging
 import sqlite3
 from collections import deque
+from pathlib import Path
 from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
-from gateway.store.db import retained_log, spans, write_batch
+from gateway.store.db import journal_record, retained_log, spans, write_batch
 from gateway.store.db.compression import Compressor, Dictionary
+from gateway.store.db.connection import transaction
 from gateway.store.db.dictionaries import SMALL_BYTES, DictionaryReader, DictionaryWriter, LiveDictionaries
-from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, versions
+from gateway.store.db.journal import Journal, Replay, write_position
+from gateway.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER, versions
+from gateway.store.db.pending import Pending
+from gateway.store.db.segment_row import BLOCK_LOSS_BYTES, SegmentRow, deliveries, segment_row
+from gateway.store.db.totals import NOTE_OLDER_ROWS
 
 _log: Final = logging.getLogger("forebay.store")
 
-RETAINED_LOG_BYTES: Final = 4 * 1024 * 1024  # uncompressed; a checkpoint holds them in RAM
-_APPEND_MIN: Final = 4  # fewer updates touch no more pages than an append and its checkpoint
-_APPEND_BYTES_MAX: Final = 1024 * 1024
+PENDING_BYTES: Final = 1024 * 1024  # that SQLite lags behind at most; the reserve file has room for them
+_STEPS_MAX: Final = 256  # each is a statement of the transaction that takes them
 _SPAN_ROWS: Final = 1024  # summarised in one transaction
 _SPANS_MAX: Final = 100_000  # that wait; the next start asks again for the others
 
 
 @final
 class Committer:
-    """Used by the writer thread only. Methods raise sqlite3.Error."""
+    """Used by the writer thread only, except for ``live`` and ``pending.rows``. Methods raise sqlite3.Error."""
 
-    def __init__(self, connection: sqlite3.Connection) -> None:
+    def __init__(self, connection: sqlite3.Connection, path: Path, syncs: bool, replay: Replay) -> None:
+        """``replay`` has what start-up could not move from the journal to the database."""
+        self.format = versions(connection)[1]
         self.live = LiveDictionaries()
-        self.compresses = versions(connection)[1] >= COMPRESSED
-        self.retained_log_bytes_max = RETAINED_LOG_BYTES
+        self.pending = replay.pending
+        self.pending_bytes_max = PENDING_BYTES
+        self.journal = Journal(path, replay.position, syncs)
+        if replay.end:
+            self.journal.resume(replay.end)
         self._plain = Compressor()
-        self._dictionaries = DictionaryWriter(self._plain, self.live)
+        self._dictionaries = DictionaryWriter(self._plain, self.live, self.format >= JOURNALED)
         self._spans: deque[tuple[int, int]] = deque()
         self._span_rows = 0
-        # An earlier run's rows get a checkpoint soon, so that crashes do not let them add up.
-        waiting = self.compresses and connection.execute("SELECT max(id) FROM retained_log").fetchall()[0][0]
-        self._retained_bytes = RETAINED_LOG_BYTES if waiting else 0
+        self._retained_log = self.format == COMPRESSED and retained_log.has_rows(connection)
+
+    def append(self, batch: Batch) -> bool:
+        """Commit a batch to the journal. False: it must go to SQLite. Raises OSError, with the same meaning."""
+        if self.journal.is_full or batch.compacted:
+            return False
+        size, values = len(batch.records), 0
+        for row in batch.more_rows:
+            size += len(row[3])
+        for changes in (batch.retained.values(), batch.delayed.values(), batch.bridge.values()):
+            for data in changes:
+                if data is None and batch.measure:
+                    return False  # only SQLite knows how much room that frees
+                size += len(data or b"")
+        if size > BLOCK_LOSS_BYTES or (size and self.flush_due()):
+            return False
+        if batch.retained or batch.delayed:
+            values = sum(data is not None for data in (*batch.retained.values(), *batch.delayed.values()))
+        rows = self._rows(batch)
+        messages = values + sum([deliveries(row.targets) for row in rows])
+        if not self.journal.append(*journal_record.encode(batch, rows, self._plain), messages):
+            return False
+        self.pending.add(batch, rows)
+        self._stored(batch, rows)
+        return True
+
+    def flush_due(self) -> bool:
+        """Tell whether SQLite should take the pending commits now."""
+        pending = self.pending
+        if pending.bytes + pending.freed >= self.pending_bytes_max or len(pending.steps) > _STEPS_MAX:
+            return True
+        return pending.commits > 0 and self.journal.is_full
 
     def commit(self, connection: sqlite3.Connection, batch: Batch, deletes: bool) -> None:
-        """Write all of the batch or nothing."""
-        if batch.retained and self._retained_bytes >= 4 * RETAINED_LOG_BYTES:
-            self.checkpoint_retained(connection)  # it keeps failing between commits, and the log must not grow for ever
-        records = batch.records
-        compressor = self._dictionaries.compressor(batch.segment_id, len(records)) if self.compresses else None
-        segment = write_batch.segment_row(batch.segment_id, batch.segment_last, batch.targets, records, compressor)
+        """Write the pending commits and the batch to SQLite: all or nothing."""
+        switches = batch.meta.get(KEY_MIN_READER, self.format)
+        if self._retained_log and (batch.retained or switches != self.format):
+            self._checkpoint_retained(connection)
+        rows, pending = self._rows(batch), self.pending
         compacted = self._compacted(connection, batch) if batch.compacted else []
-        appended = self._retained_row(batch) if batch.retained and self.compresses else None
-        write_batch.write(connection, batch, segment, compacted, appended, deletes)
-        batch.stored = len(batch.targets) + len(segment[5]) + len(segment[6] or b"")
-        if self.compresses:
-            self._dictionaries.committed(batch.segment_id, records, batch.dead_segments)
-        elif batch.meta.get(KEY_MIN_READER) == COMPRESSED:
-            self.compresses = True
-            _log.info("the store now uses the compressed format, which version 0.1.0 cannot open")
-        for first, upto in batch.spans[: _SPANS_MAX - len(self._spans)]:
+        if self.format < JOURNALED:
+            write_batch.write(connection, batch, rows, compacted, deletes)
+        else:
+            with transaction(connection):
+                pending.write(connection, deletes)
+                write_batch.write_counted(connection, batch, rows, compacted, deletes)
+                connection.execute(NOTE_OLDER_ROWS)
+                write_position(connection, self.journal.position())
+            self.pending = Pending()
+            self._written(pending.dead, pending.spans)
+        self._stored(batch, rows)
+        self._written(batch.dead_segments, batch.spans)
+        if isinstance(switches, int) and switches > self.format:
+            self.format = switches
+            self._dictionaries = DictionaryWriter(self._plain, self.live, switches >= JOURNALED)
+            _log.info("the store now has format %d, which earlier releases cannot open", switches)
+
+    def _rows(self, batch: Batch) -> list[SegmentRow]:
+        if not batch.segment_id:
+            return []
+        rows = []
+        for id, last, targets, records in (
+            (batch.segment_id, batch.segment_last, batch.targets, batch.records),
+            *batch.more_rows,
+        ):
+            compressor = self._dictionaries.compressor(id, len(records)) if self.format >= COMPRESSED else None
+            rows.append(segment_row(id, last, targets, records, compressor, self.format >= JOURNALED))
+        return rows
+
+    def _compacted(self, connection: sqlite3.Connection, batch: Batch) -> list[SegmentRow]:
+        reader, compresses = DictionaryReader(connection), self.format >= COMPRESSED
+        compressors: dict[Dictionary | None, Compressor | None] = {None: self._plain if compresses else None}
+        rows = []
+        for id, last, targets, records in sorted(batch.compacted):
+            dictionary = reader.of(id) if compresses and len(records) < SMALL_BYTES else None
+            if dictionary not in compressors:
+                compressors[dictionary] = Compressor(dictionary)
+            rows.append(segment_row(id, last, targets, records, compressors[dictionary], self.format >= JOURNALED))
+        return rows
+
+    def _stored(self, batch: Batch, rows: list[SegmentRow]) -> None:
+        if rows:
+            batch.stored = sum([row.stored_bytes() for row in rows])
+            self._dictionaries.sample(rows[-1].id, batch.records)
+
+    def _written(self, dead: list[int], wanted: list[tuple[int, int]]) -> None:
+        """Note the maintenance that follows from what SQLite has taken."""
+        self._dictionaries.deleted(dead)
+        for first, upto in wanted[: _SPANS_MAX - len(self._spans)]:
             self._spans.append((first, upto))
             self._span_rows += upto - first + 1
 
-    def _compacted(self, connection: sqlite3.Connection, batch: Batch) -> list[write_batch.SegmentRow]:
-        reader = DictionaryReader(connection)
-        compressors: dict[Dictionary | None, Compressor | None] = {None: self._plain if self.compresses else None}
-        rows = []
-        for id, last, targets, records in sorted(batch.compacted):
-            dictionary = reader.of(id) if self.compresses and len(records) < SMALL_BYTES else None
-            if dictionary not in compressors:
-                compressors[dictionary] = Compressor(dictionary)
-            rows.append(write_batch.segment_row(id, last, targets, records, compressors[dictionary]))
-        return rows
-
-    def _retained_row(self, batch: Batch) -> write_batch.Parameters | None:
-        """Once the retained log has a row, every change must follow it there."""
-        sizes = [len(data) for data in batch.retained.values() if data is not None]
-        if not self._retained_bytes and (len(sizes) < _APPEND_MIN or sum(sizes) > _APPEND_BYTES_MAX):
-            return None
-        packed = retained_log.pack(batch.retained)
-        self._retained_bytes += len(packed)  # before the write: one that fails may have reached the disk
-        return len(batch.retained), *self._plain.seal(packed)
-
     def due(self, idle: bool) -> bool:
         """Return whether ``maintain`` has work."""
-        return self.compresses and (
-            self._span_rows >= _SPAN_ROWS
-            or self._retained_bytes >= self.retained_log_bytes_max
-            or self._dictionaries.due(idle)
+        return self.format >= COMPRESSED and (
+            self._span_rows >= _SPAN_ROWS or self._retained_log or self._dictionaries.due(idle)
         )
 
     def maintain(self, connection: sqlite3.Connection, idle: bool) -> None:
-        """Do one round of work between commits. No acknowledged data depends on it."""
-        if self._dictionaries.due(idle):
-            self._dictionaries.maintain(connection)
-        if self._span_rows >= _SPAN_ROWS:
-            ranges, goal = [], self._span_rows - _SPAN_ROWS
-            while self._span_rows > goal:
-                first, upto = self._spans.popleft()
-                ranges.append((first, upto))
-                self._span_rows -= upto - first + 1
-            spans.write(connection, ranges)
-        if self._retained_bytes >= self.retained_log_bytes_max:
-            self.checkpoint_retained(connection)
+        """Do one round of work between commits, with none pending. No acknowledged data depends on it."""
+        if self._retained_log:
+            self._checkpoint_retained(connection)
+        ranges, goal = [], self._span_rows - _SPAN_ROWS
+        while goal >= 0 and self._span_rows > goal:
+            first, upto = self._spans.popleft()
+            ranges.append((first, upto))
+            self._span_rows -= upto - first + 1
+        try:
+            with transaction(connection):
+                if self._dictionaries.due(idle):
+                    self._dictionaries.maintain(connection)
+                spans.write(connection, ranges)
+        except BaseException:
+            self._dictionaries.stop()  # the database may or may not have the new one
+            raise
 
-    def checkpoint_retained(self, connection: sqlite3.Connection) -> None:
-        """Apply the retained log to its table. Corrupt rows stay for the next start, which counts them."""
-        if not self._retained_bytes:
-            return
-        batch, applied, corrupt = Batch(0), [], []
-        for row in retained_log.rows_read_twice(connection):
+    def _checkpoint_retained(self, connection: sqlite3.Connection) -> None:
+        """Apply the retained log that version 0.2.0 has left. Start-up has counted and deleted its corrupt rows."""
+        batch = Batch(0)
+        for row in retained_log.rows(connection):
             if row.changes is None:
-                corrupt.append(row)
-            else:
-                batch.retained.update(row.changes)
-                applied.append((row.id,))
-        with connection:
-            connection.execute("BEGIN IMMEDIATE")
-            write_batch.commit(connection, batch)
-            connection.executemany(retained_log.DELETE, applied)
-            # A later read might succeed, and must not bring older values back.
-            connection.executemany("UPDATE retained_log SET data = NULL WHERE id = ?", [row[:1] for row in corrupt])
-        self._retained_bytes = 0
+                raise sqlite3.DatabaseError("the retained log cannot be read as it was at the start")
+            batch.retained.update(row.changes)
+        with transaction(connection):
+            write_batch.write_state(connection, batch)
+            connection.execute("DELETE FROM retained_log")
+        self._retained_log = False

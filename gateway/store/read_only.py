@@ -14,6 +14,7 @@ from typing import Any, Final, final
 from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.store.db.connection import StoreError, connect_read_only, one_line
+from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import ReadError, retrying
 from gateway.store.db.repairs import Repairs
@@ -57,6 +58,7 @@ class ReadOnlyStore:
     def open(self) -> Snapshot:
         """What can be read."""
         try:
+            journal = self._journal()
             connection = retrying(self._connect)
             try:
                 schema, oldest = retrying(lambda: versions(connection))
@@ -67,9 +69,12 @@ class ReadOnlyStore:
                 except ReadError:
                     snapshot = load(connection, Repairs(), skip_unreadable=True)
                 snapshot.bridge = list(snapshot.bridge)  # the connection is closed below
+                replay = journal.replay(retrying(lambda: read_position(connection)))
+                replay.pending.overlay(snapshot)
+                snapshot.damage += replay.damage
             finally:
                 connection.close()
-            self._reader = SegmentReader(self._connect, self._on_read, None)
+            self._reader = SegmentReader(self._connect, self._on_read, lambda: replay.pending, None)
         except (sqlite3.Error, OSError, StoreError) as e:
             snapshot = Snapshot()
             snapshot.sessions = [(1, UNREADABLE, 0, NEVER, 0)]
@@ -77,6 +82,12 @@ class ReadOnlyStore:
             snapshot.damage.append(f"{self._path}: cannot be read: {one_line(e)}; QoS 1 and 2 messages are refused")
         snapshot.damage.insert(0, f"{self._reason}: nothing can be stored until this is fixed")
         return snapshot
+
+    def _journal(self) -> JournalContent:
+        try:
+            return retrying(lambda: JournalContent(self._path))
+        except ReadError:
+            return JournalContent(self._path, skip_unreadable=True)
 
     def _connect(self) -> sqlite3.Connection:
         return connect_read_only(self._path)
@@ -105,8 +116,8 @@ class ReadOnlyStore:
         else:
             self._on_read(token, [(id, None) for id in ids])
 
-    def compresses(self) -> bool:
-        return False
+    def format(self) -> int:
+        return 0
 
     def damage(self) -> str:
         """Nothing can be salvaged."""

@@ -14,6 +14,7 @@ from gateway.core.base.store_batch import PARTIAL, ReadRow
 from gateway.store.damage import Damage
 from gateway.store.db.connection import Connect, is_corrupt, one_line
 from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
+from gateway.store.db.pending import Pending
 from gateway.store.db.quarantine import quarantine
 from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
@@ -41,10 +42,13 @@ class WriterLink(NamedTuple):
 class SegmentReader:
     """Returns a ReadRow for every segment that was asked for, in that order."""
 
-    def __init__(self, connect: Connect, on_read: OnRead, writer: WriterLink | None) -> None:
+    def __init__(
+        self, connect: Connect, on_read: OnRead, pending: Callable[[], Pending], writer: WriterLink | None
+    ) -> None:
         """``writer`` is None if the store is read-only."""
         self.damaged = 0
         self._on_read = on_read
+        self._pending = pending
         self._writer = writer
         self._live = None if writer is None else writer.dictionaries
         self._reported: set[int] = set()
@@ -83,8 +87,11 @@ class SegmentReader:
     def fetch(self, ids: list[int]) -> list[ReadRow]:
         """Read the segments on the calling thread."""
         dictionaries = DictionaryReader(self._connection, self._live)
+        newest = self._pending().rows  # first: the writer replaces them after SQLite has taken them
+        rows = [(id, row.records_crc, row.records) for id in ids if (row := newest.get(id)) is not None]
         try:
-            rows = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
+            if len(rows) < len(ids):
+                rows[:0] = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
             good = {id: dictionaries.decompress(id, data) if intact(crc, data) else None for id, crc, data in rows}
         except sqlite3.Error:  # one bad page must not cost its neighbours
             return [(id, self._fetch_one(id)) for id in ids]
@@ -104,7 +111,7 @@ class SegmentReader:
 
     def _fetch_one(self, id: int) -> bytes | None:
         try:
-            stored = read_records(self._connection, id, live=self._live)
+            stored = read_records(self._connection, id, live=self._live, pending=self._pending().rows.get(id))
         except sqlite3.Error as error:
             if is_corrupt(error) and self._writer is not None:
                 self._writer.damage.found(error)

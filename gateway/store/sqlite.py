@@ -10,8 +10,11 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.store import space
+from gateway.store.committer import Committer
 from gateway.store.db.connection import StoreError, beside, connect, file_bytes, one_line
+from gateway.store.db.journal import ENDING
 from gateway.store.db.lock import DirectoryLock
+from gateway.store.db.read_errors import retrying
 from gateway.store.reader import OnRead, SegmentReader, WriterLink
 from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.startup import Startup
@@ -23,7 +26,7 @@ _READER_CACHE_BYTES: Final = 256 * 1024  # small, because each segment is read o
 
 @final
 class Store:
-    """Sessions, cursors and the message log in one SQLite file."""
+    """Sessions, cursors and the message log in one SQLite file, with a journal in front of it."""
 
     def __init__(
         self,
@@ -68,14 +71,18 @@ class Store:
             startup = Startup(self._path, self._connect)
             spare = ReserveFile(beside(self._path, ".spare"))
             try:
-                snapshot, connection = startup.open()
+                snapshot, connection, replay = startup.open(keep_pending=False)
             except sqlite3.Error as error:
-                if not (is_full(error) and spare.spend()):
+                if not is_full(error):
                     raise
-                snapshot, connection = startup.open()
-            self._writer = Writer(connection, self._connect, self._path, self._min_free_bytes, spare, self._on_done)
-            link = WriterLink(self._path.parent, self._writer.damage, self._writer.dictionaries, self._writer.wake)
-            self._reader = SegmentReader(self._connect_reader, self._on_read, link)
+                spare.spend()
+                snapshot, connection, replay = startup.open(keep_pending=True)
+            committer = retrying(lambda: Committer(connection, self._path, self._durability == "fsync", replay))
+            self._writer = Writer(
+                connection, self._connect, self._path, committer, self._min_free_bytes, spare, self._on_done
+            )
+            link = WriterLink(self._path.parent, self._writer.damage, committer.live, self._writer.wake)
+            self._reader = SegmentReader(self._connect_reader, self._on_read, lambda: committer.pending, link)
             self._old_copies = space.old_copies(self._path.parent)
         except (sqlite3.Error, OSError) as error:
             self.close()
@@ -117,9 +124,9 @@ class Store:
         assert self._writer is not None
         self._writer.set_quota(quota_bytes)
 
-    def compresses(self) -> bool:
-        """Return whether the database has the compressed format. A batch that raises ``min_reader`` starts it."""
-        return self._writer is not None and self._writer.compresses
+    def format(self) -> int:
+        """Return the database's ``min_reader``. A batch that raises it starts the newer format."""
+        return 0 if self._writer is None else self._writer.format
 
     def call(self, answer: Callable[[], None]) -> None:
         """Queue a callback on the writer thread."""
@@ -142,7 +149,7 @@ class Store:
     def stats(self) -> StoreStats:
         """Return statistics without locking. Sizes refresh at most every 0.2 s, after a commit or when idle."""
         stats = StoreStats()
-        stats.file_bytes = file_bytes(self._path) + file_bytes(self._wal)
+        stats.file_bytes = sum(map(file_bytes, (self._path, self._wal, beside(self._path, ENDING))))
         stats.old_copies = {path.name: size for path in self._old_copies if (size := file_bytes(path))}
         if self._writer is not None:
             self._writer.report(stats)

@@ -1,4 +1,4 @@
-"""Opens the database at start-up: waits out read errors, repairs rows, and salvages only confirmed damage."""
+"""Opens the database: waits out read errors, replays the journal, repairs rows, and salvages confirmed damage."""
 
 import errno
 import logging
@@ -6,15 +6,18 @@ import sqlite3
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.core.base.store_batch import Snapshot
 from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, beside, file_bytes, is_damage, one_line
+from gateway.store.db.journal import JournalContent, Replay, apply_replay, read_position
 from gateway.store.db.migrations import migrate
+from gateway.store.db.pending import Pending
 from gateway.store.db.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.sectors import BadSectors, find_bad, still_bad
 from gateway.store.db.snapshot import load
+from gateway.store.reserve_file import is_full
 from gateway.store.salvage import rebuild
 from gateway.store.space import can_salvage
 
@@ -24,6 +27,12 @@ BAD_SECTOR_S: Final = 20.0  # the same sectors must fail for this long before th
 GIVE_UP_S: Final = 60.0
 _CHECK_BYTES: Final = 32 * 1024 * 1024  # a file up to this size is checked whole at each start
 _SMALLEST_BYTES: Final = 512  # SQLite treats a shorter file as new and overwrites it
+
+
+class Opened(NamedTuple):
+    snapshot: Snapshot
+    connection: sqlite3.Connection
+    replay: Replay  # what the database still lacks of the journal
 
 
 @final
@@ -39,13 +48,20 @@ class Startup:
         self._damage: list[str] = []
         self._bad: BadSectors = {}
         self._bad_since = 0.0
+        self._keep_pending = False
+        self._skip_journal_sectors = False
 
-    def open(self) -> tuple[Snapshot, sqlite3.Connection]:
-        """Raises sqlite3.Error, OSError or StoreError."""
+    def open(self, keep_pending: bool) -> Opened:
+        """With ``keep_pending``, the journal's commits stay there if the disk is full.
+
+        Raises sqlite3.Error, OSError or StoreError.
+        """
+        self._keep_pending = keep_pending
         failing_since, waited = 0.0, 0.0
         while True:
             try:
-                snapshot, connection = self._open_or_salvage(waited >= RETRY_S)
+                self._skip_journal_sectors = waited >= BAD_SECTOR_S
+                opened = self._open_or_salvage(waited >= RETRY_S)
                 break
             except (ReadError, OSError) as error:
                 if isinstance(error, OSError) and error.errno != errno.EIO:
@@ -58,10 +74,10 @@ class Startup:
             time.sleep(min(1.0, PAUSE_S + waited / 10))
             waited = time.monotonic() - failing_since
         self._suspect.unlink(missing_ok=True)
-        snapshot.damage[:0] = self._damage
-        return snapshot, connection
+        opened.snapshot.damage[:0] = self._damage
+        return opened
 
-    def _open_or_salvage(self, skip_unreadable: bool) -> tuple[Snapshot, sqlite3.Connection]:
+    def _open_or_salvage(self, skip_unreadable: bool) -> Opened:
         self._damage += rebuild.finish_interrupted(self._path)
         reason = ""
         for _ in range(2):  # damage must show twice
@@ -85,9 +101,9 @@ class Startup:
             raise ReadError
         if not can_salvage(self._path):
             with suppress(sqlite3.Error):
-                snapshot, connection = self._open_file(False, skip_unreadable)
-                snapshot.damage.append(f"{self._path.name}: {reason}; there is no room for a salvage")
-                return snapshot, connection
+                opened = self._open_file(False, skip_unreadable)
+                opened.snapshot.damage.append(f"{self._path.name}: {reason}; there is no room for a salvage")
+                return opened
         with reading():
             self._damage += rebuild.salvage(self._path, reason, self._bad, self._log_frames)
         self._bad, self._log_frames = {}, 0
@@ -109,7 +125,7 @@ class Startup:
         self._bad_since = time.monotonic()
         return False
 
-    def _open_file(self, check: bool, skip_unreadable: bool) -> tuple[Snapshot, sqlite3.Connection]:
+    def _open_file(self, check: bool, skip_unreadable: bool) -> Opened:
         size = file_bytes(self._path)
         if 0 < size < _SMALLEST_BYTES:
             raise sqlite3.DatabaseError("too short for a database")
@@ -123,10 +139,32 @@ class Startup:
                     verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
                     if verdict != "ok":
                         raise sqlite3.DatabaseError(f"check failed: {' '.join(verdict.split())}")
-            return self._load(connection, skip_unreadable), connection
+                replay = self._replay(connection)
+            snapshot = self._load(connection, skip_unreadable)
+            replay.pending.overlay(snapshot)
+            snapshot.damage += replay.damage
+            return Opened(snapshot, connection, replay)
         except BaseException:
             connection.close()
             raise
+
+    def _replay(self, connection: sqlite3.Connection) -> Replay:
+        """Move the journal's commits to the database, and return those that are left."""
+        position = read_position(connection)
+        replay = JournalContent(self._path, self._skip_journal_sectors).replay(position)
+        if not replay.pending.commits and not replay.damage:
+            return replay
+        try:
+            if position.id:
+                apply_replay(connection, replay)
+        except sqlite3.Error as error:
+            if not (self._keep_pending and is_full(error)):
+                raise
+            return replay
+        if replay.damage:
+            self._damage += replay.damage
+            self._damage[-1] += rebuild.set_aside_journal(self._path)
+        return Replay(Pending(), replay.position, [])
 
     def _load(self, connection: sqlite3.Connection, skip_unreadable: bool) -> Snapshot:
         repairs = Repairs()

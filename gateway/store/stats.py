@@ -42,7 +42,7 @@ class StoreStats:
 
     def __init__(self) -> None:
         self.used_bytes = 0  # pages in use
-        self.file_bytes = 0  # database and write-ahead log as files
+        self.file_bytes = 0  # database, write-ahead log and journal as files
         self.free_bytes = 0  # left on the file system for this user
         self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
         self.commits = 0

@@ -1,4 +1,4 @@
-"""The writer thread: commits one batch at a time, checkpoints between commits and vacuums when idle."""
+"""The writer thread: commits one batch at a time, flushes and checkpoints between commits, and vacuums when idle."""
 
 import contextlib
 import logging
@@ -13,10 +13,22 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
 from gateway.store import space
-from gateway.store.committer import RETAINED_LOG_BYTES, Committer
+from gateway.store.committer import PENDING_BYTES, Committer
 from gateway.store.damage import Damage
 from gateway.store.db import write_batch
-from gateway.store.db.connection import DAMAGED, LOST, PAGE_BYTES, SUSPECT, Connect, file_bytes, is_corrupt, one_line
+from gateway.store.db.connection import (
+    DAMAGED,
+    LOST,
+    PAGE_BYTES,
+    SUSPECT,
+    Connect,
+    checkpoint,
+    file_bytes,
+    is_corrupt,
+    one_line,
+)
+from gateway.store.db.journal import Position
+from gateway.store.db.migrations import JOURNALED
 from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.reserve_file import ReserveFile, is_full
@@ -40,6 +52,8 @@ _BLOCKED_S: Final = 60.0  # commits fail on a bad sector for this long before th
 _BLOCKED_GAP_S: Final = 20.0  # failures further apart are unrelated
 _WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
 _MAINTAIN_RETRY_S: Final = 10.0
+_JOURNAL_RETRY_S: Final = 10.0
+_READERS_MS: Final = 50  # that a checkpoint waits for the reader thread
 _CHECKED_S: Final = 0.001  # the checks after a commit also serve the next one, if it starts this soon
 _METER_S: Final = 0.01  # between readings of the write meter, while commits are small
 _SMALL_BYTES: Final = 64 * 1024
@@ -57,6 +71,7 @@ class Writer:
         connection: sqlite3.Connection,
         connect: Connect,
         path: Path,
+        committer: Committer,
         min_free_bytes: int,
         spare: ReserveFile,
         on_done: OnDone,
@@ -83,6 +98,7 @@ class Writer:
         self._gauged_at = 0.0
         self._gauged_bytes = 0
         self._pages_used = 0
+        self._used_bytes = 0
         self._free_bytes = 0
         self._free_pages = 0
         self._gauge_error = ""
@@ -94,8 +110,12 @@ class Writer:
         self._checked: tuple[float, os.statvfs_result] | None = None  # when the file was last found in place
         self._metered_at = 0.0
         self._maintain_at = 0.0
-        self._committer = retrying(lambda: Committer(connection))
-        self.dictionaries = self._committer.live
+        self._flush_at = 0.0
+        self._journal_at = 0.0  # of the next attempt to open it
+        self._unsettled = False  # SQLite has been written since the last complete checkpoint
+        self._positioned: Position | None = None  # what SQLite has of the journal
+        self._committer = committer
+        self._journal = committer.journal
         self.damage = Damage(path)
         retrying(lambda: write_batch.prepare(connection))
         self._path = str(path)
@@ -103,12 +123,12 @@ class Writer:
         self._gauge()
 
     @property
-    def compresses(self) -> bool:
-        return self._committer.compresses
+    def format(self) -> int:
+        return self._committer.format
 
     def set_quota(self, quota_bytes: int) -> None:
         self._wal_bytes_max = max(quota_bytes, _WAL_BYTES_LEAST)
-        self._committer.retained_log_bytes_max = min(quota_bytes // 32, RETAINED_LOG_BYTES) or RETAINED_LOG_BYTES
+        self._committer.pending_bytes_max = min(quota_bytes // 64, PENDING_BYTES) or PENDING_BYTES
 
     def start(self) -> None:
         self._thread = threading.Thread(target=self._run, name="store-writer", daemon=True)
@@ -132,16 +152,17 @@ class Writer:
             self._jobs.put(None)
             self._thread.join()
             self._thread = None
+        self._journal.close()
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
     def used_bytes(self) -> int:
-        """Return the size of the pages in use, including those in the write-ahead log.
+        """Return the size of the pages in use, including those in the write-ahead log and an estimate for the journal.
 
         Deferred deletes count as done, or a full store would evict repeatedly to free the same space.
         """
-        return max(0, self._pages_used * PAGE_BYTES - self._deferred.bytes)
+        return self._used_bytes
 
     def report(self, stats: StoreStats) -> None:
         """Fill in the writer's figures."""
@@ -160,6 +181,7 @@ class Writer:
 
     def _run(self) -> None:
         self._meter.attach()
+        self._open_journal()
         wait: float | None = None
         while True:
             try:
@@ -175,25 +197,70 @@ class Writer:
                 continue
             reason = self._commit(job)
             self._delete_deferred()
-            if job.measure:
+            if (job.measure or self._journal.is_open) and not self._committer.pending.commits:
                 self._gauge()
+            self._estimate()
             self._on_done(job.number, reason)
             self._after_commit(job)
             wait = _IDLE_S
         self._meter.detach()
 
     def _finish(self) -> None:
-        if self._connection is not None and not self._last_error:
-            with contextlib.suppress(sqlite3.Error), reading():  # the next start reads the retained log instead
-                self._committer.checkpoint_retained(self._connection)
+        """Leave everything in the database file. If that fails, the next start reads the journal."""
+        if self._journal.is_open or self._committer.pending.commits:
+            self._journal.close()
+            if self._lost() is None and self._flush() and not self._unsettled:
+                with contextlib.suppress(OSError):
+                    self._journal.delete()
+
+    def _open_journal(self) -> None:
+        """Without room for the journal, or while it cannot be written, commits go straight to SQLite."""
+        if self._journal.is_open or self.format < JOURNALED or time.monotonic() < self._journal_at:
+            return
+        self._journal_at = time.monotonic() + _JOURNAL_RETRY_S
+        needed = self._journal.missing_bytes()
+        if self._last_error or (needed and self._free_bytes < self._min_free_bytes + 4 * needed):
+            return
+        if self._committer.pending.commits and not self._flush():
+            return
+        self._checkpoint()
+        try:
+            if not self._wal_held and not self._upkeep_error:
+                self._journal.open()
+                self._flush()
+        except OSError as error:
+            _log.warning("the journal cannot be created, so each commit writes more: %s", error.strerror)
+
+    def _flush(self) -> bool:
+        """Move the journal's commits to SQLite and checkpoint them, which frees the journal. False if that failed."""
+        try:
+            if is_read_only(os.statvfs(self._directory)):
+                return False
+            self._write(Batch(0))
+        except Exception as error:  # the journal keeps them
+            self._flush_at = time.monotonic() + _IDLE_S
+            self._upkeep_failed("flush", error)
+            return is_full(error) and self._spare.spend() and self._flush()
+        self._checkpoint()
+        self._gauge()
+        return True
+
+    def _append(self, batch: Batch) -> bool:
+        try:
+            return self._committer.append(batch)
+        except OSError as error:
+            if not self._last_error:
+                _log.warning("the journal cannot be written: %s", error.strerror)
+            return False
 
     def _commit(self, batch: Batch) -> str | None:
         started = time.perf_counter()
         try:
             refusal = self._refusal(batch)
             if refusal is None:
-                self._write(batch)
-                self._blocked.pop(bool(batch.segment_id), None)
+                if not self._append(batch):
+                    self._write(batch)
+                    self._blocked.pop(bool(batch.segment_id), None)
                 refusal = self._lost() or self._unsynced()
         except ReadError as error:
             refusal = self._bad_sector(batch) or one_line(error)
@@ -202,6 +269,8 @@ class Writer:
             if not isinstance(error, (sqlite3.Error, OSError)):
                 _log.exception("a batch could not be written")
             self._drop_connection(error)
+            if not is_full(error):
+                self._journal.block()  # the batch may have reached the log, where only the next transaction replaces it
             if is_full(error) and not batch.segment_id and self._spare.spend():
                 self._checkpoint()
                 return self._commit(batch)
@@ -215,18 +284,23 @@ class Writer:
         return None
 
     def _write(self, batch: Batch) -> None:
+        """Write the pending commits and the batch to SQLite."""
+        pending, self._unsettled = self._committer.pending, True
         try:
             self._apply(batch, deletes=True)
         except ReadError:
-            if not batch.dead_segments or batch.compacted:  # a compaction and its deletes belong together
+            if (
+                not (batch.dead_segments or pending.dead) or batch.compacted
+            ):  # a compaction and its deletes belong together
                 raise
             self._apply(batch, deletes=False)
-            self._deferred.add(batch.dead_segments, batch.freed)
+            self._deferred.add(pending.dead + batch.dead_segments, pending.freed + batch.freed)
         except sqlite3.Error as error:
             if not is_corrupt(error):
                 raise
             self._reopen()  # corruption must show twice
             self._apply(batch, deletes=True)
+        self._positioned = self._journal.position()
 
     def _apply(self, batch: Batch, deletes: bool) -> None:
         if self._connection is None:
@@ -291,12 +365,14 @@ class Writer:
             self._checkpoint()
             if self._wal_held > self._wal_bytes_max:
                 return f"write-ahead log full: another program keeps a read transaction open on {self._path}"
-        size = len(batch.records) + len(batch.targets)
+        size = len(batch.records) + len(batch.targets) + sum([len(row[3]) for row in batch.more_rows])
         least = max(self._min_free_bytes, _ROOM_BYTES)
         if _room(figures) < least + _NEARLY_FULL_BYTES:
             self._meter.read()  # the last reading may miss some small commits
-        if _room(figures) - 2 * size - self._wal_bytes() >= least:
+        if _room(figures) - 2 * (size + self._committer.pending.bytes) - self._wal_bytes() >= least:
             return None
+        if self._committer.pending.commits:
+            self._flush()
         self._checkpoint()
         # a fresh log is written over the old one, and free pages of the file are taken first
         in_log = max(0, size - file_bytes(self._wal))
@@ -335,8 +411,13 @@ class Writer:
 
     def _after_commit(self, batch: Batch) -> None:
         now = time.monotonic()
-        if self._committer.due(idle=False):
+        if self._committer.flush_due() and now >= self._flush_at:
+            if self._flush():
+                self._maintain(idle=True)
+        elif self._committer.due(idle=False):
             self._maintain(idle=False)
+        elif self._unsettled and self._journal.is_open and not self._committer.pending.commits:
+            self._checkpoint()
         elif now - self._metered_at < _METER_S and len(batch.records) < _SMALL_BYTES and not self._last_error:
             return
         self._metered_at = now
@@ -347,7 +428,16 @@ class Writer:
         grown = self._meter.last - self._gauged_bytes
         if grown >= _GAUGE_BYTES or time.monotonic() - self._gauged_at >= _GAUGE_S:
             self._gauge()
+        self._replace_deleted_journal()
+        self._open_journal()
         self._shrink_under_load()
+
+    def _replace_deleted_journal(self) -> None:
+        with contextlib.suppress(OSError):
+            if self._journal.is_deleted():
+                self._journal.close()
+                self._journal_at = 0.0
+                self._flush()
 
     def _maintain(self, idle: bool) -> None:
         if self._connection is None or self._last_error or time.monotonic() < self._maintain_at:
@@ -355,9 +445,16 @@ class Writer:
         if not self._committer.due(idle):
             return
         self._checked = None
+        if self._committer.pending.commits and not self._flush():
+            self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
+            return
         try:
+            if self._unsettled and self._journal.is_open:
+                self._checkpoint()
             with reading():
                 self._committer.maintain(self._connection, idle)
+            if self._journal.is_open:
+                self._checkpoint()
         except Exception as error:  # the thread must go on committing
             self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
             self._upkeep_failed("maintenance", error)
@@ -385,11 +482,16 @@ class Writer:
         try:
             if is_read_only(os.statvfs(self._directory)):
                 return  # the checkpoint would not be synced, yet the log would be reused
-            with reading():
-                [(_, frames, copied)] = self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            # With a journal the log should hold one transaction at most, which SQLite takes whole or not at all.
+            wait_ms = _READERS_MS if self._journal.is_open and not self._wal_held else 0
+            frames, copied = checkpoint(self._connection, wait_ms)
             self._wal_held = frames * PAGE_BYTES if copied < frames else 0
-            self._wal_mark = self._meter.read()
-            self._upkeep_error = ""
+            self._wal_mark = self._meter.read() - self._journal.written
+            if not self._upkeep_error.startswith("flush") or not self._committer.pending.commits:
+                self._upkeep_error = ""
+            self._unsettled = not 0 <= frames == copied
+            if not self._unsettled and self._positioned == self._journal.position():
+                self._journal.rewind()
         except (sqlite3.Error, OSError) as error:
             # nothing is lost: the log keeps what could not be written back
             self._upkeep_failed("checkpoint", error)
@@ -408,9 +510,12 @@ class Writer:
     def _vacuum_when_idle(self) -> float | None:
         """Vacuum while idle. Return the seconds until the next step, or None when done."""
         self._delete_deferred()
-        if self._committer.due(idle=True):
+        if self._committer.flush_due():
+            self._flush()
+        if self._idle_work_due():
             self._maintain(idle=True)
-            if self._meter.read() - self._wal_mark >= _CHECKPOINT_BYTES:
+            self._meter.read()
+            if self._wal_bytes() >= _CHECKPOINT_BYTES:
                 self._checkpoint()
         self._meter.read()
         free = self._gauge()
@@ -419,9 +524,13 @@ class Writer:
             return _IDLE_S
         if free > _SLACK_PAGES and self._vacuum():
             return _VACUUM_PAUSE_S
-        if self._committer.due(idle=True) and not self._last_error:
+        if self._idle_work_due() and not self._last_error:
             return max(_VACUUM_PAUSE_S, self._maintain_at - time.monotonic())
         return _IDLE_S if self._deferred.count or self._gauge_error else None
+
+    def _idle_work_due(self) -> bool:
+        """Work that can wait is not worth a flush."""
+        return self._committer.due(idle=not self._committer.pending.commits)
 
     def _vacuum(self) -> bool:
         """Return some free pages to the file system; False if that failed."""
@@ -459,10 +568,16 @@ class Writer:
                 self._gauge_error = one_line(error)
                 _log.warning("the size of the store cannot be read: %s", self._gauge_error)
         self._free_pages = free
+        self._estimate()
         return free
 
+    def _estimate(self) -> None:
+        """Publish one figure, since other threads could see its parts change."""
+        pending = self._committer.pending
+        self._used_bytes = max(0, self._pages_used * PAGE_BYTES + pending.bytes - pending.freed - self._deferred.bytes)
+
     def _wal_bytes(self) -> int:
-        return self._meter.last - self._wal_mark
+        return max(0, self._meter.last - self._journal.written - self._wal_mark)
 
 
 def _identity(path: str) -> tuple[int, int]:

@@ -6,15 +6,19 @@ from pathlib import Path
 import pytest
 
 from gateway.imports import mosquitto
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
+from tests.compat.test_appliance import run
 from tests.harness import gateway_root
 from tests.unit.gateway.store.plant import query, reading
+
+SOCKETS = shutil.ignore_patterns("*.sock")
 
 
 def copy(folder: Path) -> Path:
     """Receiving empties the queues, so intermediate checks run on a copy."""
-    return shutil.copytree(folder, folder.with_name("copy"), ignore=shutil.ignore_patterns("*.sock"))
+    return shutil.copytree(folder, folder.with_name("copy"), ignore=SOCKETS)
 
 
 @pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), pytest.param("new", "kill", marks=pytest.mark.slow)])
@@ -24,7 +28,7 @@ def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: st
 
     def write(root: Path, label: str) -> None:
         gateway = Gateway(root, folder)
-        if label == creator == "new":  # a new store is compressed at once, unless its version is on trial
+        if label == creator == "new":  # a new store gets the newest format at once, unless its version is on trial
             gateway.broker.settings["store.format"] = "compatible"
         with gateway:
             tokens[label] = fill(gateway, label, first=not tokens)
@@ -41,8 +45,7 @@ def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: st
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["0.1.0"])
-def test_the_release_refuses_a_compressed_store_and_its_backup(released: Path, tmp_path: Path) -> None:
+def test_the_release_refuses_the_newest_format_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
         tokens = {"old": fill(old, "old", first=True)}
@@ -52,7 +55,7 @@ def test_the_release_refuses_a_compressed_store_and_its_backup(released: Path, t
         subscribe_and_leave(session(new, "bulk"), "bulk")
         put(new.connect("oven"), "bulk", reading(1))
         new.cli("backup new.backup -c forebay.toml")
-    assert query(copy(folder) / "data/forebay.db", "SELECT 1 FROM segment WHERE hex(records) LIKE 'F_28B52FFD%'")
+    assert (folder / "data/forebay.db.journal").exists()
     old = Gateway(released, folder)
     for command in ("run -c forebay.toml", "restore new.backup --replace"):
         with pytest.raises(AssertionError, match="written by a newer version"):
@@ -107,3 +110,53 @@ def test_the_release_does_not_start_with_imported_rules_that_it_would_ignore(rel
     (folder / "imported.toml").write_text("\n".join(imported.toml()))
     with pytest.raises(AssertionError, match="unknown key"):
         Gateway(released, folder).cli("config check -c imported.toml")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.2.0"])
+def test_dictionaries_and_the_retained_log_survive_an_update_and_its_rollback(released: Path, tmp_path: Path) -> None:
+    """Each version is killed in turn. The last one confirms the update, which switches the format."""
+    folder = configure(tmp_path / "site")
+    sent: list[bytes] = []
+    latest: dict[str, bytes] = {}
+    for turn, root in enumerate((released, gateway_root(), released, gateway_root(), gateway_root())):
+        gateway = Gateway(root, folder)
+        if turn == 4:
+            gateway.broker.settings["store.format"] = "compressed"
+        with gateway:
+            if not turn:
+                subscribe_and_leave(session(gateway, "bulk"), "bulk")
+            publisher = gateway.connect("oven")
+            for _ in range(100):
+                sent.append(reading(len(sent)))
+                put(publisher, "bulk", sent[-1])
+            for number in range(5 * turn, 5 * turn + 20):
+                latest[f"state/{number}"] = b"%d %d" % (turn, number)
+                publisher.buffer += publisher.wire.publish(
+                    f"state/{number}", latest[f"state/{number}"], 1, retain=True, pid=publisher.pid()
+                )
+            publisher.flush()
+            assert not any(got.reason >= 0x80 for got in publisher.recv_many("PUBACK", 20))
+            assert not gateway.peer.status()["drops"] and "damaged" not in gateway.broker.log()
+        database = shutil.copytree(folder / "data", tmp_path / str(turn), ignore=SOCKETS) / "forebay.db"
+        assert min_reader_of(database) == (5 if turn == 4 else 4)
+        assert query(database, "SELECT 1 FROM dictionary")
+        assert bool(query(database, "SELECT 1 FROM retained_log")) == (root == released)
+    with Gateway(gateway_root(), folder) as gateway:
+        assert_receives(resume(gateway, "bulk"), sent)
+        reader = gateway.connect("reader")
+        reader.subscribe("state/#", qos=1)
+        assert_receives(reader, list(latest.values()), ordered=False)
+
+
+def test_the_updater_of_the_release_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
+    check = f"""
+from pathlib import Path
+from gateway.appliance.bundle import Bundle, require_fit
+from gateway.appliance.journal import Version
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
+bundle = Bundle(Path("new"), "board", Version("new", {SCHEMA}, {MIGRATIONS[-1][1]}))
+require_fit(bundle, "board", Version("old", SCHEMA, MIGRATIONS[-1][1]), SCHEMA, False)
+print("accepted")
+"""
+    assert run(released, tmp_path, "-c", check) == "accepted\n"

@@ -1,5 +1,6 @@
-"""The broker with SQLite told not to sync: the crash tests must catch it. Arguments as for ``python -m gateway``."""
+"""The broker without syncs: the crash tests must catch it. Arguments as for ``python -m gateway``."""
 
+import os
 import sqlite3
 from typing import Any
 
@@ -21,6 +22,7 @@ def connect(*args: Any, **options: Any) -> sqlite3.Connection:
 
 
 sqlite3.connect = connect  # type: ignore[assignment]
+os.fdatasync = lambda _: None
 
 if __name__ == "__main__":
     serve()

@@ -1,12 +1,13 @@
 """Checks acknowledgements against what the synced files hold. The log is compressed, so it has to be decoded."""
 
-import sqlite3
 import tempfile
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from gateway.store.db.records import read_records
+from gateway.store.db.connection import DATABASE
+from gateway.store.db.journal import ENDING
+from gateway.store.read_only import ReadOnlyStore
 from tests import wire_format as mqtt
 from tests.crash.powercut import Disk
 from tests.crash.shimlog import ANSWERS, Record
@@ -14,13 +15,11 @@ from tests.crash.shimlog import ANSWERS, Record
 
 def synced_records(disk: Disk) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
-        for name in ("forebay.db", "forebay.db-wal"):
+        for name in (DATABASE, f"{DATABASE}-wal", DATABASE + ENDING):
             Path(folder, name).write_bytes(disk.safe.get(name, b""))
-        with closing(sqlite3.connect(Path(folder, "forebay.db"))) as db:
-            db.execute("PRAGMA synchronous = OFF")
-            if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'segment'").fetchall():
-                return b""
-            return b"".join(read_records(db, id).records for (id,) in db.execute("SELECT id FROM segment").fetchall())
+        with closing(ReadOnlyStore(Path(folder, DATABASE), "test", print, print)) as store:
+            ids = [id for id, _, _ in store.open().segments]
+            return b"".join(records or b"" for _, records in store.read_now(list(range(1, max(ids, default=0) + 1))))
 
 
 def unsynced_messages(records: list[Record], marker: Callable[[int, int], bytes]) -> list[str]:

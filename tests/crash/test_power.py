@@ -17,6 +17,7 @@ import pytest
 from gateway.store.admin.queue_reader import waiting
 from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import DATABASE
+from gateway.store.db.journal import ENDING
 from gateway.store.db.migrations import versions
 from tests import spb_bytes
 from tests import wire_format as mqtt
@@ -26,7 +27,7 @@ from tests.crash.stored import unsynced_messages
 from tests.crash.traffic import Traffic, deliveries, join, payload, verify
 from tests.harness import Broker
 from tests.unit.gateway.store.opened import Opened
-from tests.unit.gateway.store.plant import downgrade_to_schema_3
+from tests.unit.gateway.store.plant import downgrade
 from tests.wire import Wire
 from tests.wire_format import WireError
 
@@ -100,8 +101,9 @@ def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim
 
 
 @pytest.mark.timeout(120 + 15 * CUTS)
-def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path) -> None:
-    """A schema 3 store gets its tables, its new format and compressed rows. Version 0.1.0 reads all or refuses."""
+@pytest.mark.parametrize("release", [3, 4])
+def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path, release: int) -> None:
+    """A released format gets its tables, the new format and a journal. Its own release reads all or refuses."""
     base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
     backlog = [payload("old", number) for number in range(20)]
     with Broker(base, {"store.format": "compatible"}) as broker:
@@ -111,7 +113,7 @@ def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path) -> None:
             for one in backlog:
                 wire.publish_done("old", one)
         assert broker.sigterm() == 0
-    downgrade_to_schema_3(base / DATABASE)
+    downgrade(base / DATABASE, release)
     shutil.copytree(base, data)
     with Broker(data, {"store.format": "compressed"}, env=shim_env(data, log=log), preload=[shim]) as broker:
         traffic = Traffic(broker)
@@ -120,18 +122,19 @@ def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path) -> None:
         traffic.close()
     records, chance, seen = read_log(log), random.Random(SEED), set()
     syncs = [at for at, one in enumerate(records) if one.kind == "F" and one.path.startswith(DATABASE)]
-    points = [at + done for at in syncs[:6] for done in (0, 1)] + chance.sample(range(len(records)), CUTS)
+    points = [at + done for at in syncs[:14] for done in (0, 1)] + chance.sample(range(len(records)), CUTS)
     for turn, upto in enumerate([*points, len(records)]):
         cut = tmp_path / f"cut{turn}"
         rebuild(records, upto, cut, MODES[turn % len(MODES)], chance, base)
         with closing(sqlite3.connect(shutil.copytree(cut, tmp_path / f"copy{turn}") / DATABASE)) as db:
             schema, min_reader = versions(db)
             compressed = any(is_compressed(row) for (row,) in db.execute("SELECT records FROM segment"))
-        seen.add((schema, min_reader, compressed))
+        assert min_reader == 5 or not (compressed or (cut / (DATABASE + ENDING)).exists())
+        seen.add((schema, min_reader))
         with closing(Opened(cut / DATABASE, durability="os")) as store:
             assert not store.snapshot.damage, (SEED, turn)
             assert [one.message.payload for one in waiting(cut / DATABASE, "old")] == backlog
-    assert seen == {(3, 3, False), (4, 3, False), (4, 4, False), (4, 4, True)}
+    assert seen == {*((schema, release) for schema in range(release, 6)), (5, 5)}
     verify(traffic, records, cut)
 
 

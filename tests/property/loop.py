@@ -115,7 +115,7 @@ class Loop:
     def _apply(self, batch: Batch) -> None:
         self.store.apply(batch)
         if batch.segment_id:
-            for e in entries(batch.records):
+            for e in [e for records in (batch.records, *(row[3] for row in batch.more_rows)) for e in entries(records)]:
                 self.stored.add(copy_of(e.message.payload))
         for row in batch.retained.values():
             if row is not None:

@@ -2,10 +2,12 @@
 
 import os
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from tests.property.simulation.compressed_disk import CompressedDisk
+from tests.property.simulation.journaled_disk import ROW_BYTES, JournaledDisk
 from tests.property.simulation.run import Simulation, seed_range
 
 SEEDS = seed_range(os.environ.get("FOREBAY_SIMULATION_SEEDS", "0:300"))
@@ -24,6 +26,23 @@ def test_in_the_compressed_format(seeds: range) -> None:
         disk = CompressedDisk()
         with closing(disk.index):
             Simulation(seed, disk=disk).run()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seeds", CHUNKS[::6], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
+def test_in_the_format_with_a_journal(seeds: range, tmp_path: Path) -> None:
+    for seed in seeds:
+        with closing(JournaledDisk(tmp_path)) as disk:
+            Simulation(seed, disk=disk, row_bytes=ROW_BYTES).run()
+            disk.snapshot()
+
+
+@pytest.mark.parametrize("seeds", CHUNKS[1::6], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
+def test_with_commits_that_are_split_into_rows(seeds: range) -> None:
+    for seed in seeds:
+        disk = CompressedDisk()
+        with closing(disk.index):
+            Simulation(seed, disk=disk, row_bytes=ROW_BYTES).run()
 
 
 def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) -> None:

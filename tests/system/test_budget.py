@@ -19,6 +19,7 @@ from tests.system.disks import (
     sys_value,
     until,
 )
+from tests.unit.gateway.store.plant import on_disk
 from tests.wire import Wire
 
 PAYLOAD_BYTES = 32_768
@@ -145,13 +146,4 @@ def test_a_drop_shows_with_its_reason_also_after_a_crash(
 
 def stored_drops(broker: Broker, reason: str) -> int:
     """The counter as it is on disk."""
-    import sqlite3
-
-    connection = sqlite3.connect(f"file:{broker.data_dir}/forebay.db?mode=ro", uri=True)
-    try:
-        row = connection.execute(
-            "SELECT value FROM counter WHERE sid = 0 AND name = ?", (f"dropped.{reason}",)
-        ).fetchone()
-    finally:
-        connection.close()
-    return int(row[0]) if row else 0
+    return sum(value for *key, value in on_disk(broker.data_dir).counters if key == [0, f"dropped.{reason}"])

@@ -55,11 +55,12 @@ def test_a_long_span_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path
     with Broker(path.parent) as broker, collector(broker, 1) as wire:
         assert drain(broker, wire) == [reading(id) for id in range(1, 1101) if id != 700]
         assert status(broker)["drops"] == {"damaged": 1}
-        until(lambda: not query(path, "SELECT 1 FROM span UNION SELECT 1 FROM segment"), "the log is empty")
+        assert broker.sigterm() == 0
+    assert not query(path, "SELECT 1 FROM span UNION SELECT 1 FROM segment")
 
 
 def test_the_broker_writes_spans_and_restarts_from_them(tmp_path: Path) -> None:
-    sent = [b"%08d" % number for number in range(1700)]
+    sent = [b"%08d" % number for number in range(3400)]
     with Broker(tmp_path / "data", {"durability": "os"}) as broker:
         leave_behind(broker)
         with Wire.connect(broker.port, "plc") as plc:

@@ -11,7 +11,7 @@ import pytest
 
 from tests import wire_format as mqtt
 from tests.harness import Broker
-from tests.system.disks import collector, drain, leave_behind, number_of, numbered, status
+from tests.system.disks import MIB, collector, drain, fill, leave_behind, number_of, numbered, small_disk, status
 from tests.wire import Wire
 
 COUNT = 200
@@ -174,3 +174,28 @@ def test_a_data_directory_that_is_none_is_one_line(tmp_path: Path, what: str) ->
     said = refused(Broker(data), tmp_path / "log")
     assert str(data) in said
     assert "exists" in said or "ot a directory" in said, said
+
+
+def test_a_journal_survives_a_disk_that_others_fill(tmp_path: Path) -> None:
+    """SQLite cannot take the journal's commits, and yet the gateway restarts and delivers them."""
+    with (
+        small_disk(tmp_path / "disk", 40 * MIB) as disk,
+        Broker(disk / "data", {"store.min_free_bytes": "1MiB"}) as broker,
+    ):
+        broker.log_file = tmp_path / "log"
+        leave_behind(broker)
+        with Wire.connect(broker.port, "p") as publisher:
+            for number in range(COUNT):
+                publisher.publish_done("t/q", numbered(number, 3000))
+        broker.kill9()
+        assert (disk / "data/forebay.db.journal").exists()
+        (disk / "data/forebay.db.spare").unlink()
+        fill(disk / "other")
+        with collector(broker.start()) as wire:
+            assert [number_of(one) for one in drain(broker, wire)] == list(range(COUNT))
+        (disk / "other").unlink()
+        with Wire.connect(broker.port, "p") as publisher:
+            publisher.publish_done("t/q", numbered(COUNT, 100))
+        broker.kill9()
+        with collector(broker.start()) as wire:
+            assert number_of(drain(broker, wire)[-1]) == COUNT and not status(broker)["drops"]

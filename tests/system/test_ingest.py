@@ -8,7 +8,6 @@ import json
 import os
 import random
 import signal
-import sqlite3
 import subprocess
 import sys
 import time
@@ -26,6 +25,7 @@ from gateway.bridge.observer import KEY
 from gateway.manage.control import ask
 from sparkplug.scan import Scan
 from tests.harness import Broker
+from tests.unit.gateway.store.plant import on_disk
 
 KILLS: Final = 3
 NODES: Final = 3
@@ -99,12 +99,7 @@ def until_all_speak(collector: Collector, births: int) -> None:
 def known_on_disk(broker: Broker, restarts: int) -> bool:
     """Each node is there, and what is known of it is of after so many restarts: written now and then, not with each
     message."""
-    connection = sqlite3.connect(f"file:{broker.data_dir}/forebay.db?mode=ro", uri=True)
-    try:
-        rows = connection.execute("SELECT data FROM bridge WHERE key LIKE ?", (KEY + "%",)).fetchall()
-    finally:
-        connection.close()
-    facts = [json.loads(row[0]) for row in rows]
+    facts = [json.loads(data) for key, data in on_disk(broker.data_dir).bridge if key.startswith(KEY)]
     windows = [len(one["facts"]["loss_windows"]) for one in facts if one["connected"]]
     return windows == [restarts] * NODES
 

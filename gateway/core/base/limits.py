@@ -115,6 +115,7 @@ class Limits:
         self.qos0_delay_ms: int = 70  # how long the commit of a QoS 0 message may wait; 0 = not at all
         self.hold_bytes_max: int = 8_388_608  # of deferred writes
         self.retained_interval_ms: int = 0  # between saves of retained values; 0 = before each PUBACK
+        self.row_bytes_max: int = 131_072  # of messages in one stored row, which a destroyed page costs whole
         self.lazy_commit_ms: int = 1000  # longest delay of a commit that no acknowledgement depends on
         self.counter_commit_ms: int = 10_000
         self.sys_interval_ms: int = 10_000

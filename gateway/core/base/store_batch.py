@@ -29,6 +29,7 @@ class Batch:
         self.segment_last: int = 0
         self.targets: bytes = b""  # message counts per queue; read at start-up without the records
         self.records: bytes = b""
+        self.more_rows: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records) of a large segment
         self.dead_segments: list[int] = []  # settled by all: delete
         self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
         self.freed: int = 0  # bytes that the dead and compacted segments give up, roughly

@@ -8,7 +8,7 @@ from gateway.core.base.store_batch import Batch
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.broker_state import Commit, Core
 from gateway.core.model.inflight import RELEASING, SENT
-from gateway.core.model.message import Message
+from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import (
     SessionState,
     TargetSet,
@@ -268,6 +268,9 @@ def close(core: Core, open: Commit, now: i64) -> None:
             expires = max(expires, m.deadline)
     segment.last = last
     segment.messages = len(messages)
+    open.row_starts = row_starts(messages, core.limits.row_bytes_max) if open.bytes > core.limits.row_bytes_max else []
+    segment.upto += len(open.row_starts)
+    core.log.skip_segment(segment.upto)
     if expires > 0:
         segment.expires = expires
     for packed in open.sets.values():
@@ -276,6 +279,49 @@ def close(core: Core, open: Commit, now: i64) -> None:
             if b is not None and not b.ended:
                 b.owed[segment.id] = b.owed.get(segment.id, 0) + packed.messages
                 segment.pending += packed.messages
+
+
+def row_starts(messages: list[Message], most: i64) -> list[int]:
+    """Split a large commit into rows of at most ``most`` bytes or one message."""
+    starts: list[int] = []
+    size: i64 = 0
+    for at, m in enumerate(messages):
+        if at and size + m.size + 32 > most:
+            starts.append(at)
+            size = 0
+        size += m.size + 32
+    return starts
+
+
+def pack_row(open: Commit, segment: Segment, start: int, end: int) -> tuple[bytes, bytes]:
+    """Return the targets and records of a row with these of the commit's messages."""
+    by_key: dict[bytes, TargetSet] = {}
+    records: list[bytes] = []
+    first: i64 = open.messages[start].seq
+    last = first
+    for at in range(start, end):
+        m = open.messages[at]
+        packed = by_key.get(m.key)
+        if packed is None:
+            packed = TargetSet(len(by_key), m.key, m.targets)
+            by_key[m.key] = packed
+        packed.messages += 1
+        packed.bytes += m.size
+        records += [number(m.seq - last), packed.index, open.records[3 * at + 2]]
+        last = m.seq
+    sets = list(by_key.values())
+    return pack_segment_targets(sets, first, segment.time, segment.expires), pack_segment_records(sets, first, records)
+
+
+def pack_rows(open: Commit, segment: Segment, batch: Batch) -> None:
+    bounds = [0, *open.row_starts, len(open.messages)]
+    segment.bytes = 0
+    for index in range(len(bounds) - 1):
+        targets, records = pack_row(open, segment, bounds[index], bounds[index + 1])
+        last: int = open.messages[bounds[index + 1] - 1].seq
+        batch.more_rows.append((segment.id + index, last, targets, records))
+        segment.bytes += len(targets) + len(records)
+    _, batch.segment_last, batch.targets, batch.records = batch.more_rows.pop(0)
 
 
 def include_deferred(core: Core, open: Commit) -> None:
@@ -379,11 +425,14 @@ def pack(open: Commit) -> Batch:
     segment = open.segment
     if segment is not None:
         batch.segment_id = segment.id
-        batch.segment_last = segment.last
         sets = list(open.sets.values())
-        batch.targets = pack_segment_targets(sets, segment.first, segment.time, segment.expires)
-        batch.records = pack_segment_records(sets, segment.first, open.records)
-        segment.bytes = len(batch.records) + len(batch.targets)
+        if open.row_starts:
+            pack_rows(open, segment, batch)
+        else:
+            batch.segment_last = segment.last
+            batch.targets = pack_segment_targets(sets, segment.first, segment.time, segment.expires)
+            batch.records = pack_segment_records(sets, segment.first, open.records)
+            segment.bytes = len(batch.records) + len(batch.targets)
         batch.outage = any(is_offline(t) for one in sets for t in one.targets)
     batch.awaited = len(open.acks) > 0
     batch.dead_segments = open.dead

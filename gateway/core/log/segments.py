@@ -1,7 +1,7 @@
 """The life cycle of log segments: merging, shared decoding and deletion.
 
-Each commit is one row on disk. Small adjacent rows are merged into one segment in RAM, since a segment and an entry per
-queue would otherwise cost more than their few messages.
+Each commit is one row on disk, or several if it is large. Small adjacent rows are merged into one segment in RAM, since
+a segment and an entry per queue would otherwise cost more than their few messages.
 """
 
 from typing import Final

@@ -134,7 +134,7 @@ def undo_segment(core: Core, open: Commit) -> None:
         recount_targets(core, m)
     core.log.remove(segment)
     core.quota.sparse.pop(segment.id, None)
-    open.dead.append(segment.id)  # a failed sync may still have written it
+    open.dead.extend(range(segment.id, segment.upto + 1))  # a failed sync may still have written it
     open.segment = None
     open.records = []
     open.sets = {}

@@ -70,6 +70,7 @@ class Commit:
         self.messages: list[Message] = []
         self.records: list[bytes] = []
         self.sets: dict[bytes, TargetSet] = {}
+        self.row_starts: list[int] = []  # indexes of the messages that begin the segment's further rows
         self.bytes: i64 = 0
         self.acks: list[PendingAck] = []
         self.waiters: list[Waiter] = []

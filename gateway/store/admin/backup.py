@@ -17,6 +17,7 @@ from typing import IO, Any, Final, Literal, NamedTuple, final
 
 from gateway.store.admin.online_copy import Progress, copy_database
 from gateway.store.db.connection import DATABASE, beside, connect_read_only, file_bytes, one_line
+from gateway.store.db.journal import JournalContent, Position, apply_replay, read_position
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import reading, retrying
 from gateway.store.space import NoRoomError, Room
@@ -158,11 +159,23 @@ def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
         with closing(retrying(lambda: connect_read_only(source))) as origin:
             schema, min_reader = retrying(lambda: versions(origin))
         _check_version(source, schema, min_reader)
+        journal = retrying(lambda: JournalContent(source))
         copy_database(source, copy, progress)
         verify(source, copy)
+        schema, min_reader = retrying(lambda: _complete(copy, journal))
     except sqlite3.Error as error:
         raise BackupError(f"{source}: {one_line(error)}") from error
     return schema, min_reader
+
+
+def _complete(copy: Path, journal: JournalContent) -> tuple[int, int]:
+    """Give the copy what it lacks of the journal, and return its versions: the format may have changed meanwhile."""
+    with closing(sqlite3.connect(copy, isolation_level=None)) as connection, reading():
+        connection.execute("PRAGMA synchronous = OFF")
+        position = read_position(connection)
+        if position.id:  # the copy has no journal, and must never take the original's
+            apply_replay(connection, journal.replay(position)._replace(position=Position()))
+        return versions(connection)
 
 
 def _check_version(file: Archive, schema: int, min_reader: int) -> None:

@@ -1,9 +1,10 @@
 """Read the stored queue of a session or shared group, whether or not the gateway is running.
 
-The database lags by milliseconds, so a message that was just acknowledged may still appear. No transaction stays open
+The store lags by milliseconds, so a message that was just acknowledged may still appear. No transaction stays open
 while the caller handles a message, because that would keep the write-ahead log from being reused.
 """
 
+import heapq
 import logging
 import sqlite3
 from collections.abc import Callable, Iterator
@@ -11,15 +12,18 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.core.base.store_batch import PARTIAL
+from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.gaps import META_KEY
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Corrupt, SessionState, StoredTarget, unpack_segment_targets, unpack_state
 from gateway.core.model.session import LANE
 from gateway.store.db.connection import connect_read_only, one_line
-from gateway.store.db.read_errors import retrying
+from gateway.store.db.journal import JournalContent, read_position
+from gateway.store.db.pending import Pending
+from gateway.store.db.read_errors import reading, retrying
 from gateway.store.db.records import intact, read_records
+from gateway.store.db.segment_row import SegmentRow
 
 GROUP: Final = 1
 _STEP_SEGMENTS: Final = 256
@@ -49,50 +53,74 @@ def waiting(database: Path, client_id: str, show: Callable[[int], None] = lambda
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
     try:
+        journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
-            yield from _waiting(db, database, client_id, show)
-    except sqlite3.Error as error:
+            state, pending = retrying(lambda: _read_state(db, journal))
+            own = next((row[0] for row in state.sessions if row[1] == client_id), None)
+            if own is None:
+                raise QueueError(f"{client_id}: no session or group of this name in {database}")
+            yield from _waiting(db, state, pending, own, show)
+    except (sqlite3.Error, OSError) as error:
         raise QueueError(f"{database}: {one_line(error)}") from error
 
 
-def _waiting(db: sqlite3.Connection, database: Path, client_id: str, show: Callable[[int], None]) -> Iterator[Waiting]:
-    rows = _query(db, "SELECT sid FROM session WHERE client_id = ?", client_id)
-    if not rows:
-        raise QueueError(f"{client_id}: no session or group of this name in {database}")
-    own: int = rows[0][0]
-    [(first, last)] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
-    states = {sid: _state(crc, state) for sid, crc, state in _query(db, "SELECT sid, crc, state FROM cursor")}
-    gaps = _gaps(db)
-    told, segment_id = -1, 0
-    select = "SELECT id, targets_crc, targets FROM segment WHERE id > ? AND id <= ? ORDER BY id LIMIT ?"
-    while segments := _query(db, select, segment_id, last, _STEP_SEGMENTS):
-        for segment_id, targets_crc, targets in segments:
-            percent = 100 * (segment_id - first) // (last - first or 1)
-            if percent != told:
-                show(told := percent)
-            since, wanted = 0, True  # without a valid target list, the records decide
-            if intact(targets_crc, targets):
-                with suppress(Corrupt):
-                    _, since, _, sets = unpack_segment_targets(targets)
-                    wanted = any(target.sid % LANE == own for one in sets for target in one.targets)
-            if wanted:
-                yield from _of_segment(
-                    db, segment_id, own, states | gaps[segment_id] if segment_id in gaps else states, since
-                )
+def _read_state(db: sqlite3.Connection, journal: JournalContent) -> tuple[Snapshot, Pending]:
+    """Return the sessions, cursors and ``meta`` of one moment, and the commits that only the journal has."""
+    state = Snapshot()
+    with db, reading():
+        db.execute("BEGIN")
+        state.sessions = db.execute("SELECT sid, client_id, kind, expiry_s, deadline FROM session").fetchall()
+        cursors = db.execute("SELECT sid, crc, state FROM cursor")
+        state.cursors = {sid: data for sid, crc, data in cursors if intact(crc, data)}
+        state.meta = dict(db.execute("SELECT key, value FROM meta"))
+        replay = journal.replay(read_position(db))
+    replay.pending.overlay(state)
+    return state, replay.pending
 
 
-def _gaps(db: sqlite3.Connection) -> dict[int, dict[int, SessionState]]:
+def _waiting(
+    db: sqlite3.Connection, state: Snapshot, pending: Pending, own: int, show: Callable[[int], None]
+) -> Iterator[Waiting]:
+    [stored] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
+    ends = [id for id in (*stored, *pending.rows) if id is not None]
+    first, last = min(ends, default=0), max(ends, default=0)
+    states = {sid: _state(data) for sid, data in state.cursors.items()}
+    gaps = _gaps(state.meta.get(META_KEY, ""))
+    told = -1
+    newest = [(row.id, row.targets_crc, row.targets) for row in sorted(pending.rows.values())]
+    for id, targets_crc, targets in heapq.merge(_target_lists(db, last, {*pending.dead, *pending.rows}), newest):
+        percent = 100 * (id - first) // (last - first or 1)
+        if percent != told:
+            show(told := percent)
+        since, wanted = 0, True  # without a valid target list, the records decide
+        if intact(targets_crc, targets):
+            with suppress(Corrupt):
+                _, since, _, sets = unpack_segment_targets(targets)
+                wanted = any(target.sid % LANE == own for one in sets for target in one.targets)
+        if wanted:
+            yield from _of_segment(
+                db, id, pending.rows.get(id), own, states | gaps[id] if id in gaps else states, since
+            )
+
+
+def _target_lists(db: sqlite3.Connection, last: int, left_out: set[int]) -> Iterator[tuple[int, int, bytes]]:
+    select, after = "SELECT id, targets_crc, targets FROM segment WHERE id > ? AND id <= ? ORDER BY id LIMIT ?", 0
+    while rows := _query(db, select, after, last, _STEP_SEGMENTS):
+        yield from (row for row in rows if row[0] not in left_out)
+        after = rows[-1][0]
+
+
+def _gaps(text: object) -> dict[int, dict[int, SessionState]]:
     """Return, by segment and sid, the position at which a queue passed over an unreadable segment
     (core/log/gaps.py)."""
     found: dict[int, dict[int, SessionState]] = {}
-    for (text,) in _query(db, "SELECT value FROM meta WHERE key = ?", META_KEY):
-        for line in str(text).splitlines():
-            with suppress(ValueError):
-                state = SessionState()
-                head, ids, state.ahead = ([int(word) for word in field.split()] for field in line.split(";"))
-                sid, state.cursor, *_ = head
-                for id in ids:
-                    found.setdefault(id, {})[sid] = state
+    for line in str(text).splitlines():
+        with suppress(ValueError):
+            state = SessionState()
+            head, ids, state.ahead = ([int(word) for word in field.split()] for field in line.split(";"))
+            sid, state.cursor, *_ = head
+            for id in ids:
+                found.setdefault(id, {})[sid] = state
     return found
 
 
@@ -101,9 +129,14 @@ def _query(db: sqlite3.Connection, sql: str, *values: object) -> list[Any]:
 
 
 def _of_segment(
-    db: sqlite3.Connection, segment_id: int, own: int, states: dict[int, SessionState], since: int
+    db: sqlite3.Connection,
+    segment_id: int,
+    pending: SegmentRow | None,
+    own: int,
+    states: dict[int, SessionState],
+    since: int,
 ) -> Iterator[Waiting]:
-    stored = retrying(lambda: read_records(db, segment_id))
+    stored = retrying(lambda: read_records(db, segment_id, pending=pending))
     if stored.corrupt is not None:
         _log.warning("segment %d of the message log is damaged: only its intact messages are shown", segment_id)
     for entry in Part(Segment(segment_id), stored.records.removeprefix(PARTIAL)).all() or ():
@@ -122,8 +155,8 @@ def _owed(seq: int, targets: list[StoredTarget], own: int, states: dict[int, Ses
     return None
 
 
-def _state(crc: int, data: bytes) -> SessionState:
+def _state(data: bytes) -> SessionState:
     try:
-        return unpack_state(data) if intact(crc, data) else SessionState()
+        return unpack_state(data)
     except Corrupt:
         return SessionState()

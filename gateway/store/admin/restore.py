@@ -23,6 +23,7 @@ from gateway.store.admin.backup import (
     verify,
 )
 from gateway.store.db.connection import DATABASE, beside, is_damage
+from gateway.store.db.journal import ENDING as JOURNAL
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import READ_CODES, ReadError
 from gateway.store.salvage.rebuild import set_aside_damaged_log
@@ -154,6 +155,11 @@ def _restore(
         done = _settle(places[DATABASE], asides[DATABASE], undo)
         for name, place in places.items():
             done += _swap(parts[name], place, asides[name], undo)
+        journal, kept = beside(places[DATABASE], JOURNAL), beside(asides[DATABASE], JOURNAL)
+        if journal.exists():  # only now: the new database ignores it, but the old one needs it
+            os.replace(journal, kept)
+            undo.callback(os.replace, kept, journal)
+            done.append(f"{journal}: renamed to {kept.name}")
         for path in stale:
             aside = beside(path, f".{stamp}")
             os.replace(path, aside)

@@ -64,6 +64,34 @@ def _opening(name: str, uri: bool) -> Iterator[sqlite3.Connection]:
         raise
 
 
+def checkpoint(connection: sqlite3.Connection, wait_ms: int) -> tuple[int, int]:
+    """Return the frames of the write-ahead log, and how many of them the database has. Raises sqlite3.Error.
+
+    With ``wait_ms``, it waits that long for readers, so that the next transaction begins the log again.
+    """
+    with reading():
+        if not wait_ms:
+            [(_, frames, copied)] = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            return frames, copied
+        connection.execute(f"PRAGMA busy_timeout = {wait_ms}")
+        try:
+            [(_, frames, copied)] = connection.execute("PRAGMA wal_checkpoint(RESTART)").fetchall()
+        finally:
+            connection.execute(f"PRAGMA busy_timeout = {_BUSY_S * 1000:.0f}")
+        return frames, copied
+
+
+@contextmanager
+def transaction(connection: sqlite3.Connection) -> Iterator[None]:
+    """Run the block in a write transaction, or as a part of the one that is open."""
+    if connection.in_transaction:
+        yield
+        return
+    with connection:
+        connection.execute("BEGIN IMMEDIATE")
+        yield
+
+
 def beside(path: Path, ending: str) -> Path:
     return path.with_name(path.name + ending)
 

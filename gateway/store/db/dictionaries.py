@@ -1,6 +1,7 @@
 """Compression dictionaries: a small commit compresses poorly alone, but well against a sample of recent ones.
 
-A segment that needs a dictionary uses the one with the highest id up to its own.
+A segment that needs a dictionary uses the one with the highest id up to its own. The format with a journal stores
+each one in two tables, so that no single page costs all the segments that share it.
 """
 
 import logging
@@ -11,6 +12,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple, final
 
 from gateway.store.db.compression import Compressor, Dictionary, decompress, dictionary_of, needs_dictionary, unseal
+from gateway.store.db.migrations import has_table
 from gateway.store.db.read_errors import reading
 
 _log: Final = logging.getLogger("forebay.store")
@@ -18,7 +20,7 @@ _log: Final = logging.getLogger("forebay.store")
 SMALL_BYTES: Final = 16 * 1024  # larger rows gain little
 _SAMPLE_BYTES: Final = 32 * 1024
 _FIRST_ROWS: Final = 16
-_ROWS: Final = 2048  # that share a dictionary at most, and are lost with it
+_ROWS: Final = 2048  # that share a dictionary at most
 _ID_MAX: Final = 2**63 - 1
 
 _COVERING: Final = "SELECT max(id) FROM dictionary WHERE id <= ?"
@@ -91,6 +93,8 @@ class DictionaryReader:
     def _copies(self, segment_id: int) -> Iterator[StoredDictionary]:
         if self._live is not None:
             yield from filter(None, (self._live.current, *self._live.damaged.copy().values()))
+        if has_table(self._connection, "dictionary_copy"):
+            yield from filter(None, (self._stored("dictionary_copy", segment_id),))
 
     def _stored(self, table: str, segment_id: int) -> StoredDictionary | None:
         rows = self._connection.execute(
@@ -110,7 +114,8 @@ def _opened(stored: StoredDictionary) -> Dictionary | None:
 class DictionaryWriter:
     """Samples small segments, stores a new dictionary now and then, and deletes those that no segment needs."""
 
-    def __init__(self, plain: Compressor, live: LiveDictionaries) -> None:
+    def __init__(self, plain: Compressor, live: LiveDictionaries, twice: bool) -> None:
+        self._tables = ("dictionary", "dictionary_copy") if twice else ("dictionary",)
         self._live = live
         self._plain = plain
         self._current = plain
@@ -127,7 +132,7 @@ class DictionaryWriter:
         usable = size < SMALL_BYTES and segment_id >= self._id and not self._live.damaged
         return self._current if usable else self._plain
 
-    def committed(self, segment_id: int, records: bytes, dead: list[int]) -> None:
+    def sample(self, segment_id: int, records: bytes) -> None:
         self._newest = max(self._newest, segment_id)
         if 0 < len(records) < SMALL_BYTES:
             self._rows += 1
@@ -135,6 +140,8 @@ class DictionaryWriter:
             self._sample_bytes += len(records)
             while self._sample_bytes > _SAMPLE_BYTES:
                 self._sample_bytes -= len(self._samples.popleft())
+
+    def deleted(self, dead: list[int]) -> None:
         if dead:
             self._deleted += len(dead)
             self._thinned.update([id // _ROWS for id in dead])
@@ -143,9 +150,9 @@ class DictionaryWriter:
         return self._rows >= self._due or bool(self._live.damaged) or self._deleted >= (1 if idle else _ROWS)
 
     def maintain(self, connection: sqlite3.Connection) -> None:
-        """Call between commits. Raises sqlite3.Error."""
+        """Call inside a transaction between commits, and ``stop`` if that fails. Raises sqlite3.Error."""
         for damaged in self._live.damaged.copy().values():
-            _store(connection, damaged, damaged.id)
+            self._store(connection, damaged, damaged.id)
             del self._live.damaged[damaged.id]
             _log.warning("the compression dictionary %d was damaged and is stored again", damaged.id)
         ranges = [(part * _ROWS, part * _ROWS + _ROWS) for part in self._thinned]
@@ -154,26 +161,27 @@ class DictionaryWriter:
             ranges.append((self._id, self._id))
             self._renew(connection)
         [(oldest,)] = connection.execute("SELECT min(id) FROM segment").fetchall()
-        with connection:
-            connection.execute("BEGIN")
-            connection.executemany(_DELETE_UNUSED, [(0, oldest or _ID_MAX), *ranges])
+        connection.executemany(_DELETE_UNUSED, [(0, oldest or _ID_MAX), *ranges])
+        connection.execute("DELETE FROM dictionary_copy WHERE id NOT IN (SELECT id FROM dictionary)")
+
+    def stop(self) -> None:
+        """Use no dictionary until the next one is stored."""
+        self._current = self._plain
 
     def _renew(self, connection: sqlite3.Connection) -> None:
         self._rows, self._due = 0, min(4 * self._due, _ROWS)
-        self._current = self._plain  # also if the write fails, since it may have reached the disk
+        self.stop()
         content = b"".join(self._samples)
         crc, data, parity = self._plain.seal(content)
         if len(data) == len(content):
             return
         self._id = self._newest + 1
         stored = StoredDictionary(self._id, crc, data, parity)
-        _store(connection, stored, _ID_MAX)  # a restart reuses the ids of segments that were deleted at the end
+        self._store(connection, stored, _ID_MAX)  # a restart reuses the ids of segments that were deleted at the end
         self._current, self._live.current = Compressor(dictionary_of(content)), stored
 
-
-def _store(connection: sqlite3.Connection, stored: StoredDictionary, replaces_upto: int) -> None:
-    with connection:
-        connection.execute("BEGIN IMMEDIATE")
-        # Not REPLACE: SQLite skips the write of bytes that its cache has already.
-        connection.execute("DELETE FROM dictionary WHERE id BETWEEN ? AND ?", (stored.id, replaces_upto))
-        connection.execute("INSERT INTO dictionary VALUES (?, ?, ?, ?)", stored)
+    def _store(self, connection: sqlite3.Connection, stored: StoredDictionary, replaces_upto: int) -> None:
+        for table in self._tables:
+            # Not REPLACE: SQLite skips the write of bytes that its cache has already.
+            connection.execute(f"DELETE FROM {table} WHERE id BETWEEN ? AND ?", (stored.id, replaces_upto))
+            connection.execute(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", stored)

@@ -3,8 +3,8 @@
 ``meta`` carries ``store.schema`` (the newest migration that ran) and ``store.min_reader`` (the oldest version of this
 module that still understands the data). A newer schema opens as long as its ``min_reader`` allows it.
 
-Migration 4 only adds empty tables. They and compressed rows are used once a later commit has raised ``min_reader`` to
-``COMPRESSED``, which the broker does when no automatic rollback can follow.
+Migrations 4 and 5 only add empty tables and columns. Their formats are used once a later commit has raised
+``min_reader``, which the broker does when no automatic rollback can follow.
 """
 
 import sqlite3
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 KEY_SCHEMA: Final = "store.schema"
 KEY_MIN_READER: Final = "store.min_reader"
 COMPRESSED: Final = 4  # the min_reader of the compressed format
+JOURNALED: Final = 5  # and of the format with a journal
 
 
 def _first(db: "Database") -> None:
@@ -72,12 +73,20 @@ def _compression(db: "Database") -> None:
     )
 
 
+def _journal(db: "Database") -> None:
+    _add_optional_columns(db.conn)  # first, so that the columns of every database have the same order
+    db.execute("ALTER TABLE segment ADD COLUMN padding BLOB")
+    db.execute("CREATE TABLE dictionary_copy (id INTEGER PRIMARY KEY, crc INTEGER, data BLOB, parity BLOB)")
+    db.execute("CREATE TABLE meta_copy (key TEXT, value BLOB)")
+
+
 # migration N is MIGRATIONS[N - 1]; each with the oldest version that can still read and write what it leaves
 MIGRATIONS: Final[list[tuple[Callable[["Database"], None], int]]] = [
     (_first, 1),
     (_bridge, 2),
     (_delayed, 3),
     (_compression, 3),
+    (_journal, 3),
 ]
 SCHEMA: Final = len(MIGRATIONS)
 
@@ -99,34 +108,43 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
             f" this version supports {SCHEMA})"
         )
     if have < SCHEMA:
-        _run_migrations(connection, have)
+        _run_migrations(connection, have, min_reader)
+    _add_optional_columns(connection)
+
+
+def _add_optional_columns(connection: sqlite3.Connection) -> None:
     for table, (column, kind) in OPTIONAL_COLUMNS.items():
         if optional_column(connection, table) != column:
             connection.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
 
 
-def is_compressed_format(meta: Mapping[str, int | str]) -> bool:
+def has_format(meta: Mapping[str, int | str], format: int) -> bool:
     oldest = meta.get(KEY_MIN_READER)
-    return isinstance(oldest, int) and oldest >= COMPRESSED
+    return isinstance(oldest, int) and oldest >= format
 
 
-def optional_column(connection: sqlite3.Connection, table: str) -> str:
-    """Return the name of the table's checksum column, or "NULL" if this database does not have it."""
-    column = OPTIONAL_COLUMNS[table][0]
+def has_table(connection: sqlite3.Connection, name: str) -> bool:
+    return bool(connection.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchall())
+
+
+def optional_column(connection: sqlite3.Connection, table: str, column: str = "") -> str:
+    """Return the name of a column, by default the checksum's, or "NULL" if this database does not have it."""
+    column = column or OPTIONAL_COLUMNS[table][0]
     found = connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = ?", (table, column)).fetchall()
     return column if found else "NULL"
 
 
-def _run_migrations(connection: sqlite3.Connection, have: int) -> None:
+def _run_migrations(connection: sqlite3.Connection, have: int, min_reader: int) -> None:
     from sqlite_utils import Database  # 4 MB, which most starts do not need
 
     db = Database(connection, execute_plugins=False)
     for number in range(have + 1, SCHEMA + 1):
         step, oldest = MIGRATIONS[number - 1]
+        min_reader = max(min_reader, oldest)
         with db.atomic():
             step(db)
             db.table("meta").upsert_all(
-                [{"key": KEY_SCHEMA, "value": number}, {"key": KEY_MIN_READER, "value": oldest}], pk="key"
+                [{"key": KEY_SCHEMA, "value": number}, {"key": KEY_MIN_READER, "value": min_reader}], pk="key"
             )
 
 

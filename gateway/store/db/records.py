@@ -11,6 +11,7 @@ from gateway.store.db.connection import is_damage
 from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
 from gateway.store.db.parity import repair
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
+from gateway.store.db.segment_row import SegmentRow
 
 _PIECE_BYTES: Final = 512
 
@@ -27,16 +28,24 @@ def intact(crc: object, data: object) -> bool:
 
 
 def read_records(
-    connection: sqlite3.Connection, id: int, decompress: bool = True, live: LiveDictionaries | None = None
+    connection: sqlite3.Connection,
+    id: int,
+    decompress: bool = True,
+    live: LiveDictionaries | None = None,
+    pending: SegmentRow | None = None,
 ) -> Stored:
     """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
 
+    ``pending`` is its row if only the journal has it.
     Raises sqlite3.Error, which always means: keep it. If ``is_corrupt``, only a salvage can reach the row or its
     dictionary.
     """
 
     def read() -> Stored:
-        stored = _read(connection, id)
+        if pending is None:
+            stored = _read(connection, id)
+        else:
+            stored = Stored(pending.records) if intact(pending.records_crc, pending.records) else Stored(b"", b"")
         if not decompress:
             return stored
         records = DictionaryReader(connection, live).decompress(id, stored.records)

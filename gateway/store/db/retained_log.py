@@ -1,19 +1,17 @@
-"""The retained log: a commit appends its retained updates as one row, instead of rewriting a table page for each.
+"""Reads the retained log, to which version 0.2.0 appended the retained updates of a commit as one row.
 
-A checkpoint applies the rows to the ``retained`` table. Until then they override it, oldest first.
+Its rows override the ``retained`` table, oldest first, until they have been applied to it.
 """
 
 import sqlite3
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.core.model.record_format import Corrupt, Reader, number, text
+from gateway.core.model.record_format import Corrupt, Reader, text
 from gateway.store.db.compression import unseal
-from gateway.store.db.read_errors import ReadError
 
 Changes = dict[str, bytes | None]  # as in Batch.retained
 
-APPEND: Final = "INSERT INTO retained_log (changes, crc, data, parity) VALUES (?, ?, ?, ?)"
 DELETE: Final = "DELETE FROM retained_log WHERE id = ?"
 
 
@@ -24,12 +22,8 @@ class Row(NamedTuple):
     stored: bytes | None
 
 
-def pack(changes: Mapping[str, bytes | None]) -> bytes:
-    out = [b"\0"]  # see compression.py
-    for topic, data in changes.items():
-        name = topic.encode()
-        out += (number(len(name)), name, number(0 if data is None else len(data) + 1), data or b"")
-    return b"".join(out)
+def has_rows(connection: sqlite3.Connection) -> bool:
+    return bool(connection.execute("SELECT 1 FROM retained_log LIMIT 1").fetchall())
 
 
 def rows(connection: sqlite3.Connection) -> Iterator[Row]:
@@ -38,16 +32,6 @@ def rows(connection: sqlite3.Connection) -> Iterator[Row]:
         "SELECT id, changes, crc, CAST(data AS BLOB), CAST(parity AS BLOB) FROM retained_log ORDER BY id"
     ):
         yield Row(id, count if isinstance(count, int) and count > 0 else 1, _unpack(unseal(crc, data, parity)), data)
-
-
-def rows_read_twice(connection: sqlite3.Connection) -> list[Row]:
-    """Return all rows. Raises ReadError unless a second read finds the same corruption."""
-    found = list(rows(connection))
-    if any(row.changes is None for row in found):
-        connection.execute("PRAGMA shrink_memory")  # empties the page cache
-        if list(rows(connection)) != found:
-            raise ReadError
-    return found
 
 
 def _unpack(data: bytes | None) -> Changes | None:

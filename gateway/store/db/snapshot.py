@@ -8,14 +8,14 @@ from gateway.core.base.counters import DAMAGED, DROPPED
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.record_format import Corrupt, Reader, read_message
 from gateway.store.db import retained_log
-from gateway.store.db.migrations import is_compressed_format
+from gateway.store.db.migrations import COMPRESSED, JOURNALED, has_format
 from gateway.store.db.read_errors import reading
 from gateway.store.db.records import intact
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.rows import BridgeRows
 from gateway.store.db.sessions import load_sessions
 from gateway.store.db.targets import load_targets
-from gateway.store.db.totals import ROWS_SID, SET_COUNTER, totals_valid
+from gateway.store.db.totals import LOST, ROWS_SID, SET_COUNTER, totals_valid
 
 
 class _Blobs(NamedTuple):
@@ -65,11 +65,12 @@ def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool
             load_sessions(connection, snapshot, repairs)
             snapshot.retained = list(rows(_RETAINED))
             snapshot.wills = list(rows(_WILLS))
-            snapshot.bridge = BridgeRows(connection, [key for key, _ in rows(_BRIDGE)])
+            bridge_keys = [key for key, _ in rows(_BRIDGE)]
+            snapshot.bridge = BridgeRows(connection, bridge_keys)
             snapshot.delayed = list(rows(_DELAYED))
             load_targets(connection, snapshot, repairs, skip_unreadable)
-            _count_missing(snapshot, repairs)
-            if is_compressed_format(snapshot.meta):
+            _count_missing(snapshot, len(bridge_keys), repairs)
+            if has_format(snapshot.meta, COMPRESSED):
                 _apply_retained_log(connection, snapshot, repairs)
     finally:
         connection.rollback()
@@ -95,17 +96,23 @@ def _apply_retained_log(connection: sqlite3.Connection, snapshot: Snapshot, repa
         snapshot.retained = sorted((topic, data) for topic, data in latest.items() if data is not None)
 
 
-def _count_missing(snapshot: Snapshot, repairs: Repairs) -> None:
-    """Compare the rows that were found with the stored row counts."""
+def _count_missing(snapshot: Snapshot, bridge_rows: int, repairs: Repairs) -> None:
+    """Compare the rows that were found with the stored row counts, and take over the losses that were noted."""
     expected = {name: value for sid, name, value in snapshot.counters if sid == ROWS_SID}
     snapshot.counters = [row for row in snapshot.counters if row[0] != ROWS_SID]
-    for table, rows in (("retained", snapshot.retained), ("will", snapshot.wills), ("delayed", snapshot.delayed)):
-        missing = expected.get(table, 0) - len(rows) - len(repairs.corrupt.get(table, ()))
-        if missing > 0 and totals_valid(snapshot.meta):
+    if expected.get(LOST):
+        repairs.lost += expected[LOST]
+        repairs.add(SET_COUNTER, ROWS_SID, LOST, 0)
+    found = {"retained": len(snapshot.retained), "will": len(snapshot.wills), "delayed": len(snapshot.delayed)}
+    for table, rows in {**found, "bridge": bridge_rows}.items():
+        missing = expected.get(table, 0) - rows - len(repairs.corrupt.get(table, ()))
+        if missing > 0 and table in found and totals_valid(snapshot.meta):
             repairs.lost += missing
             snapshot.damage.append(f"{missing} {table} message(s) were on damaged pages and are lost")
-        if expected.get(table, 0) != len(rows):
-            repairs.add(SET_COUNTER, ROWS_SID, table, len(rows))
+        elif missing > 0 and has_format(snapshot.meta, JOURNALED):  # version 0.2.0 does not update this count
+            snapshot.damage.append(f"{missing} Sparkplug record(s) were on damaged pages and are lost")
+        if expected.get(table, 0) != rows:
+            repairs.add(SET_COUNTER, ROWS_SID, table, rows)
 
 
 def _wrong_topic(key: object, data: bytes) -> bool:

@@ -15,11 +15,10 @@ from zlib import crc32
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.log.gaps import META_KEY
 from gateway.core.model.record_format import Corrupt, merge_segment_targets, unpack_segment_targets, unpack_state
+from gateway.store.db.connection import transaction
+from gateway.store.db.migrations import optional_column
 
-# Bytes of a row with its parity. SQLite has the length of a blob without reading it, but not that of text.
-STORED: Final = "ifnull(length(targets), 0) + iif(typeof(records) = 'blob', length(records) * 17 / 16, 0)"
 _HEAD: Final = struct.Struct(">5Q")  # the numbers of a Span
-_ROWS: Final = f"SELECT id, last, targets_crc, CAST(targets AS BLOB), {STORED} FROM segment"
 
 
 class Span(NamedTuple):
@@ -31,13 +30,23 @@ class Span(NamedTuple):
     targets: bytes
 
 
+def select_rows(connection: sqlite3.Connection) -> str:
+    """Return the query for the log without its records, and the bytes of each row with its parity."""
+    # SQLite has the length of a blob without reading it, but not that of text.
+    padding = optional_column(connection, "segment", "padding")
+    return (
+        "SELECT id, last, targets_crc, CAST(targets AS BLOB), ifnull(length(targets), 0)"
+        " + iif(typeof(records) = 'blob', length(records) * 17 / 16, 0)"
+        f" + iif(typeof({padding}) = 'blob', length({padding}), 0) FROM segment"
+    )
+
+
 def write(connection: sqlite3.Connection, ranges: Iterable[tuple[int, int]]) -> None:
     """Store spans for the segments in these ranges of ids. Raises sqlite3.Error."""
     found = [span for first, upto in ranges for span in _merge(connection, first, upto)]
     if not found:
         return
-    with connection:
-        connection.execute("BEGIN IMMEDIATE")
+    with transaction(connection):
         for span in found:
             data = _HEAD.pack(*span[:5]) + span.targets
             connection.execute("DELETE FROM span WHERE upto BETWEEN ? AND ?", (span.id, span.upto))
@@ -49,7 +58,9 @@ def write(connection: sqlite3.Connection, ranges: Iterable[tuple[int, int]]) -> 
 
 
 def _merge(connection: sqlite3.Connection, first: int, upto: int) -> Iterator[Span]:
-    rows = connection.execute(f"{_ROWS} WHERE id BETWEEN ? AND ? ORDER BY id", (first, upto)).fetchall()
+    rows = connection.execute(
+        f"{select_rows(connection)} WHERE id BETWEEN ? AND ? ORDER BY id", (first, upto)
+    ).fetchall()
     good = [row for row in rows if row[3] and crc32(row[3]) == row[2] and isinstance(row[1], int) and row[1] >= 0]
     for _, consecutive in groupby(enumerate(good), lambda pair: pair[1][0] - pair[0]):
         ids, lasts, _, targets, sizes = zip(*(row for _, row in consecutive), strict=True)

@@ -9,14 +9,13 @@ from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.checksums import targets_from
 from gateway.core.model.record_format import Corrupt, unpack_segment_targets
 from gateway.store.db import spans
-from gateway.store.db.migrations import is_compressed_format
+from gateway.store.db.migrations import COMPRESSED, has_format
 from gateway.store.db.read_errors import ReadError, reading
 from gateway.store.db.records import intact, read_records
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.rows import SegmentRows
 from gateway.system.clock import KEY_GATEWAY_MS
 
-_SELECT: Final = f"SELECT id, last, targets_crc, CAST(targets AS BLOB), {spans.STORED} FROM segment"
 _ID_MAX: Final = 2**63 - 1
 _UNREADABLE_MAX: Final = 20_000  # segment ids in one range; each costs RAM and is retried
 
@@ -25,26 +24,27 @@ def load_targets(connection: sqlite3.Connection, snapshot: Snapshot, repairs: Re
     """Fill in the segments. With ``skip_unreadable``, ids on a bad sector get an empty target list."""
     segments = snapshot.segments = SegmentRows()
     snapshot.stored = segments.stored
-    after = 0
-    if is_compressed_format(snapshot.meta) and not skip_unreadable:
+    rows, after = spans.select_rows(connection), 0
+    if has_format(snapshot.meta, COMPRESSED) and not skip_unreadable:
         for span in spans.usable(connection, snapshot):
             if span.id > after + 1:
-                _load_rows(connection, range(after + 1, span.id), segments, snapshot, repairs, False)
+                _load_rows(connection, rows, range(after + 1, span.id), segments, snapshot, repairs, False)
             segments.add(span.id, span.last, span.targets, span.stored)
             snapshot.spans[span.id] = span.upto, span.since
             after = span.upto
-    _load_rows(connection, range(after + 1, _ID_MAX), segments, snapshot, repairs, skip_unreadable)
+    _load_rows(connection, rows, range(after + 1, _ID_MAX), segments, snapshot, repairs, skip_unreadable)
 
 
 def _load_rows(
     connection: sqlite3.Connection,
+    rows: str,
     ids: range,
     segments: SegmentRows,
     snapshot: Snapshot,
     repairs: Repairs,
     skip_unreadable: bool,
 ) -> None:
-    select = f"{_SELECT} WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
+    select = f"{rows} WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
     after = ids.start - 1
     one_row = False
     while True:
@@ -69,11 +69,12 @@ def _load_rows(
 
 def _skip(connection: sqlite3.Connection, after: int, segments: SegmentRows, snapshot: Snapshot) -> int:
     """Add placeholders up to the next readable row and return the last id. Raises ReadError if no row follows."""
+    select = f"{spans.select_rows(connection)} WHERE id >= ? ORDER BY id LIMIT 1"
 
     def row_after(distance: int) -> Any:
         try:
             with reading():
-                found = connection.execute(f"{_SELECT} WHERE id >= ? ORDER BY id LIMIT 1", (after + distance + 1,))
+                found = connection.execute(select, (after + distance + 1,))
                 return found.fetchone() or ()
         except ReadError:
             return None

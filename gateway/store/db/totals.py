@@ -13,6 +13,22 @@ KEY_LOG_END: Final = "store.log_end"  # in meta: the last offset in the message 
 ROWS_SID: Final = -1  # counter rows of this sid: the number of rows of the table that they name
 SET_COUNTER: Final = "INSERT OR REPLACE INTO counter (sid, name, value) VALUES (?, ?, ?)"
 
+# More rows of ROWS_SID. Only the format with a journal has the first two.
+LOG_TOTAL: Final = "log.deliveries"  # in the rows of the log that have padding
+OLDER_ROWS: Final = "log.older_rows"  # 1 while the log begins with rows that the total leaves out
+LOST: Final = "lost"  # messages that the next load counts as damaged; the journal may yet replace that counter
+
+_ADD: Final = (
+    f"INSERT INTO counter (sid, name, value) VALUES ({ROWS_SID}, '{{}}', ?)"
+    " ON CONFLICT (sid, name) DO UPDATE SET value = value + excluded.value"
+)
+ADD_TO_LOG_TOTAL: Final = _ADD.format(LOG_TOTAL)
+NOTE_LOST: Final = _ADD.format(LOST)
+NOTE_OLDER_ROWS: Final = (
+    f"INSERT OR REPLACE INTO counter (sid, name, value) VALUES ({ROWS_SID}, '{OLDER_ROWS}',"
+    " ifnull((SELECT typeof(padding) = 'null' FROM segment ORDER BY id LIMIT 1), 0))"
+)
+
 
 def totals_valid(meta: Mapping[str, int | str]) -> bool:
     return meta.get(KEY_STAMP) == meta.get(KEY_WALL_MS)

@@ -7,21 +7,18 @@ them; in autocommit mode that one statement is the whole transaction.
 
 import json
 import sqlite3
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 from zlib import crc32
 
 from gateway.core.base.store_batch import Batch
-from gateway.core.log.checksums import record_checksums
-from gateway.store.db import retained_log
-from gateway.store.db.compression import Compressor
-from gateway.store.db.parity import parity_of
+from gateway.store.db.connection import transaction
+from gateway.store.db.segment_row import SegmentRow, deliveries, segment_row
 from gateway.store.db.sessions import IDENTITY, SUBSCRIPTIONS, row_crc
-from gateway.store.db.totals import KEY_LOG_END, KEY_STAMP, ROWS_SID
+from gateway.store.db.totals import ADD_TO_LOG_TOTAL, KEY_LOG_END, KEY_STAMP, ROWS_SID
 from gateway.system.clock import KEY_WALL_MS
 
 Parameters = tuple[int | bytes | str | None, ...]
-SegmentRow = tuple[int, int, int, int, bytes, bytes, bytes | None]  # as in _INSERT_SEGMENT
 
 _JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _COLUMNS: Final = (
@@ -80,6 +77,7 @@ _STEPS: Final = (
     " AND value != excluded.value",  # a collector's session is renamed at its first connection
     _count_rows("retained", "topic", "unretained", "retained"),
     _count_rows("will", "client_id", "unwilled", "wills"),
+    _count_rows("bridge", "key", "unbridged", "bridge"),
     _count_rows("delayed", "id", "undelayed", "delayed"),
     "DELETE FROM retained WHERE topic IN (SELECT value FROM json_each(NEW.unretained))",
     f"INSERT OR REPLACE INTO retained (topic, crc, data) SELECT {_fields('03')}, {_BLOB} FROM json_each(NEW.retained)",
@@ -105,6 +103,17 @@ _INSERT_SEGMENT: Final = (
     "INSERT OR REPLACE INTO segment (id, last, targets_crc, records_crc, targets, records, checksums)"
     " VALUES (?, ?, ?, ?, ?, ?, ?)"
 )
+# Rows as JSON arrays over one blob. substr() takes a length of 0 for an empty blob, but gives NULL for an empty source.
+_INSERT_SEGMENTS: Final = (
+    "INSERT OR REPLACE INTO segment (id, last, targets_crc, records_crc, targets, records, checksums, padding)"
+    f" SELECT {_fields('0123')}, substr(?2, {_fields('45')}), substr(?2, {_fields('67')}), substr(?2, {_fields('89')}),"
+    " iif(json_type(value, '$[10]') = 'null', NULL, zeroblob(json_extract(value, '$[10]'))) FROM json_each(?1)"
+)
+_COUNTED_TARGETS: Final = (
+    "SELECT group_concat(targets_crc || ':' || hex(targets), ' ') FROM segment WHERE typeof(targets_crc) = 'integer'"
+    " AND id IN (SELECT value FROM json_each(?)) AND typeof(padding) = 'blob'"
+)
+_NO_SEGMENT: Final = (0, 0, 0, 0, b"", b"", None)
 
 
 def prepare(connection: sqlite3.Connection) -> None:
@@ -119,69 +128,87 @@ def prepare(connection: sqlite3.Connection) -> None:
 
 
 def commit(connection: sqlite3.Connection, batch: Batch, deletes: bool = True) -> None:
-    """Write all of the batch or nothing, on a prepared connection. Raises sqlite3.Error.
-
-    Without ``deletes`` its dead segments stay.
-    """
-    segment = segment_row(batch.segment_id, batch.segment_last, batch.targets, batch.records)
-    write(connection, batch, segment, [segment_row(*row) for row in sorted(batch.compacted)], None, deletes)
+    """As ``write``, with plain rows."""
+    first = [(batch.segment_id, batch.segment_last, batch.targets, batch.records)] if batch.segment_id else []
+    rows, compacted = (
+        [segment_row(*row) for row in sorted(some)] for some in (first + batch.more_rows, batch.compacted)
+    )
+    write(connection, batch, rows, compacted, deletes)
 
 
 def write(
-    connection: sqlite3.Connection,
-    batch: Batch,
-    segment: SegmentRow,
-    compacted: list[SegmentRow],
-    appended: Parameters | None,
-    deletes: bool,
+    connection: sqlite3.Connection, batch: Batch, rows: list[SegmentRow], compacted: list[SegmentRow], deletes: bool
 ) -> None:
-    """As ``commit``, with its segments encoded. ``appended`` is a row of the retained log with its retained changes."""
-    if not compacted and appended is None:
-        _apply(connection, batch, segment, batch.retained, deletes)
+    """Write all of a batch and its encoded rows or nothing, on a prepared connection. Raises sqlite3.Error.
+
+    Without ``deletes`` its dead segments stay. This is for the formats that keep no total of the log.
+    """
+    if compacted or len(rows) > 1:
+        write_counted(connection, batch, rows, compacted, deletes)
         return
-    with connection:
-        connection.execute("BEGIN IMMEDIATE")
-        if compacted:
-            # Delete all rows first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
-            delete_segments(connection, [row[0] for row in compacted])
-            connection.executemany(_INSERT_SEGMENT, compacted)
-        retained = batch.retained
-        if appended is not None:
-            connection.execute(retained_log.APPEND, appended)
-            retained = {topic: None for topic, data in retained.items() if data is None}  # they free space at once
-        # last, so that a segment that is both compacted and dead is deleted
-        _apply(connection, batch, segment, retained, deletes)
-
-
-def delete_segments(connection: sqlite3.Connection, ids: list[int]) -> None:
-    connection.execute(_DELETE_SEGMENTS, (_rows(ids),))
-
-
-def segment_row(id: int, last: int, targets: bytes, records: bytes, compressor: Compressor | None = None) -> SegmentRow:
-    """Encode a segment. ``checksums`` holds the parity of compressed records, or a checksum for each plain one."""
-    packed = None if compressor is None else compressor.compress(records)
-    if packed is None:
-        return id, last, crc32(targets), crc32(records), targets, records, record_checksums(records)
-    alone = int.from_bytes(records[:8], "big") == last  # corruption costs one message, as it does in a plain row
-    return id, last, crc32(targets), crc32(packed), targets, packed, None if alone else parity_of(packed)
-
-
-def _apply(
-    connection: sqlite3.Connection, batch: Batch, segment: SegmentRow, retained: retained_log.Changes, deletes: bool
-) -> None:
+    segment = rows[0][:7] if rows else _NO_SEGMENT
     dead = _rows(batch.dead_segments) if deletes else None
-    if retained or batch.changes_state():
-        connection.execute(_APPLY, (*segment, dead, *_parameters(batch, retained)))
-    elif dead or not batch.segment_id:
+    if batch.retained or batch.changes_state():
+        connection.execute(_APPLY, (*segment, dead, *_parameters(batch)))
+    elif dead or not rows:
         connection.execute(_APPLY_LOG, (*segment, dead))
     else:
         connection.execute(_INSERT_SEGMENT, segment)
 
 
-def _parameters(batch: Batch, changes: retained_log.Changes) -> Parameters:
+def write_counted(
+    connection: sqlite3.Connection, batch: Batch, rows: list[SegmentRow], compacted: list[SegmentRow], deletes: bool
+) -> None:
+    """As ``write``, in several statements, which also keep the total of the log."""
+    with transaction(connection):
+        insert_segments(connection, compacted)
+        if batch.dead_segments and deletes:  # a segment may be both compacted and dead
+            delete_segments(connection, batch.dead_segments)
+        insert_segments(connection, rows)
+        write_state(connection, batch)
+
+
+def write_state(connection: sqlite3.Connection, batch: Batch) -> None:
+    """Write everything but the log."""
+    if batch.retained or batch.changes_state():
+        connection.execute(_APPLY, (*_NO_SEGMENT, None, *_parameters(batch)))
+
+
+def insert_segments(connection: sqlite3.Connection, rows: Sequence[SegmentRow]) -> None:
+    """Insert or replace rows, inside a transaction."""
+    if not rows:
+        return
+    # Delete all first: SQLite merges emptied pages on DELETE, but not when a row shrinks in place.
+    delete_segments(connection, [row.id for row in rows])
+    blobs, described, used = [b"\0"], [], 1
+    for row in rows:
+        places: list[int | None] = []
+        for blob in (row.targets, row.records, row.checksums):
+            places += (None, None) if blob is None else (used + 1, len(blob))
+            blobs.append(blob or b"")
+            used += len(blob or b"")
+        described.append((*row[:4], *places, row.padding))
+    connection.execute(_INSERT_SEGMENTS, (_rows(described), b"".join(blobs)))
+    if added := sum([deliveries(row.targets) for row in rows if row.padding is not None]):
+        connection.execute(ADD_TO_LOG_TOTAL, (added,))
+
+
+def delete_segments(connection: sqlite3.Connection, ids: list[int]) -> None:
+    listed, removed = _rows(ids), 0
+    with transaction(connection):
+        for row in (connection.execute(_COUNTED_TARGETS, (listed,)).fetchall()[0][0] or "").split():
+            crc, _, digits = row.partition(":")
+            if crc32(targets := bytes.fromhex(digits)) == int(crc):
+                removed += deliveries(targets)
+        connection.execute(_DELETE_SEGMENTS, (listed,))
+        if removed:
+            connection.execute(ADD_TO_LOG_TOTAL, (-removed,))
+
+
+def _parameters(batch: Batch) -> Parameters:
     packed: list[bytes] = []
     cursors, used = _pack(batch.cursors, packed, 0)
-    retained, used = _pack(changes, packed, used)
+    retained, used = _pack(batch.retained, packed, used)
     wills, used = _pack(batch.wills, packed, used)
     bridge, used = _pack(batch.bridge, packed, used)
     delayed, used = _pack(batch.delayed, packed, used)
@@ -195,7 +222,7 @@ def _parameters(batch: Batch, changes: retained_log.Changes) -> Parameters:
         _rows(batch.unsubscribed),
         _rows([(*row, row_crc(row)) for row in batch.subscriptions]),
         _rows(list({row[0] for row in (*batch.subscriptions, *batch.unsubscribed)})),
-        _rows([topic for topic, data in changes.items() if data is None]),
+        _rows([topic for topic, data in batch.retained.items() if data is None]),
         _rows(retained),
         _rows([client_id for client_id, data in batch.wills.items() if data is None]),
         _rows(wills),

@@ -16,6 +16,7 @@ from typing import Final
 
 from gateway.store import space
 from gateway.store.db.connection import PAGE_BYTES, SUSPECT, beside, connect, file_bytes
+from gateway.store.db.journal import ENDING as JOURNAL
 from gateway.store.db.migrations import migrate
 from gateway.store.db.page_scan import each_leaf
 from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
@@ -45,19 +46,23 @@ def finish_interrupted(path: Path) -> list[str]:
 def set_aside_damaged_log(path: Path) -> tuple[list[str], int]:
     """Move aside a write-ahead log that SQLite would silently ignore or cut short, after applying its intact frames.
 
-    Returns the lines to report, and the number of frames if any were applied: the database then needs a salvage.
+    Returns the lines to report, and the number of frames if the database now needs a salvage.
     """
     wal = beside(path, "-wal")
     if not file_bytes(wal):
         return [], 0
-    recovery = None
+    frames = 0
     try:
         if not file_bytes(path):
             what = "a write-ahead log without its database, the commits in it are lost"
         elif (recovery := write_ahead_log.recovery_of(wal)) is not None:
             what = "the write-ahead log is damaged, and its intact pages are recovered"
-            beside(path, SUSPECT).touch()
-            write_ahead_log.apply(wal, recovery, path)
+            os.close(os.open(beside(path, SUSPECT), os.O_CREAT | os.O_NOFOLLOW, 0o600))  # a restore runs as root
+            if write_ahead_log.apply(wal, recovery, path):
+                frames = recovery.frames
+            elif not recovery.frames:
+                wal.unlink()
+                return [], 0
         elif write_ahead_log.has_good_header(wal):
             return [], 0
         else:
@@ -68,7 +73,16 @@ def set_aside_damaged_log(path: Path) -> tuple[list[str], int]:
     aside = _aside_name(path)
     os.rename(wal, beside(aside, "-wal"))
     sync_folder(path.parent)
-    return [f"{wal.name}: {what}; set aside as {aside.name}-wal"], 0 if recovery is None else recovery.frames
+    return [f"{wal.name}: {what}; set aside as {aside.name}-wal"], frames
+
+
+def set_aside_journal(path: Path) -> str:
+    """Keep a damaged journal, and return the end of the line that reports it."""
+    if not beside(path, JOURNAL).exists():
+        return ""
+    aside = beside(_aside_name(path), JOURNAL)
+    os.rename(beside(path, JOURNAL), aside)
+    return f"; set aside as {aside.name}"
 
 
 def _raise_if_io_error(error: OSError) -> None:
@@ -240,7 +254,7 @@ def _aside_name(path: Path) -> Path:
     """Return forebay.db.damaged-YYYYMMDD-HHMMSS, with a counter if that exists."""
     base = beside(path, time.strftime(".damaged-%Y%m%d-%H%M%S"))
     name, number = base, 1
-    while any(beside(name, ending).exists() for ending in _ENDINGS):
+    while any(beside(name, ending).exists() for ending in (*_ENDINGS, JOURNAL)):
         number += 1
         name = beside(base, f"-{number}")
     return name

@@ -10,14 +10,12 @@ from zlib import crc32
 from gateway.core.model.record_format import Corrupt, unpack_segment_targets
 from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import PAGE_BYTES
-from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, optional_column
+from gateway.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER, optional_column
 from gateway.store.db.read_errors import raise_if_unreadable
 from gateway.store.db.records import intact, read_column, read_records
-from gateway.store.db.repairs import COUNT_LOST
+from gateway.store.db.segment_row import NO_CRC, deliveries
 from gateway.store.db.sessions import IDENTITY, INSERT_SESSION, KEY_SALVAGED, READ_INDEX, SUBSCRIPTIONS
-from gateway.store.db.totals import KEY_LOG_END, ROWS_SID, totals_valid
-
-NO_CRC: Final = -1  # no CRC-32 equals it, so that reading the row reports the loss
+from gateway.store.db.totals import KEY_LOG_END, LOG_TOTAL, NOTE_LOST, OLDER_ROWS, ROWS_SID, SET_COUNTER, totals_valid
 
 Value = int | bytes
 Row = tuple[object, ...]
@@ -39,6 +37,7 @@ class Table:
 # without the records of the segments: those are fetched one by one, so that a bad one costs only itself
 TABLES: Final = (
     Table("meta", "key, value", "tv", "rowid", "i"),
+    Table("meta_copy", "key, value", "tv", "rowid", "i"),
     Table("session", "sid, client_id, kind, expiry_s, deadline, crc", "itiiic", "sid", "i"),
     Table("subscription", "sid, filter, options, identifier, crc", "itiic", "sid, filter", "it"),
     Table("cursor", "sid, crc, state", "iib", "sid", "i"),
@@ -49,6 +48,7 @@ TABLES: Final = (
     Table("retained", "topic, crc, data", "tib", "topic", "t"),
     Table("retained_log", "id, changes, crc, data, parity", "iiibb", "id", "i"),
     Table("dictionary", "id, crc, data, parity", "iibb", "id", "i"),
+    Table("dictionary_copy", "id, crc, data, parity", "iibb", "id", "i"),
     Table("segment", "id, last, targets_crc, records_crc, targets", "iiiib", "id", "i"),
 )
 
@@ -66,10 +66,13 @@ class RowCopier:
         self._lost_rows = 0  # of the log; each held at least one message
         self._first_reached: int | None = None  # the lowest segment id that the walk found
         self._sessions_damaged = False
-        self._compressed = False  # the database has the format that older versions must not open
+        self._format = 0  # the newest that the rows show; older versions must not open it
+        self._deliveries = 0  # in the rows that the log's total covers
+        self._older_rows = False  # that it does not cover
         self._identities: list[Row] = []  # from the index of the sessions
         self._log_gaps: list[int] = []  # the segment id before each unreadable part, 0 at the start of the log
         self._retained_gaps: list[Value | None] = []
+        self._padding = ""  # the column, if the source has it
         self._before = {table.name: _count(target, table) for table in TABLES}
 
     def summary(self) -> str:
@@ -109,17 +112,31 @@ class RowCopier:
 
     def record_losses(self) -> None:
         """Count the lost messages in the new database, and leave what start-up needs to recover sessions."""
-        if self._compressed:
-            self._target.execute("UPDATE meta SET value = ? WHERE key = ?", (COMPRESSED, KEY_MIN_READER))
+        run = self._target.execute
+        run("INSERT OR IGNORE INTO meta SELECT key, value FROM meta_copy")
+        run("INSERT OR IGNORE INTO dictionary SELECT * FROM dictionary_copy")
+        if self._format >= JOURNALED:
+            run("INSERT OR IGNORE INTO dictionary_copy SELECT * FROM dictionary")
+        if self._format:
+            run("UPDATE meta SET value = ? WHERE key = ?", (self._format, KEY_MIN_READER))
         if self._sessions_damaged:
             self._target.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, 1)", (KEY_SALVAGED,))
         for row in self._identities:
             if identity := _checked(row, "iti"):
                 self._target.execute(INSERT_SESSION, (*identity, 0, 0, NO_CRC))
-        gaps = {*self._log_gaps, *self._recent_gaps()}
-        if lost := self._lost_rows + sum(map(self._lost_after, gaps)) + self._lost_retained():
-            self._target.execute(COUNT_LOST, (lost,))
+        if lost := self._lost_from_log() + self._lost_retained():
+            run(NOTE_LOST, (lost,))
             self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
+
+    def _lost_from_log(self) -> int:
+        """Compare the log with its total, and estimate what that does not cover."""
+        totals = dict(self._target.execute("SELECT name, value FROM counter WHERE sid = ?", (ROWS_SID,)))
+        missing: int = max(0, totals.get(LOG_TOTAL, 0) - self._deliveries)
+        if self._format >= JOURNALED:
+            self._target.execute(SET_COUNTER, (ROWS_SID, LOG_TOTAL, self._deliveries))
+        if totals.get(OLDER_ROWS) == 0 and not self._older_rows:
+            return missing
+        return max(missing, self._lost_rows + sum(map(self._lost_after, {*self._log_gaps, *self._recent_gaps()})))
 
     def _recent_gaps(self) -> list[int]:
         """Return the segment ids before the holes among those that the damaged write-ahead log may have held."""
@@ -133,8 +150,9 @@ class RowCopier:
         [(rows, last, changes, size)] = self._target.execute(
             "SELECT count(*), max(id), avg(changes), avg(length(data) + length(parity)) FROM retained_log"
         )
-        if not rows:
-            return 0
+        if not rows:  # only version 0.2.0 writes it, and leaves it empty when it stops
+            crashed = self._target.execute("SELECT 1 FROM meta WHERE key = 'broker.running' AND value = 1").fetchall()
+            return int(bool(self._retained_gaps and crashed and self._format == COMPRESSED))
         missing = last - rows
         if last in self._retained_gaps:  # nothing follows the unreadable page
             missing += max(1, PAGE_BYTES // size)
@@ -170,7 +188,7 @@ class RowCopier:
     def _copy(self, source: sqlite3.Connection, table: Table, walk: "_Walk") -> int:
         """Copy rows, and return the number of invalid ones."""
         with_records = table.name == "segment"
-        columns = f"{table.columns}, records, checksums" if with_records else table.columns
+        columns = f"{table.columns}, records, checksums, padding" if with_records else table.columns
         # keep an existing row: the scan and a leaf may both find it
         insert = f"INSERT OR IGNORE INTO {table.name} ({columns}) VALUES ({', '.join('?' * (columns.count(',') + 1))})"
         bad = 0
@@ -184,20 +202,36 @@ class RowCopier:
                     continue
                 try:
                     good, whole = _with_records(source, good)
+                    good = (*good, self._padding_of(source, good[0]))
                 except sqlite3.Error as error:  # a search does not reach it, but the scan of the leaves will
                     raise_if_unreadable(error)
                     self.gapped.add(table.name)
                     continue
                 self._lost_records += not whole
-            self._compressed = self._compressed or _shows_compression(table, good)
+                self._add_to_total(good)
+            self._format = max(self._format, _format_of(table, good))
             self._target.execute(insert, good)
         return bad
 
+    def _padding_of(self, source: sqlite3.Connection, id: object) -> bytes | None:
+        self._padding = self._padding or optional_column(source, "segment", "padding")
+        select = f"SELECT length({self._padding}) FROM segment WHERE id = ? AND typeof({self._padding}) = 'blob'"
+        return next((bytes(min(length, 2 * PAGE_BYTES)) for (length,) in source.execute(select, (id,))), None)
 
-def _shows_compression(table: Table, row: Row) -> bool:
+    def _add_to_total(self, row: Row) -> None:
+        if row[7] is None:
+            self._older_rows = True
+        elif isinstance(row[4], bytes) and intact(row[2], row[4]):
+            self._deliveries += deliveries(row[4])
+
+
+def _format_of(table: Table, row: Row) -> int:
+    """Return the ``min_reader`` that a row shows the database to have; 0 if it fits every format."""
     if table.name == "segment":
-        return isinstance(row[5], bytes) and is_compressed(row[5])
-    return table.name in ("retained_log", "dictionary") or row == (KEY_MIN_READER, COMPRESSED)
+        return JOURNALED if row[7] is not None else COMPRESSED * (isinstance(row[5], bytes) and is_compressed(row[5]))
+    if row in ((KEY_MIN_READER, JOURNALED), (KEY_MIN_READER, COMPRESSED)):
+        return JOURNALED if row[1] == JOURNALED else COMPRESSED
+    return COMPRESSED * (table.name in ("retained_log", "dictionary"))
 
 
 def _count(connection: sqlite3.Connection, table: Table) -> int:

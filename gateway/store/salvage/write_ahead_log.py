@@ -35,7 +35,7 @@ class Recovery(NamedTuple):
 
     offsets: dict[int, int]  # of the latest intact content of each page
     pages: int
-    frames: int
+    frames: int  # 0 if only the header is bad, as after a power cut while the log was begun again
 
 
 def has_good_header(log: Path) -> bool:
@@ -44,15 +44,21 @@ def has_good_header(log: Path) -> bool:
 
 
 def recovery_of(log: Path) -> Recovery | None:
-    """Return None unless a transaction began behind a bad frame, which a torn write cannot explain. Raises OSError."""
+    """Return None unless only the header is bad, or a transaction began behind a bad frame. Raises OSError."""
     with log.open("rb") as file:
         start = _start(file.read(_HEADER_BYTES))
         salt, order, checksum = start or (_salt_of_frames(file), "<", (0, 0))
         frames = list(_frames(file, salt, order, checksum))
+    headless = start is None and bool(frames) and frames[0].current
+    if headless:
+        frames[0] = frames[0]._replace(follows=True)
     first = next((at for at, frame in enumerate(frames) if not frame.follows), len(frames))
-    if not _continues(frames[first:]):
+    damaged = _continues(frames[first:])
+    end = max(
+        (at for at, one in enumerate(frames if damaged else frames[:first]) if one.current and one.pages), default=-1
+    )
+    if not damaged and (not headless or end < 0):
         return None
-    end = max(at for at, frame in enumerate(frames) if frame.current and frame.pages)
     # The checksum of a frame behind a destroyed header cannot be verified; the rows in it have their own.
     good = [
         frame
@@ -61,18 +67,24 @@ def recovery_of(log: Path) -> Recovery | None:
     ]
     pages = max((frame.pages for frame in good if frame.pages), default=0)
     last = max((frame.page for frame in good), default=0)
-    return Recovery({frame.page: frame.offset for frame in good}, max(pages, last), end + 1)
+    return Recovery({frame.page: frame.offset for frame in good}, max(pages, last), end + 1 if damaged else 0)
 
 
-def apply(log: Path, recovery: Recovery, database: Path) -> None:
-    """Write the recovered pages to the database, as a checkpoint would. The result needs a salvage."""
+def apply(log: Path, recovery: Recovery, database: Path) -> bool:
+    """Write the recovered pages to the database, as a checkpoint would. False if it had them all already."""
+    changed = False
     with log.open("rb", buffering=0) as source, database.open("r+b", buffering=0) as target:
         for page, offset in sorted(recovery.offsets.items()):
-            os.pwrite(target.fileno(), os.pread(source.fileno(), PAGE_BYTES, offset), (page - 1) * PAGE_BYTES)
-        if target.seek(0, os.SEEK_END) < recovery.pages * PAGE_BYTES:
+            content = os.pread(source.fileno(), PAGE_BYTES, offset)
+            if content != os.pread(target.fileno(), PAGE_BYTES, (page - 1) * PAGE_BYTES):
+                os.pwrite(target.fileno(), content, (page - 1) * PAGE_BYTES)
+                changed = True
+        if changed and target.seek(0, os.SEEK_END) < recovery.pages * PAGE_BYTES:
             target.truncate(recovery.pages * PAGE_BYTES)
-        os.pwrite(target.fileno(), struct.pack(">I", target.seek(0, os.SEEK_END) // PAGE_BYTES), 28)  # may be outdated
+        if changed and recovery.frames:  # the size in the first page may be outdated
+            os.pwrite(target.fileno(), struct.pack(">I", target.seek(0, os.SEEK_END) // PAGE_BYTES), 28)
         os.fsync(target.fileno())
+    return changed
 
 
 def _continues(frames: list[_Frame]) -> bool:

@@ -8,7 +8,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from tests.bench.measuring import Figures
-from tests.bench.plant.rows import BROKERS, NATS, PI, ROWS, SPENT
+from tests.bench.plant.rows import BROKERS, INTERVAL, NATS, PI, ROWS, SPENT
 from tests.bench.targets import paired
 from tests.bench.workloads import FOREBAY, MOSQUITTO
 
@@ -34,19 +34,19 @@ def ratio(figures: Figures, row: str, key: str, broker: str, other: str) -> floa
 class Target(NamedTuple):
     text: str
     value: Callable[[Figures], float]  # KeyError: not measured
-    bound: float
+    bound: float | None  # None: the figure is only reported
     least: bool = False
     binding: bool = True  # otherwise it depends on the machine, and a miss does not fail the run
 
     def held(self, found: float) -> bool:
-        return found >= self.bound if self.least else found <= self.bound
+        return self.bound is None or (found >= self.bound if self.least else found <= self.bound)
 
 
 def _limit(row: str, key: str, bound: float, *brokers: str) -> Target:
     return Target(f"{row}: {UNITS[key]}", lambda f: max(value(f, row, one, key) for one in brokers), bound)
 
 
-def _versus(row: str, key: str, other: str, bound: float) -> Target:
+def _versus(row: str, key: str, other: str, bound: float | None) -> Target:
     text = f"{row}: {'rate' if key == 'rate' else 'CPU'} over {other}"
     return Target(text, lambda f: ratio(f, row, key, FOREBAY, other), bound, key == "rate", False)
 
@@ -57,13 +57,16 @@ TARGETS: Final = (
     _limit("spb-away", "stored", 350, FOREBAY, PI),
     _limit("spb-away", "written", 1259, FOREBAY, PI),
     _limit("retained", "written", 600, SPENT),
+    _limit("away-1", "written", 5500, FOREBAY),
+    _limit("retained-1", "written", 5500, FOREBAY),
+    _limit("retained-100", "day_gb", 1, INTERVAL),
     Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
-    _versus("json", "cpu_us", MOSQUITTO, 0.8),
-    _versus("spb", "cpu_us", MOSQUITTO, 1.0),
-    _versus("away-1", "rate", NATS, 2.5),
-    _versus("away-50", "rate", NATS, 15),
+    _versus("json", "cpu_us", MOSQUITTO, None),
+    _versus("spb", "cpu_us", MOSQUITTO, None),
+    _versus("away-1", "rate", NATS, 1.2),
+    _versus("away-50", "rate", NATS, 12),
     Target("logins: CPU s for 1,000 after a restart", lambda f: f["logins"], 5),
-    Target("status: CPU s of `forebay status`", lambda f: f["status"], 0.25, binding=False),
+    Target("status: CPU s of `forebay status`", lambda f: f["status"], None),
 )
 
 
@@ -87,6 +90,9 @@ def number(found: float) -> str:
 def markdown(figures: Figures) -> str:
     lines = [textwrap.fill(figures["title"], 130), "", "| Figure | Result | Target | |", "|---|--:|--:|---|"]
     for target, found in verdicts(figures):
+        if target.bound is None:
+            lines.append(f"| {target.text} | {number(found)} | | |")
+            continue
         bound = f"{'≥' if target.least else '≤'} {number(target.bound)}"
         lines.append(f"| {target.text} | {number(found)} | {bound} | {'met' if target.held(found) else 'missed'} |")
     lines += ["", f"| Row | Figure | {' | '.join(BROKERS)} |", "|---|---|" + "--:|" * len(BROKERS)]

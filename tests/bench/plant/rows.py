@@ -16,8 +16,14 @@ from tests.harness import Broker, Mosquitto, Server, free_port
 PI: Final = "pi-4"
 SPENT: Final = "pi-4, spent"
 NATS: Final = "nats-server"
-BROKERS: Final = (FOREBAY, PI, SPENT, MOSQUITTO, NATS)
-_BOARDS: Final = {FOREBAY: {}, PI: {"board": "pi-4"}, SPENT: {"board": "pi-4", "store.wear_allowance": 0}}
+INTERVAL: Final = "pi-4, retained interval"
+BROKERS: Final = (FOREBAY, PI, SPENT, INTERVAL, MOSQUITTO, NATS)
+_BOARDS: Final = {
+    FOREBAY: {},
+    PI: {"board": "pi-4"},
+    SPENT: {"board": "pi-4", "store.wear_allowance": 0},
+    INTERVAL: {"board": "pi-4", "store.retained_interval": "10s"},
+}
 
 
 class Row(NamedTuple):
@@ -38,7 +44,9 @@ ROWS: Final = (
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
-    Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate",), 2, 3, 0.3),
+    Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
+    Row("retained-100", Shape(100, 100, 20, retain=True), (INTERVAL,), ("day_gb",), 60, warm_s=3),
+    Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate", "written"), 2, 3, 0.3),
     Row("away-50", Shape(50, away=True), _ALL, ("rate",), 2, 3, 0.3),
     Row("json", _JSON, (FOREBAY, MOSQUITTO, NATS), ("rate", "cpu_us"), 5, 3),
     Row("tls", _JSON._replace(tls=True), (FOREBAY, MOSQUITTO), ("cpu_us",), 5, 3),

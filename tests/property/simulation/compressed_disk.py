@@ -32,7 +32,9 @@ class CompressedDisk(Disk):
         if not super().commit(batch):
             return False
         batch.stored = len(batch.targets) + compressed_size(batch.segment_id, batch.records)
+        batch.stored += sum(len(targets) + compressed_size(id, records) for id, _, targets, records in batch.more_rows)
         log = Batch(batch.number)
+        log.more_rows = [(id, last, targets, _filler(id, records)) for id, last, targets, records in batch.more_rows]
         log.segment_id, log.segment_last, log.targets = batch.segment_id, batch.segment_last, batch.targets
         log.records, log.dead_segments = _filler(batch.segment_id, batch.records), batch.dead_segments
         log.compacted = [(id, last, targets, _filler(id, records)) for id, last, targets, records in batch.compacted]

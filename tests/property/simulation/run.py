@@ -21,10 +21,12 @@ def seed_range(text: str) -> range:
 
 
 class Simulation:
-    def __init__(self, seed: int, tracing: bool = False, disk: Disk | None = None) -> None:
+    def __init__(self, seed: int, tracing: bool = False, disk: Disk | None = None, row_bytes: int = 0) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
         self.scenario = Scenario(self.rng)
+        if row_bytes:
+            self.scenario.settings["row_bytes_max"] = row_bytes
         self.broker = Broker(self.scenario, tracing, disk)
         self.disk = self.broker.disk
         self.history = History()

@@ -1,23 +1,22 @@
 """The model of ``forebay size`` against a real broker: bytes on disk, bytes written, RAM. No times."""
 
 import os
-import sqlite3
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from gateway.doctor.size import (
-    DRAINED,
+    DICTIONARY,
     FRAME,
     PAGE,
     STAMP_PAGES,
     Load,
     disk_bytes,
+    drained_bytes,
     pages_of,
     ram_bytes,
     row_bytes,
@@ -25,10 +24,11 @@ from gateway.doctor.size import (
     written_bytes,
 )
 from gateway.manage.control import ask
-from gateway.store.db.connection import DATABASE
+from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
 from tests import wire_format as mqtt
 from tests.bench.plant.sensors import Sensors
 from tests.harness import Broker
+from tests.system.disks import leave_behind, status
 from tests.system.doctor.drivers import wait_until
 from tests.unit.gateway.store.plant import reading
 from tests.wire import Wire
@@ -43,16 +43,11 @@ def store(broker: Broker) -> dict[str, Any]:
     return found
 
 
-def pages_in_use(broker: Broker) -> int:
-    with closing(sqlite3.connect(f"file:{broker.data_dir / DATABASE}?mode=ro", uri=True)) as database:
-        query = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count"
-        return int(database.execute(query).fetchone()[0])
-
-
 def settled(broker: Broker) -> dict[str, Any]:
-    """Once the gauges have been read after the last commit: after an idle second, or later on a busy machine."""
-    time.sleep(1.3)
-    wait_until(lambda: store(broker)["used_bytes"] == pages_in_use(broker) * PAGE, "the gauges are current")
+    """Return the figures after a commit that is too large for the journal, so that SQLite has taken all."""
+    with Wire.connect(broker.port, "flush") as wire:
+        wire.publish_done("flush", bytes(BLOCK_LOSS_BYTES + 1))
+    time.sleep(1.3)  # the checkpoint that follows is metered after an idle second
     return store(broker)
 
 
@@ -61,11 +56,12 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
     with Broker(tmp_path / "data", {"sys_interval": 0}) as started:
         with Wire.connect(started.port, "s", clean=False) as wire:
             wire.subscribe("t/#", qos=1)
+        leave_behind(started, "flush", "flushed")
         yield started
 
 
 @pytest.mark.parametrize(
-    ("together", "payload", "groups", "compression"), [(1, 64, 1000, 1), (1, 1000, 900, 1), (20, 1200, 500, 6)]
+    ("together", "payload", "groups", "compression"), [(1, 64, 2500, 1), (1, 1000, 900, 1), (20, 1200, 500, 6)]
 )
 def test_disk_and_bytes_written_while_the_collector_is_away(
     broker: Broker, together: int, payload: int, groups: int, compression: int
@@ -84,12 +80,15 @@ def test_disk_and_bytes_written_while_the_collector_is_away(
     after = settled(broker)
     commits = after["commits"] - before["commits"]
     load = Load(rate=1, payload=payload, topic=len(TOPIC), compression=compression)
-    leaf, pages = pages_of(row_bytes(load, together * groups / commits))
-    assert after["used_bytes"] - before["used_bytes"] == pytest.approx(commits * (leaf + pages * PAGE), rel=NEAR)
-    wanted = commits * written_bytes(leaf, pages)
+    row = row_bytes(load, together * groups / commits)
+    leaf, pages = pages_of(row)
+    assert after["used_bytes"] - before["used_bytes"] == pytest.approx(
+        commits * (leaf + pages * PAGE + DICTIONARY / compression), rel=NEAR
+    )
+    wanted = commits * written_bytes(row)
     assert after["bytes_written"] - before["bytes_written"] == pytest.approx(wanted, rel=NEAR)
     drained = drain(broker, together * groups) - before["bytes_written"]
-    assert drained == pytest.approx(wanted + commits * DRAINED * (leaf + pages * PAGE), rel=NEAR)
+    assert drained == pytest.approx(wanted + commits * drained_bytes(row), rel=NEAR)
 
 
 @pytest.mark.parametrize("kind", ["sparkplug", "json"])
@@ -120,7 +119,7 @@ def drain(broker: Broker, count: int) -> int:
         for _ in range(count):
             packet = collector.wait_for(mqtt.PUBLISH)
             collector.send(mqtt.ack(mqtt.PUBACK, packet["pid"], 4))
-    wait_until(lambda: not store(broker)["segments"], "all segments are gone")
+    wait_until(lambda: status(broker)["queue"]["messages"] < 5, "only the messages of settled() are left")
     time.sleep(2)
     return int(settled(broker)["bytes_written"])
 
@@ -146,10 +145,11 @@ def test_nothing_is_written_for_a_collector_that_answers_at_once(broker: Broker)
         for pid in range(1, 401):
             publisher.send(mqtt.publish(TOPIC, b"x" * 64, 1, False, False, pid, 4))
             publisher.expect(mqtt.PUBACK)
-        after = settled(broker)
+        time.sleep(1.3)
+        after = store(broker)
         stop.set()
         thread.join()
-    slow = 0.1 * 400 * written_bytes(*pages_of(row_bytes(Load(rate=1, payload=64, topic=len(TOPIC)), 1)))
+    slow = 0.1 * 400 * written_bytes(row_bytes(Load(rate=1, payload=64, topic=len(TOPIC)), 1))
     assert after["bytes_written"] - before["bytes_written"] < slow + STAMP_PAGES * FRAME
 
 

@@ -44,7 +44,8 @@ def test_logins_and_status_are_measured(tmp_path: Path) -> None:
 def test_the_report_judges_and_updates_the_docs(tmp_path: Path) -> None:
     runs = {row.name: {broker: [RUN] for broker in BROKERS} for row in ROWS}
     figures = {"title": "A run.", "interpreted": [], "runs": runs}
-    assert "| json: CPU over mosquitto | 1 | ≤ 0.8 | missed |" in report.markdown(figures)
+    assert "| away-1: rate over nats-server | 1 | ≥ 1.2 | missed |" in report.markdown(figures)
+    assert "| json: CPU over mosquitto | 1 | | |" in report.markdown(figures)
     assert report.passes(figures)
     assert not report.passes({**figures, "logins": 50})
     (tmp_path / "docs/reference").mkdir(parents=True)

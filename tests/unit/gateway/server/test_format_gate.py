@@ -9,7 +9,7 @@ from gateway.server.format_gate import PROVEN_MS, FormatGate
 from gateway.store.driver import KEY_RUNNING
 
 USED = {KEY_RUNNING: 0}
-SWITCH = {"store.min_reader": 4}
+SWITCH = {"store.min_reader": 5}
 
 
 def test_without_an_appliance_an_existing_store_waits(tmp_path: Path) -> None:

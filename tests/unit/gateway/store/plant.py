@@ -2,25 +2,71 @@
 
 import json
 import random
+import shutil
 import sqlite3
+import threading
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from gateway.core.base.store_batch import Batch
+from gateway.core.base.store_batch import Batch, Snapshot
 from gateway.core.model.message import Message
-from gateway.core.model.record_format import pack_message
-from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER
-from tests.unit.gateway.store.opened import Opened
+from gateway.core.model.record_format import field, number, pack_message
+from gateway.store.db.compression import Compressor
+from gateway.store.db.connection import DATABASE
+from gateway.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER
+from gateway.store.read_only import ReadOnlyStore
+from tests.unit.gateway.store.opened import WAIT_S, Opened
 from tests.unit.gateway.store.segments import segment
 
 
-def compressing(store: Opened) -> Opened:
+def compressing(store: Opened, format: int = COMPRESSED) -> Opened:
     batch = Batch(0)
-    batch.meta[KEY_MIN_READER] = COMPRESSED
+    batch.meta[KEY_MIN_READER] = format
     batch.sessions = [(1, "collector", 0, 60, 0)]
-    assert store.commit(batch) is None and store.store.compresses()
+    assert store.commit(batch) is None and store.store.format() == format
+    settle(store)
     return store
+
+
+def journaled(store: Opened) -> Opened:
+    return compressing(store, JOURNALED)
+
+
+def settle(store: Opened) -> None:
+    """Wait for the work that follows a commit."""
+    done = threading.Event()
+    store.store.call(done.set)
+    assert done.wait(WAIT_S)
+
+
+def crashed(path: Path, name: str = "crashed") -> Path:
+    """Copy the files of a running store."""
+    return shutil.copytree(path.parent, path.parent.with_name(name)) / path.name
+
+
+def on_disk(data_dir: Path) -> Snapshot:
+    """Return what a start would find, also while a broker runs there."""
+    with closing(ReadOnlyStore(data_dir / DATABASE, "test", print, print)) as store:
+        return store.open()
+
+
+def content(snapshot: Snapshot) -> list[object]:
+    meta = {key: value for key, value in snapshot.meta.items() if not key.startswith("store.")}
+    tables = (snapshot.sessions, snapshot.subscriptions, snapshot.retained, snapshot.wills, snapshot.bridge)
+    return [*map(sorted, (*tables, snapshot.delayed, snapshot.counters, snapshot.segments)), snapshot.cursors, meta]
+
+
+def append_retained_log(path: Path, *batches: Batch) -> None:
+    """Write the rows that version 0.2.0 wrote for these batches."""
+    with closing(sqlite3.connect(path)) as db, db:
+        for batch in batches:
+            fields = [
+                field(topic.encode()) + number(0 if data is None else len(data) + 1) + (data or b"")
+                for topic, data in batch.retained.items()
+            ]
+            sealed = Compressor().seal(b"".join([b"\0", *fields]))
+            db.execute("INSERT INTO retained_log VALUES (NULL, ?, ?, ?, ?)", (len(fields), *sealed))
 
 
 def reading(number: int) -> bytes:
@@ -44,8 +90,11 @@ def query(path: Path, sql: str, *values: object) -> list[Any]:
         return db.execute(sql, values).fetchall()
 
 
-def downgrade_to_schema_3(path: Path) -> None:
-    """Undo the migration of a store that was never compressed."""
-    for statement in ("TRIGGER end_span", "TABLE span", "TABLE retained_log", "TABLE dictionary"):
-        query(path, f"DROP {statement}")
-    query(path, "UPDATE meta SET value = 3 WHERE key = 'store.schema'")
+def downgrade(path: Path, schema: int) -> None:
+    """Undo the migrations of a store that has kept the oldest format, and give it the format of that schema."""
+    undo = ["DROP TABLE meta_copy", "DROP TABLE dictionary_copy", "ALTER TABLE segment DROP padding"]
+    if schema < COMPRESSED:
+        undo += ["DROP TRIGGER end_span", "DROP TABLE span", "DROP TABLE retained_log", "DROP TABLE dictionary"]
+    for statement in undo:
+        query(path, statement)
+    query(path, "UPDATE meta SET value = ? WHERE key IN ('store.schema', 'store.min_reader')", schema)

@@ -1,7 +1,5 @@
 """The compressed format on a real file: segments, dictionaries, spans and the retained log."""
 
-import shutil
-import threading
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -18,8 +16,18 @@ from gateway.store.admin.queue_reader import waiting
 from gateway.store.db.migrations import COMPRESSED, min_reader_of
 from gateway.store.read_only import ReadOnlyStore
 from tests.system.disks import until
-from tests.unit.gateway.store.opened import WAIT_S, Opened
-from tests.unit.gateway.store.plant import compressing, downgrade_to_schema_3, query, reading, readings, retained
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import (
+    append_retained_log,
+    compressing,
+    crashed,
+    downgrade,
+    query,
+    reading,
+    readings,
+    retained,
+    settle,
+)
 from tests.unit.gateway.store.salvage.test_rebuild import overwrite, pages_of
 
 Open = Callable[..., Opened]
@@ -30,18 +38,11 @@ def commit(store: Opened, *batches: Batch) -> None:
     """Commit, and wait for the maintenance that follows."""
     for batch in batches:
         assert store.commit(batch) is None
-    done = threading.Event()
-    store.store.call(done.set)
-    assert done.wait(WAIT_S)
+    settle(store)
 
 
 def rows(ids: range = IDS, count: int = 1) -> list[tuple[int, bytes]]:
     return [(id, readings(id, count).records) for id in ids]
-
-
-def crashed(path: Path) -> Path:
-    """Copy the files of a running store."""
-    return shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
 
 
 def flip(path: Path, table: str, column: str, id: int, at: int = 20) -> None:
@@ -70,7 +71,7 @@ def test_a_read_only_store_opens_schema_3(opened: Open, path: Path) -> None:
     store = opened()
     commit(store, readings(1), retained(2, range(5)))
     store.close()
-    downgrade_to_schema_3(path)
+    downgrade(path, 3)
     with closing(ReadOnlyStore(path, "test", print, print)) as frozen:
         assert len(frozen.open().retained) == 5 and frozen.read_now([1]) == rows(range(1, 2))
 
@@ -130,12 +131,10 @@ def test_a_lost_dictionary_is_reported_as_damage(store: Opened, opened: Open, pa
 
 
 @pytest.mark.parametrize("table", ["sqlite_master", "meta", "segment", "span"])
-def test_a_salvage_keeps_the_rows_and_the_format(
-    store: Opened, path: Path, table: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(committer.Committer, "checkpoint_retained", lambda *_: None)
-    commit(store, *(readings(id, 3) for id in IDS), retained(0, range(5)))
+def test_a_salvage_keeps_the_rows_and_the_format(store: Opened, path: Path, table: str) -> None:
+    commit(store, *(readings(id, 3) for id in IDS))
     store.close()
+    append_retained_log(path, retained(0, range(5)))
     flip(path, "segment", "records", 50)
     [(page,)] = query(path, "SELECT rootpage FROM sqlite_master WHERE name = ?", table) or [(1,)]
     with path.open("r+b") as file:
@@ -176,28 +175,26 @@ def test_spans_load_the_same_queue_as_their_rows(
     assert queue_of(again, again.snapshot) == fast and fast[0] == 198 - cursor - len(ahead)
 
 
-def test_retained_updates_are_appended_and_checkpointed(store: Opened, opened: Open, path: Path) -> None:
-    store.store.set_quota(32 * 20_000)
-    latest: dict[str, bytes | None] = {}
-    for number in range(1, 41):
-        batch = retained(number, range(number % 7, 300, 7) if number % 5 else range(1))
-        batch.retained[f"plant/{number * 3}"] = None
-        latest |= batch.retained
-        commit(store, batch)
-    wanted = sorted((topic, data) for topic, data in latest.items() if data is not None)
-    [(appended,)] = query(path, "SELECT count(*) FROM retained_log")
-    assert 0 < appended < 30 and query(path, "SELECT topic, data FROM retained") not in ([], wanted)
-    with closing(Opened(crashed(path))) as after:
-        assert after.snapshot.retained == wanted and not after.snapshot.damage
-        commit(after, retained(99, range(1)))
-    assert b"value 99" in query(path.parent.with_name("crashed") / path.name, "SELECT data FROM retained")[0][0]
+def test_a_retained_log_overrides_the_table_until_it_is_applied(store: Opened, opened: Open, path: Path) -> None:
+    commit(store, retained(0, range(100)))
     store.close()
-    assert query(path, "SELECT * FROM retained_log") == [] and opened().snapshot.retained == wanted
+    latest, batches = retained(0, range(100)).retained, []
+    for number in range(1, 41):
+        batches.append(retained(number, range(number % 7, 300, 7)))
+        batches[-1].retained[f"plant/{number * 3}"] = None
+        latest |= batches[-1].retained
+    append_retained_log(path, *batches)
+    again = opened()
+    assert again.snapshot.retained == sorted(row for row in latest.items() if row[1]) and not again.snapshot.damage
+    commit(again, retained(99, range(1)))
+    latest |= retained(99, range(1)).retained
+    assert query(path, "SELECT * FROM retained_log") == []
+    assert query(path, "SELECT topic, data FROM retained") == sorted(row for row in latest.items() if row[1])
 
 
 def test_a_corrupt_row_of_the_retained_log_is_counted_once(store: Opened, path: Path) -> None:
-    commit(store, retained(1, range(10)), retained(2, range(5)), retained(3, range(5, 9)))
     copy = crashed(path)
+    append_retained_log(copy, retained(1, range(10)), retained(2, range(5)), retained(3, range(5, 9)))
     flip(copy, "retained_log", "data", 1)
     query(copy, "UPDATE retained_log SET data = zeroblob(50) WHERE id = 2")
     for reports in (1, 0):
@@ -209,9 +206,8 @@ def test_a_corrupt_row_of_the_retained_log_is_counted_once(store: Opened, path: 
 
 @pytest.mark.parametrize("leaf", [0, 2, -1])
 def test_a_destroyed_page_of_the_retained_log_is_counted(store: Opened, path: Path, leaf: int) -> None:
-    commit(store, *(retained(number, range(20 * number, 20 * number + 20)) for number in range(150)))
     copy = crashed(path)
-    query(copy, "PRAGMA wal_checkpoint(TRUNCATE)")
+    append_retained_log(copy, *(retained(number, range(20 * number, 20 * number + 20)) for number in range(150)))
     overwrite(copy, pages_of(copy, "retained_log", "leaf")[leaf], bytes(4096))
     with closing(Opened(copy)) as after:
         lost = 3000 - len(after.snapshot.retained)

@@ -13,8 +13,11 @@ import pytest
 
 from gateway.core.base.store_batch import Batch
 from gateway.store import deferred_deletes
+from gateway.store.committer import Committer
 from gateway.store.db import write_batch
 from gateway.store.db.connection import connect
+from gateway.store.db.journal import Position, Replay
+from gateway.store.db.pending import Pending
 from gateway.store.db.read_errors import ReadError
 from gateway.store.reserve_file import ReserveFile
 from gateway.store.writer import Writer
@@ -94,8 +97,9 @@ def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(opened: Open, p
 
     connection = connect(path, "fsync", 1 << 20)
     answers: queue.Queue[tuple[int, str | None]] = queue.Queue()
+    committer = Committer(connection, path, True, Replay(Pending(), Position(), []))
     writer = Writer(
-        connection, lambda: connect(path, "fsync", 1 << 20), path, 0, ReserveFile(path.with_name("spare")),
+        connection, lambda: connect(path, "fsync", 1 << 20), path, committer, 0, ReserveFile(path.with_name("spare")),
         lambda number, reason: answers.put((number, reason)),
     )  # fmt: skip
     connection.set_trace_callback(force)

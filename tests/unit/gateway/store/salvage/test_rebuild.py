@@ -154,7 +154,7 @@ def test_a_first_page_of_nul_costs_nothing_else(opened: Open, path: Path) -> Non
 
 def test_a_truncated_file_gives_what_lies_before_the_cut(opened: Open, path: Path) -> None:
     before = filled(opened)
-    os.truncate(path, path.stat().st_size // 2 // PAGE * PAGE + 100)
+    os.truncate(path, pages_of(path, "segment", "leaf")[SEGMENTS // 2] * PAGE + 100)
     after = opened().snapshot
     assert_nothing_invented(before, after)
     assert after.sessions == before.sessions

@@ -5,12 +5,14 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from gateway.core.base.store_batch import Batch
 from gateway.core.model.record_format import SessionState, pack_state
 from gateway.store.db.connection import beside
 from gateway.store.salvage.write_ahead_log import recovery_of
 from tests.unit.gateway.store.opened import Opened
-from tests.unit.gateway.store.plant import readings
+from tests.unit.gateway.store.plant import query, readings
 from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite
 
 IDS = range(1, 41)
@@ -54,3 +56,15 @@ def test_lost_sectors_of_the_last_commit_are_a_torn_write(opened: Callable[..., 
     for at in range(start, len(log), 1536):
         torn.write_bytes(log[:at] + bytes(512) + log[at + 512 :])
         assert recovery_of(torn) is None
+
+
+@pytest.mark.parametrize("checkpointed", [False, True])
+def test_a_bad_header_alone_costs_nothing(opened: Callable[..., Opened], path: Path, checkpointed: bool) -> None:
+    copy = crashed(opened, path)
+    log = beside(copy, "-wal").read_bytes()
+    if checkpointed:  # and then a power cut tears the header of the next use
+        query(copy, "PRAGMA wal_checkpoint")
+    beside(copy, "-wal").write_bytes(bytes(32) + log[32:])
+    with closing(Opened(copy, durability="os")) as one:
+        assert one.read(*IDS) == [(id, readings(id).records) for id in IDS]
+        assert len(one.snapshot.damage) == (not checkpointed)

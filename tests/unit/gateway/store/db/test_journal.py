@@ -1,0 +1,238 @@
+"""The format with a journal, on real files."""
+
+import os
+import random
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from gateway.core.base.store_batch import Batch, Snapshot
+from gateway.store import startup
+from gateway.store.admin.backup import take
+from gateway.store.admin.queue_reader import waiting
+from gateway.store.admin.restore import restore
+from gateway.store.db import journal
+from gateway.store.db.connection import DATABASE, beside
+from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
+from gateway.store.read_only import ReadOnlyStore
+from tests.memory import DictStore
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import content, crashed, journaled, query, reading, readings, retained, settle
+from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite, pages_of
+from tests.unit.gateway.store.segments import segment
+
+Open = Callable[..., Opened]
+IDS = range(1, 11)
+ROWS = [(id, readings(id).records) for id in IDS]
+
+
+@pytest.fixture
+def store(opened: Open) -> Opened:
+    return journaled(opened(durability="os"))
+
+
+def commit(store: Opened, *batches: Batch) -> None:
+    for batch in batches:
+        assert store.commit(batch) is None
+    settle(store)
+
+
+def journal_of(path: Path) -> Path:
+    return beside(path, journal.ENDING)
+
+
+def damaged(snapshot: Snapshot) -> int:
+    return sum(value for _, name, value in snapshot.counters if name == "dropped.damaged")
+
+
+def random_batch(number: int, chance: random.Random, model: DictStore) -> Batch:
+    batch = readings(number, chance.choice([1, 1, 8])) if chance.random() < 0.6 else Batch(number)
+    sid = chance.randrange(1, 6)
+    if chance.random() < 0.1:
+        batch.gone = [sid]
+    if sid in batch.gone or sid not in model.sessions or chance.random() < 0.1:
+        batch.sessions = [(sid, f"clïent {sid}", 0, number, 0)]
+    if chance.random() < 0.2:
+        batch.subscriptions, batch.unsubscribed = [(sid, f"t/{number % 3}", 1, number)], [(sid, f"t/{number % 4}")]
+    if chance.random() < 0.5:
+        batch.cursors, batch.counters = {sid: chance.randbytes(9)}, [(sid, "matched", number)]
+        batch.meta = {"text": f"line\n{number}", "number": 2**60 + number}
+    for changes in (batch.retained, batch.wills, batch.bridge):
+        if chance.random() < 0.3:
+            key = f"k{chance.randrange(4)}"
+            changes[key] = chance.choice([None, key.encode() + b"\n" * chance.randrange(3000)])
+    if chance.random() < 0.2:
+        batch.delayed[chance.randrange(4)] = chance.choice([None, b"\xff%d" % number])
+    batch.dead_segments = [id for id in model.segments if chance.random() < 0.1]
+    return batch
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_every_way_to_read_the_store_agrees_with_its_commits(store: Opened, path: Path, seed: int) -> None:
+    chance, model, first = random.Random(seed), DictStore(), Batch(0)
+    first.sessions = [(1, "collector", 0, 60, 0)]
+    model.apply(first)
+    store.store.set_quota(64 * 20_000)
+    for number in range(1, 201):
+        batch = random_batch(number, chance, model)
+        commit(store, batch)
+        model.apply(batch)
+        if number % 25:
+            continue
+        ids, wanted = sorted(model.segments), content(model.snapshot())
+        assert store.read(*ids) == model.read_now(ids)
+        copy = crashed(path, f"crashed {number}")
+        with closing(ReadOnlyStore(copy, "test", print, print)) as frozen:
+            assert content(frozen.open()) == wanted and frozen.read_now(ids) == model.read_now(ids)
+        take(path.parent, {}, copy.with_name("backup"), "", "", lambda *_: None)
+        restore(copy.with_name("backup"), copy.with_name("restored"), "old", False, False)
+        for database in (copy, copy.with_name("restored") / DATABASE):
+            with closing(Opened(database, durability="os")) as after:
+                assert (content(after.snapshot), after.snapshot.damage) == (wanted, [])
+                assert after.read(*ids) == model.read_now(ids)
+
+
+def test_a_small_commit_writes_one_page_and_sqlite_takes_them_together(store: Opened, path: Path) -> None:
+    commit(store, *map(readings, range(1, 2001)))  # the first dictionaries
+    before = store.store.stats().bytes_written
+    commit(store, *map(readings, range(2001, 5001)))
+    assert PAGE < (store.store.stats().bytes_written - before) / 3000 < 5500
+    assert journal_of(path).stat().st_size == journal.FILE_BYTES
+    assert 3900 < query(path, "SELECT count(*) FROM segment")[0][0] < 5000
+    assert [one.message.payload for one in waiting(path, "collector")] == list(map(reading, range(1, 5001)))
+    store.close()
+    assert not journal_of(path).exists() and query(path, "SELECT count(*) FROM segment") == [(5000,)]
+
+
+def test_a_destroyed_record_costs_only_its_messages(store: Opened, path: Path) -> None:
+    fifth = readings(5)
+    fifth.sessions, fifth.subscriptions = [(2, "new", 0, 60, 0)], [(2, "t", 1, 0)]
+    fifth.retained = retained(5, range(3)).retained
+    commit(store, *(fifth if id == 5 else readings(id) for id in IDS))
+    copy = crashed(path)
+    overwrite(journal_of(copy), 6, bytes(PAGE))
+    for lines in (1, 0):
+        with closing(Opened(copy)) as after:
+            assert after.snapshot.subscriptions == fifth.subscriptions and len(after.snapshot.sessions) == 2
+            assert (5, fifth.segment_last, fifth.targets) in after.snapshot.segments, "its queues count the loss"
+            assert after.read(*IDS) == [(id, b"" if id == 5 else records) for id, records in ROWS]
+            assert (damaged(after.snapshot), len(after.snapshot.damage)) == (3, lines)
+    assert len(list(copy.parent.glob("*.damaged-*.journal"))) == 1
+
+
+def test_a_run_of_destroyed_records_is_counted(store: Opened, path: Path) -> None:
+    commit(store, *(readings(id, 2) for id in IDS))
+    copy = crashed(path)
+    overwrite(journal_of(copy), 1, os.urandom(5 * PAGE))
+    with closing(Opened(copy)) as after:
+        assert [row[0] for row in after.snapshot.segments] == list(range(4, 11)) and damaged(after.snapshot) == 6
+
+
+def test_a_destroyed_last_record_is_a_torn_write(store: Opened, path: Path) -> None:
+    commit(store, *map(readings, IDS))
+    copy = crashed(path)
+    overwrite(journal_of(copy), 11, bytes(64))
+    with closing(Opened(copy)) as after:
+        assert len(after.snapshot.segments) == 9 and not after.snapshot.damage
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, lambda file: file.write_bytes(bytes(journal.FILE_BYTES))])
+def test_a_missing_journal_is_reported(store: Opened, path: Path, harm: Callable[[Path], object]) -> None:
+    commit(store, readings(1))
+    copy = crashed(path)
+    harm(journal_of(copy))
+    with closing(Opened(copy)) as after:
+        assert "the latest commits may be lost" in after.snapshot.damage[0]
+
+
+def test_a_journal_that_is_deleted_while_it_is_in_use_is_replaced(store: Opened, path: Path) -> None:
+    commit(store, readings(1))
+    journal_of(path).unlink()
+    last = 1
+    while not journal_of(path).exists():
+        commit(store, readings(last := last + 1))
+    with closing(Opened(crashed(path))) as after:
+        assert len(after.snapshot.segments) == last and not after.snapshot.damage
+
+
+def test_a_restored_database_never_takes_the_journal_of_the_one_it_replaces(store: Opened, path: Path) -> None:
+    commit(store, readings(1))
+    take(path.parent, {}, path.with_name("backup"), "", "", lambda *_: None)
+    commit(store, readings(2))
+    copy = crashed(path)
+    left = journal_of(copy).read_bytes()
+    restore(path.with_name("backup"), copy.parent, "old", True, False)
+    with closing(Opened(beside(copy, ".old"))) as replaced:
+        assert len(replaced.snapshot.segments) == 2
+    journal_of(copy).write_bytes(left)  # as if the restore had been killed
+    with closing(Opened(copy)) as after:
+        assert len(after.snapshot.segments) == 1 and "another database" in after.snapshot.damage[0]
+
+
+def test_a_failed_journal_write_goes_to_sqlite(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    commit(store, readings(1))
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", lambda *_: 0)
+        commit(store, readings(2))
+    commit(store, readings(3))
+    assert query(path, "SELECT id FROM segment") == [(1,), (2,)]
+    with closing(Opened(crashed(path))) as after:
+        assert after.read(1, 2, 3) == ROWS[:3] and not after.snapshot.damage
+
+
+def test_records_stay_while_a_reader_blocks_the_checkpoint(store: Opened, path: Path) -> None:
+    with closing(sqlite3.connect(path, isolation_level=None)) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM meta").fetchall()
+        commit(store, *map(readings, range(1, 101)))  # a dictionary is stored, for which SQLite takes the first ones
+        copy = crashed(path)
+    beside(copy, "-wal").unlink()
+    with closing(Opened(copy)) as after:
+        assert len(after.snapshot.segments) == 100 and after.read(*IDS) == ROWS
+
+
+def test_it_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(*_: object) -> None:
+        error = sqlite3.OperationalError("database or disk is full")
+        error.sqlite_errorcode = sqlite3.SQLITE_FULL
+        raise error
+
+    commit(store, *map(readings, IDS))
+    copy = crashed(path)
+    monkeypatch.setattr(startup, "apply_replay", full)
+    with closing(Opened(copy)) as after:
+        assert len(after.snapshot.segments) == 10 and after.read(*IDS) == ROWS
+    assert len(query(copy, "SELECT id FROM segment")) == 10
+
+
+@pytest.mark.parametrize("table", ["dictionary", "dictionary_copy", "meta", "meta_copy", "counter"])
+def test_no_message_depends_on_one_page_of_another_table(store: Opened, path: Path, table: str) -> None:
+    ids = range(1, 101)
+    commit(store, *map(readings, ids))
+    copy = crashed(path)
+    query(copy, "PRAGMA wal_checkpoint(TRUNCATE)")
+    overwrite(copy, pages_of(copy, table, "leaf")[-1], bytes(PAGE))
+    with closing(Opened(copy)) as after:
+        assert after.read(*ids) == [(id, readings(id).records) for id in ids] and after.store.format() == 5
+        assert "set aside" in after.snapshot.damage[0] and not damaged(after.snapshot)
+
+
+def test_no_leaf_holds_more_than_its_share_and_its_loss_is_counted(store: Opened, path: Path) -> None:
+    chance, sizes = random.Random(1), {}
+    for id in range(1, 121):
+        size = chance.choice([100, 9000, 50_000, 120_000, 300_000])
+        batch = segment(id, [chance.randbytes(chance.randrange(min(size, 20_000)) * chance.randrange(2)).ljust(size)])
+        sizes[id] = size
+        commit(store, batch)
+    store.close()
+    leaves = pages_of(path, "segment", "leaf")
+    for leaf in (leaves[0], *chance.sample(leaves, 12), leaves[-1]):
+        copy = crashed(path, f"copy {chance.random()}")
+        overwrite(copy, leaf, bytes(PAGE))
+        with closing(Opened(copy, durability="os")) as after:
+            lost = sizes.keys() - {row[0] for row in after.snapshot.segments}
+            assert len(lost) == damaged(after.snapshot) > 0
+            assert len(lost) == 1 or sum(sizes[id] for id in lost) <= BLOCK_LOSS_BYTES
