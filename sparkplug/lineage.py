@@ -84,7 +84,8 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
         return [birth, *(one for one in since if birth.at < one.at <= at)]
     if not then and (forgets or record.origin is Origin.EARLIER):
         return []
-    return then + since + (dated[-1:] or known if at else [])
+    by_time = [dated[-1], max(dated, key=_at)] if dated else known  # these two differ if the clock was set back
+    return then + since + (by_time if at else [])
 
 
 def _offset(birth: Birth) -> int:
