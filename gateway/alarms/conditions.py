@@ -5,6 +5,7 @@ from itertools import chain
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.settings.alarms import AlarmSettings
 from gateway.system.commit_pacer import life_text
 from gateway.util.units import size, span
@@ -13,6 +14,8 @@ BUFFER: Final = "buffer_filling"
 DROPS: Final = "messages_dropped"
 COLLECTOR: Final = "collector_offline"
 UPLINK: Final = "uplink_offline"
+TAKEOVER: Final = "uplink_taken_over"
+ORPHAN: Final = "queue_orphaned"
 DISK: Final = "disk_error"
 PACING: Final = "commit_pacing"
 CERTIFICATE: Final = "certificate_expiry"
@@ -26,6 +29,8 @@ RECOVERED: Final = {
     DROPS: "no more messages are being dropped",
     COLLECTOR: "the collector {subject} is no longer offline",
     UPLINK: "the uplink {subject} is no longer offline",
+    TAKEOVER: "the uplink {subject} is no longer taken over",
+    ORPHAN: "the backlog of the former uplink {subject} was moved or dropped",
     DISK: "the disk works again",
     PACING: "commits are no longer paced",
     CERTIFICATE: "the certificate {subject} no longer expires soon",
@@ -59,6 +64,7 @@ class Conditions:
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
         """Return what has changed: the alarm, whether it is active, and a text for a person."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen.status), *self._offline(seen, settings, now)])
+        true |= dict(self._uplinks(seen.status, settings))
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
         self._true_at |= dict.fromkeys(true, now)
@@ -72,7 +78,8 @@ class Conditions:
         store = seen.status["store"]
         used = store["max_bytes"] if store["full"] or store["evicting"] else store["used_bytes"] - store["kept_bytes"]
         levels = {"the store": (used, store["max_bytes"])}
-        for row in chain(seen.status["uplinks"], *seen.collectors.values()):
+        uplinks = [{"client_id": SESSION_PREFIX + row["name"], **row} for row in seen.status["uplinks"]]
+        for row in chain(uplinks, *seen.collectors.values()):
             if row.get("max_bytes"):
                 levels[row["client_id"]] = (row["queue_bytes"], row["max_bytes"])
         for subject, (used, most) in levels.items():
@@ -106,11 +113,12 @@ class Conditions:
 
     def _offline(self, seen: Observed, settings: AlarmSettings, now: int) -> Iterator[tuple[Key, str]]:
         away = [Key(COLLECTOR, name) for name, rows in seen.collectors.items() if not any(r["connected"] for r in rows)]
-        down = [row["name"] for row in seen.status["uplinks"] if self._is_down(row, seen.status)]
-        away += [Key(UPLINK, name) for name in down]
-        for row in seen.status["replays"]:
-            if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down:
-                away.append(Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"]))
+        down = {row["name"] for row in seen.status["uplinks"] if row["state"] not in ("connected", "forwarding")}
+        away += [
+            Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"])
+            for row in seen.status["replays"]
+            if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down
+        ]
         self._offline_since = {key: self._offline_since.get(key, now) for key in away}
         after_ms = 1000 * settings.alarms_offline_after
         for key, since in self._offline_since.items() if after_ms else ():
@@ -118,8 +126,16 @@ class Conditions:
                 kind = "collector" if key.alarm == COLLECTOR else "uplink"
                 yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
 
-    def _is_down(self, uplink: Mapping[str, Any], status: Mapping[str, Any]) -> bool:
-        """The owner's pause neither raises nor ends an alarm. Safe mode and a read-only disk pause all uplinks."""
-        if uplink["state"] == "paused":
-            return bool(status["safe_mode"] or status["read_only"]) or Key(UPLINK, uplink["name"]) in self.active
-        return uplink["state"] not in ("connected", "forwarding")
+    def _uplinks(self, status: Mapping[str, Any], settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
+        """Only progress ends the offline alarm: neither a pause nor a restart does."""
+        after_s = settings.alarms_offline_after
+        for row in status["uplinks"]:
+            name = row["name"]
+            if row["state"] == "orphaned":
+                yield Key(ORPHAN, name), row["error"]
+                continue
+            if row["takeovers"]:
+                yield Key(TAKEOVER, name), f"the uplink {name}: {row['takeovers']}"
+            key, stuck_s = Key(UPLINK, name), row["no_progress_s"]
+            if after_s and (stuck_s >= after_s or (key in self.active and not row["has_progressed"])):
+                yield key, f"the uplink {name} has been offline for at least {span(1000 * max(stuck_s, after_s))}"

@@ -1,4 +1,4 @@
-"""Drop single messages from a durable queue, or move dead letters back to the queue that they came from.
+"""Drop single messages from a durable queue, or move dead letters or an orphaned backlog to an uplink's queue.
 
 An edit reads the queue's segments a few at a time, so it runs over several loop iterations. A dead letter leaves its
 queue only when its copy is durable.
@@ -13,7 +13,7 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.counters import DISCARDED, EXPIRED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import matches
-from gateway.core.base.uplink_config import DEAD_PREFIX, source_of
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, source_of
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import drop_entry, forget_inflight, is_queued, settle, take, take_entry
 from gateway.core.log.priority_queues import backlog_for
@@ -26,6 +26,7 @@ from gateway.core.model.session import Backlog, Session, Target
 from gateway.core.outbound.scheduler import pump
 from gateway.core.session.lifecycle import disconnect
 from gateway.core.uplink.dead_letter import is_durable, original_of
+from gateway.core.uplink.queues import prepare_move
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 EDIT: Final = "edit"  # the reason of this module's reads
@@ -79,6 +80,18 @@ class QueueEditor:
         if dead is not None and dead.client is not None:
             return f"{client_id} is connected: stop its reader first"
         return self._start(client_id, positions, source, now)
+
+    def move(self, orphan: str, heir: str, now: int) -> str:
+        """Move the backlog of a former uplink to the end of a current one's queue."""
+        old = self._core.sessions.get(SESSION_PREFIX + orphan)
+        new = self._core.sessions.get(SESSION_PREFIX + heir)
+        if old is None or old.uplink is not None:
+            return f"{orphan} is not an orphaned queue"
+        if new is None or new.uplink is None:
+            return f"no uplink {heir}"
+        if not self.running():
+            prepare_move(self._core, old, new, now)
+        return self._start(old.client_id, None, new, now)
 
     def _start(self, client_id: str, positions: list[int] | None, source: Session | None, now: i64) -> str:
         core = self._core
@@ -161,7 +174,10 @@ def apply(core: Core, edit: Edit, b: Backlog, m: Message, now: i64) -> None:
         drop_entry(core, b, m, DISCARDED, now)
         edit.count += 1
         return
-    original = original_of(source, m)
+    if edit.session.client_id.startswith(DEAD_PREFIX):
+        original = original_of(source, m)
+    else:
+        original = Message(m.topic, m.payload, m.qos, m.retain, m.forwarded(), m.deadline)
     if original is not None and is_command(original.topic):
         if take_entry(core, b, m, now):
             core.ledger.drop(b.sid, EXPIRED, 1)

@@ -238,7 +238,7 @@ class Router:
         if c.watch is not None:
             probe.closed(c, now)
         if c.remote is not None:
-            handshake.closed(core, c, c.remote)
+            handshake.closed(core, c, c.remote, now)
 
     def on_unread(self, c: Client, data: bytes) -> None:
         """Bytes that arrive after a connection has ended under backpressure."""

@@ -6,18 +6,43 @@ from typing import Any, Final
 
 from gateway.doctor.case import Case
 from gateway.doctor.finding import COLLECTOR, ERROR, GATEWAY, PUBLISHER, WARNING, Finding
+from gateway.util.units import span
 
 HERE: Final = "this gateway"
 REPEATS: Final = 3  # connections that ended the same way
+OFFLINE_S: Final = 60  # without progress
 PERMISSIONS: Final = "the user's publish and subscribe permissions on the remote broker"
 
 
 def check(case: Case) -> Iterator[Finding]:
     for uplink in case.snapshot.uplinks:
         machine = f"the broker at {uplink.get('address') or ', '.join(uplink.get('addresses', ()))}"
+        yield from _operation(uplink)
         yield from _state(uplink, machine)
         yield from _losses(uplink, machine)
     yield from _clients(case)
+
+
+def _operation(uplink: Mapping[str, Any]) -> Iterator[Finding]:
+    name, stuck_s = uplink["name"], uplink.get("no_progress_s") or 0
+    if uplink["state"] == "orphaned":
+        yield Finding(
+            "uplink_orphaned", ERROR, f"nothing sends the backlog of the former uplink {name}", uplink["error"],
+            "forebay uplink list", GATEWAY, HERE,
+        )  # fmt: skip
+    if uplink.get("takeovers"):
+        yield Finding(
+            "uplink_taken_over", ERROR, f"the uplink {name} keeps losing its session {uplink['remote_client_id']}",
+            uplink["takeovers"], "client_id here, and in gateways with a copy of these settings or this data folder",
+            GATEWAY, HERE,
+        )  # fmt: skip
+    explained = uplink["state"] in ("paused", "stalled", "refused") or uplink.get("blocked")
+    if stuck_s >= OFFLINE_S and not explained:
+        yield Finding(
+            "uplink_no_progress", WARNING, f"the uplink {name} has made no progress for {span(1000 * stuck_s)}",
+            uplink.get("error") or uplink.get("last_error") or "no reason was given", f"forebay uplink test {name}",
+            GATEWAY, HERE,
+        )  # fmt: skip
 
 
 def _state(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
@@ -32,6 +57,11 @@ def _state(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_blocked", WARNING, f"the queue of the uplink {name} does not move", uplink["blocked"],
             f"the remote broker's log; forebay queue peek '$uplink/{name}' shows the message", COLLECTOR, machine,
+        )  # fmt: skip
+    elif uplink["state"] == "stalled" and (uplink.get("queue_messages") or uplink.get("inflight")):
+        yield Finding(
+            "uplink_blocked", WARNING, f"the queue of the uplink {name} does not move", error,
+            "the remote broker's log", COLLECTOR, machine,
         )  # fmt: skip
     elif uplink["state"] == "stalled":
         yield Finding(

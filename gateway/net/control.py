@@ -51,8 +51,8 @@ def listen(path: Path) -> socket.socket:
 class ControlProtocol(asyncio.Protocol):
     """One control connection. ``handler`` returns a JSON value for each command, or raises CommandError.
 
-    It may return an iterator instead of a list, also as a dict value; that is consumed over many loop iterations. A
-    command may set ``at_end``, which is called on disconnect.
+    It may return an iterator instead of a list, also as a dict value; that is consumed over many loop iterations. It
+    may also return a future of its value. A command may set ``at_end``, which is called on disconnect.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -113,10 +113,16 @@ class ControlProtocol(asyncio.Protocol):
         if self._transport is None:
             return
         try:
-            self._answering = _pieces(self._handler(_command(line), self))
+            result = self._handler(_command(line), self)
         except CommandError as e:
-            self._transport.write(json.dumps({"ok": False, "error": str(e)}).encode() + b"\n")
+            self._transport.write(_refusal(e).encode())
+            return
+        if isinstance(result, asyncio.Future):
+            self._answering, self._pausing = _outcome(result), True
+            self._transport.pause_reading()
+            result.add_done_callback(lambda _: self._after_pause())
         else:
+            self._answering = _pieces(result)
             self._send()
 
     def _send(self) -> None:
@@ -158,6 +164,19 @@ class ControlProtocol(asyncio.Protocol):
         protocol.connection_made(transport)
         if self._buffer:
             protocol.data_received(self._buffer)
+
+
+def _refusal(error: CommandError) -> str:
+    return json.dumps({"ok": False, "error": str(error)}) + "\n"
+
+
+def _outcome(done: "asyncio.Future[Any]") -> Iterator[str]:
+    try:
+        result = done.result()
+    except CommandError as e:
+        yield _refusal(e)
+    else:
+        yield from _pieces(result)
 
 
 def _pieces(result: Any) -> Iterator[str]:

@@ -17,7 +17,6 @@ from gateway.server.status import Reporter
 from gateway.settings.table import Settings, as_toml
 from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log
-from gateway.util.masking import mask_urls_in
 
 
 @final
@@ -65,8 +64,8 @@ class Commands:
         }  # fmt: skip
         if isinstance(name, str) and name in lists:
             return lists[name](now)
-        if name in ("uplink_pause", "uplink_resume"):
-            return mask_urls_in(self._uplinks.command(str(name), command.get("name")))
+        if name in ("uplink_pause", "uplink_resume", "uplink_rename", "uplink_move"):
+            return self._uplinks.command(str(name), command.get("name"), command.get("to"))
         if name == "report":
             return self._report(command, now)
         if name == "settings":

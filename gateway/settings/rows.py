@@ -52,6 +52,19 @@ def without_rows(path: Path, text: str, tables: Mapping[str, Callable[[Row], boo
     return _changed(path, text, wanted, take_out)
 
 
+def with_keys(path: Path, text: str, table: str, picked: Callable[[Row], bool], keys: Row) -> str:
+    """Return the text with these keys set in the rows of a table that the function picks. Raises SettingsError."""
+    wanted = parse(text.encode(), str(path))
+    wanted[table] = [{**row, **keys} if picked(row) else row for row in wanted.get(table, [])]
+
+    def update(document: Any) -> None:
+        for row in document[table]:
+            if picked(row):
+                row.update(keys)
+
+    return _changed(path, text, wanted, update)
+
+
 def _changed(path: Path, text: str, wanted: dict[str, Any], change: Callable[[Any], None]) -> str:
     try:
         document = tomlkit.parse(text)

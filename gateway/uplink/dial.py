@@ -10,16 +10,19 @@ import sys
 import termios
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, cast, final
+from typing import Any, Final, cast, final
 from urllib.parse import urlsplit
 
 from gateway.net.tls import TlsError, client_context
 from gateway.settings.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.uplink.health import Traffic
 from gateway.uplink.resolver import Candidate, resolve
 from gateway.util.text import first_line
 from gateway.util.threads import in_thread
+
+BYTES_ACKED_AT: Final = 120  # offset of tcpi_bytes_acked in struct tcp_info
 
 StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
@@ -63,15 +66,15 @@ class OpenConnection(asyncio.Protocol):
             with contextlib.suppress(OSError):  # already closed
                 self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
 
-    def unacknowledged(self) -> int:
-        """Count the written bytes that the TCP peer has not acknowledged yet."""
-        if self.transport is None or self.lost:
-            return 0
-        size = self.transport.get_write_buffer_size()
-        if self.socket is not None:
+    def traffic(self) -> Traffic:
+        """Return the byte counts. Those of the sending side come from Linux, and are 0 elsewhere."""
+        if self.socket is not None and not self.lost and hasattr(socket, "TCP_INFO"):
             with contextlib.suppress(OSError, ValueError):  # already closed
-                size += int.from_bytes(fcntl.ioctl(self.socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-        return size
+                info = self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTES_ACKED_AT + 8)
+                queued = fcntl.ioctl(self.socket.fileno(), termios.TIOCOUTQ, bytes(4))
+                acked = int.from_bytes(info[BYTES_ACKED_AT:], sys.byteorder)
+                return Traffic(self.received, acked, int.from_bytes(queued, sys.byteorder))
+        return Traffic(self.received)
 
     def close(self) -> None:
         """Flush and close."""

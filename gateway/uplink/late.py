@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, final
 from gateway.net.connection import Turn
 from gateway.net.control import CommandError
 from gateway.settings.uplink import UplinkRow
+from gateway.uplink import orphans
 from gateway.util.log import Log
 
 if TYPE_CHECKING:
@@ -48,10 +49,17 @@ class LazyUplinks:
 
     def rows(self, now: int) -> list[dict[str, Any]]:
         """Return the rows of ``forebay uplink list``."""
-        return [] if self._uplinks is None else self._uplinks.rows(now)
+        configured = [] if self._uplinks is None else self._uplinks.rows(now)
+        return configured + orphans.rows(self._turn.router.uplinks, now)
 
-    def command(self, name: str, uplink: object) -> dict[str, Any]:
-        """``uplink_pause`` and ``uplink_resume``. Raises CommandError."""
+    def command(self, name: str, uplink: object, to: object = None) -> Any:
+        """Handle ``uplink_pause``, ``uplink_resume``, ``uplink_rename`` and ``uplink_move``. Raises CommandError."""
         if self._uplinks is None:
             raise CommandError("no uplink is configured")
-        return self._uplinks.command(name, uplink)
+        if name == "uplink_rename":
+            return self._uplinks.expect_rename(uplink, str(to))
+        if name != "uplink_move":
+            return self._uplinks.command(name, uplink)
+        if refusal := self._turn.router.queue_editor.move(str(uplink), str(to), self._turn.now()):
+            raise CommandError(refusal)
+        return self._turn.touch()

@@ -1,11 +1,13 @@
 """Persistent uplink state: the gateway ID, paused uplinks and remote subscriptions."""
 
+import asyncio
 import json
 import secrets
 from pathlib import Path
 from typing import Final, final
 
 from gateway.util.files import replace_durably
+from gateway.util.threads import in_thread
 
 FILE: Final = "uplinks.json"  # in the data folder
 _ID_BYTES: Final = 6
@@ -24,6 +26,7 @@ class SavedState:
     """``note`` is a warning if the file could not be used; an unreadable file is moved aside.
 
     The gateway ID never changes, because it is part of remote client IDs and marks forwarded messages.
+    Changes take effect at once, and ``save`` puts them on disk.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -32,40 +35,53 @@ class SavedState:
         self.gateway_id = ""
         self._asked: dict[str, list[str]] = {}  # uplink and broker -> possible remote subscriptions
         self._path = folder / FILE
+        self._unsaved = False
+        self._writing = asyncio.Lock()
         self._read()
         if not self.gateway_id:
             self.gateway_id = secrets.token_hex(_ID_BYTES)
-            try:
-                self._write()
-            except OSError as e:
-                self.note = f"{self._path}: cannot be written: {e.strerror or e}"
+            self._unsaved = True
 
     def pause(self, name: str, paused: bool) -> None:
-        """On disk when this returns. Raises OSError."""
-        if (name in self.paused) == paused:
-            return
-        self.paused ^= {name}
-        try:
-            self._write()
-        except OSError:
+        if (name in self.paused) != paused:
             self.paused ^= {name}
-            raise
+            self._unsaved = True
+
+    def rename(self, old: str, new: str) -> None:
+        self.pause(new, old in self.paused)
+        self.pause(old, False)
+        self._asked = {
+            new + key.removeprefix(old) if key.startswith(f"{old} ") else key: filters
+            for key, filters in self._asked.items()
+        }
+        self._unsaved = True
 
     def asked(self, name: str, remote: str) -> set[str]:
         """The filters that this uplink's session at that broker may have."""
         return set(self._asked.get(f"{name} {remote}", ()))
 
     def ask(self, name: str, remote: str, filters: set[str]) -> None:
-        """Durably record the filters that the remote session may have. Raises OSError."""
-        before = self.asked(name, remote)
-        if before == filters:
-            return
-        self._asked[f"{name} {remote}"] = sorted(filters)
-        try:
-            self._write()
-        except OSError:
-            self._asked[f"{name} {remote}"] = sorted(before)
-            raise
+        """Record the filters that the remote session may have."""
+        if self.asked(name, remote) != filters:
+            self._asked[f"{name} {remote}"] = sorted(filters)
+            self._asked = {key: some for key, some in self._asked.items() if some}
+            self._unsaved = True
+
+    async def save(self) -> None:
+        """Return when all earlier changes are on disk. Raises OSError."""
+        await asyncio.shield(self._save())  # a cancelled caller must not let two writes overlap
+
+    async def _save(self) -> None:
+        async with self._writing:
+            if not self._unsaved:
+                return
+            self._unsaved = False
+            data = json.dumps({"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked}).encode()
+            try:
+                await in_thread(lambda: replace_durably(self._path, data))
+            except OSError:
+                self._unsaved = True
+                raise
 
     def _read(self) -> None:
         try:
@@ -91,7 +107,3 @@ class SavedState:
         for key, filters in asked.items() if isinstance(asked, dict) else ():
             if isinstance(filters, list):
                 self._asked[key] = [one for one in filters if isinstance(one, str)]
-
-    def _write(self) -> None:
-        state = {"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked}
-        replace_durably(self._path, json.dumps(state).encode())

@@ -107,6 +107,8 @@ UPLINK_GAUGES: Final = (
     ("uplink_oldest_seconds", "Age of the uplink's oldest pending message.", "oldest_ms", 1000),
     ("uplink_inflight_messages", "Sent upstream and not acknowledged yet.", "inflight", 1),
     ("uplink_dead_letters", "Rejected messages in the uplink's dead-letter queue.", "dead_letters", 1),
+    ("uplink_no_progress_seconds", "Time for which the uplink has made no progress.", "no_progress_s", 1),
+    ("uplink_possible_duplicates", "QoS 2 messages repeated because of a session in doubt.", "possible_duplicates", 1),
     ("uplink_messages_per_second", "Forwarding rate of the uplink.", "rate_s", 1),
     ("uplink_drain_eta_seconds", "Time until the queue is empty; absent while unknown.", "eta_s", 1),
 )

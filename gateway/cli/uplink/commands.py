@@ -56,14 +56,14 @@ def _cells(row: Row) -> list[str]:
     return [
         row["name"],
         f"{row['state']} for {span(row['since_s'] * 1000)}",
-        row["address"] or row["addresses"][0],
+        row["address"] or next(iter(row["addresses"]), ""),
         str(row["queue_messages"]),
         size(row["queue_bytes"]),
         f"{row['inflight']}/{row['window']}",
         f"{row['rate_s']:.0f}/s",
         "" if row["eta_s"] is None else span(row["eta_s"] * 1000),
         str(sum(row["drops"].values())),
-        row["error"] or "; ".join(row.get("warnings", ())) or row["last_error"] or "",
+        row["error"] or row.get("takeovers") or "; ".join(row.get("warnings", ())) or row["last_error"] or "",
     ]
 
 
@@ -82,10 +82,23 @@ def remove(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Remove an uplink from the settings file and stop it. Refused while it has queued messages."""
+    """Remove an uplink from the settings file, or an orphaned backlog. Refused while it has queued messages."""
     removed = gateway_at(config, data_dir).call(uplinks.remove, name, discard)
     lost = f", {removed['discarded']} messages discarded" if removed["discarded"] else ""
     say(as_json, f"{name}: removed{lost}", **removed)
+
+
+@app.command()
+def rename(
+    name: NameArgument,
+    to: Annotated[str, typer.Argument(help="Its new name.", show_default=False)],
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Rename an uplink and keep its queue, or move an orphaned backlog to an existing uplink."""
+    renamed = gateway_at(config, data_dir).call(uplinks.rename, name, to)
+    say(as_json, f"{name}: renamed to {to}, with {renamed['moved']} queued messages", **renamed)
 
 
 @app.command()
@@ -120,6 +133,8 @@ def drain(
     end = time.monotonic() + timeout
     with console.status("") as line:
         while left := _left(row := _row(gateway, name)):
+            if row["state"] == "orphaned":
+                raise RefusedError(row["error"])
             line.update(_progress(row, left))
             if timeout and time.monotonic() >= end:
                 raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")

@@ -9,6 +9,7 @@ from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
 STREAM_PREFIX: Final = "$sparkplug/"  # likewise, of the sessions that Sparkplug services read
+REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # of the Sparkplug replay of an uplink
 DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
 
 # directions of a rule
@@ -28,6 +29,8 @@ BEAT: Final = "beat"  # a heartbeat came back: ``data``
 FORGOTTEN: Final = "forgotten"  # the remote has acknowledged all UNSUBSCRIBEs
 UNWELCOME: Final = "unwelcome"  # the remote disconnects for ``text``: STATUS or HEARTBEAT
 DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``text``, with ``code``
+
+REPLACED: Final = "replaced by a new connection"  # text of LOST, if this gateway closed it for that
 
 
 @final
@@ -118,7 +121,7 @@ class Uplink:
 class Login:
     """Connection settings for one remote broker; a failover list has several.
 
-    ``remote`` (host:port) identifies the broker that the uplink's session state belongs to.
+    ``remote`` is the host and port.
     """
 
     def __init__(self, uplink: str, remote: str, client_id: str) -> None:
@@ -132,6 +135,11 @@ class Login:
         self.session_expiry_s: int = NEVER  # 5.0: how long the remote queues messages for "in" rules
         self.clean: bool = False  # the remote session starts and ends with the connection
         self.connack_timeout_ms: int = 10_000
+        self.replaces: bool = False  # the current connection stays until this one has its CONNACK
+        self.ends_filters: list[str] = []  # subscriptions that the current connection then removes
+        self.visits: bool = False  # it only collects what the remote session has queued
+        self.contested: bool = False  # another client may use the session, so QoS 2 is sent as QoS 1
+        self.id_offset: int = 0  # packet ids to skip, to differ from those of such a client
         self.announces: bool = True  # 5.0: send the gateway's id as a user property of CONNECT
         self.bridge: bool = False  # 3.1.1: set mosquitto's bridge bit in the protocol level
         self.status_topic: str = ""  # remote, retained: "1" while connected, "0" as the will; "" = none
@@ -140,8 +148,9 @@ class Login:
 
 @final
 class Event:
-    def __init__(self, uplink: str, kind: str, code: int = 0, text: str = "") -> None:
-        self.uplink = uplink
+    def __init__(self, login: Login, kind: str, code: int = 0, text: str = "") -> None:
+        self.login = login  # identifies the connection
+        self.uplink = login.uplink
         self.kind = kind
         self.code = code
         self.text = text
@@ -151,6 +160,21 @@ class Event:
         self.blamed: bool = False  # LOST: the core is looking for the cause, and paces the attempts itself
         self.moved: bool = False  # LOST: the remote accepted messages on that connection
         self.unanswered: list[str] = []  # LOST: filters without a SUBACK
+        self.replaced: bool = False  # LOST: its replacement was under way
+        self.unprovoked: bool = False  # LOST: the remote closed it, and no message is the likely cause
+
+
+@final
+class Activity(NamedTuple):
+    """An uplink's counters, from which the driver measures its progress."""
+
+    delivered: int = 0  # messages whose handshake has ended
+    dead_lettered: int = 0
+    waiting: bool = False  # messages are queued or inflight
+    received: int = 0  # messages on this connection, including heartbeats
+    pongs: int = 0  # on this connection
+    heard: int = 0  # time of its last packet
+    self_limited: bool = False  # only this gateway's own rate limit or backpressure holds it up
 
 
 def dead_queue_of(client_id: str) -> str:

@@ -36,9 +36,8 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish, now: i
             return False
         core.ledger.received_qos0 += 1
         core.ledger.received_bytes_qos0 += len(p.frame) - p.body
-        remote.progress.echoes += 1
         remote.unconfirmed = False
-        core.uplinks.heartbeat_returned(remote.login.uplink, p.payload)
+        core.uplinks.heartbeat_returned(remote.login, p.payload)
         return True
     if p.qos == 2 and p.packet_id in s.awaiting:
         repeat_pubrec(core, c, s, p.packet_id)

@@ -8,10 +8,21 @@ from gateway.core.base.loop_prevention import first_mark
 from gateway.core.base.uplink_config import Login, Rule, TopicLimits, renamed, rule_for
 from gateway.core.model.uplink_progress import Progress
 from gateway.mqtt.encode import publish_properties
-from gateway.mqtt.packets import V5
+from gateway.mqtt.packets import V5, Connack
 
 NAMES_MAX: Final = 10_000
 CACHED_TOPIC_BYTES_MAX: Final = 256
+
+
+@final
+class Leaving:
+    """The last phase of a connection whose replacement is ready."""
+
+    def __init__(self, since: i64, until: i64) -> None:
+        self.since = since
+        self.until = until
+        self.ping: int = 0  # number of the PINGREQ that tests for the end of the remote's queue
+        self.received: int = 0  # ``Remote.received`` when it was sent; -1 = handshakes were open
 
 
 @final
@@ -35,6 +46,8 @@ class Remote:
         self.trusted: bool = False  # Session Present 1 will mean the session of the last connection
         self.doubted_before: bool = False  # ``RemoteSessions.doubted`` before the CONNECT
         self.knows_qos2: bool = True
+        self.is_gateway: bool = False  # another Forebay: its silence and its 0x97 are backpressure
+        self.accepted_last: i64 = 0  # send number of the last accepted message
         self.keep_alive_ms: i64 = 0
         self.pinged: i64 = 0  # monotonic ms
         self.asked: dict[int, list[str]] = {}  # filters of pending SUBSCRIBEs, by packet id
@@ -64,7 +77,13 @@ class Remote:
         self.on_trial: str = ""
         self.sent_own_at: i64 = 0
         self.unconfirmed: bool = False  # they were sent lately, and no heartbeat has returned
+        # replacing one connection by another
+        self.connack: Connack | None = None  # it waits for the end of the old connection
+        self.connack_at: i64 = 0
+        self.subscribed: bool = False  # already while it waited
+        self.leaving: Leaving | None = None
         # how the connection ended
+        self.unprovoked: bool = False
         self.failure: int = 0  # its kind; 0 = this gateway closed it for reasons of its own
         self.blamed: bool = False
         self.close_reason: str = ""

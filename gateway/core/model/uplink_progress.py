@@ -19,15 +19,16 @@ SILENT: Final = 5  # no acknowledgement on a working connection
 class Suspect:
     """A message that the remote did not accept. It keeps its place in the queue, but later ones may pass it."""
 
-    def __init__(self, delivery: "Delivery", echoes: int) -> None:
+    def __init__(self, delivery: "Delivery") -> None:
         self.delivery = delivery
         self.kind: int = 0  # of its last failure
         self.why: str = ""
         self.failures: int = 0
-        self.proofs: int = 0  # times that another message was accepted after one of these failures
+        self.proofs: int = 0  # times that another message was accepted in its place
         self.unproven: bool = False  # nothing was accepted since its last failure
         self.due: bool = False  # to be sent before the next queued message
-        self.echoes = echoes  # ``Progress.echoes`` at its first failure
+        self.resent_after: i64 = 0  # send number of the newest message at its last retransmission
+        self.answered: bool = False  # its last failure was an acknowledgement with a reason code
 
 
 @final
@@ -51,7 +52,8 @@ class Progress:
         self.unchecked: int = 0  # messages to be sent alone, because they were inflight at a failure
         self.suspects: dict[int, Suspect] = {}  # by log offset, in send order
         self.suspect_bytes: int = 0
-        self.last_chance: set[int] = set()  # offsets that were refused although a later message was accepted
+        self.rejoined: dict[int, Suspect] = {}  # by log offset: former suspects that are retried among the others
+        self.retry_at: int = 0  # ``accepted`` at which the next ones rejoin, 0 = none waits
         self.end_offset: i64 = 0  # the oldest inflight message when a connection last ended
         self.misses: int = 0  # failures since the last acceptance or pause, without the first suspect's
         self.rounds: int = 0  # pauses since the last acceptance
@@ -63,11 +65,10 @@ class Progress:
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
         self.accepted: int = 0  # messages
         self.delivered: int = 0  # messages whose handshake has ended
-        self.accepted_offset: i64 = 0  # the last of them
-        self.largest: i64 = 0  # size of the largest of them
+        self.dead_lettered: int = 0
+        self.largest: i64 = 0  # size of the largest accepted one
         self.topics: set[int] = set()  # hashes of their topics, up to TOPICS_MAX
         self.condemned: int = 0  # messages dead-lettered since the last acceptance
-        self.echoes: int = 0  # heartbeats that returned
         self.rate = AdaptiveRate()
         self.early_ends: int = 0  # connections in a row that ended right after the status message or heartbeat
         self.trial_ends: dict[str, int] = {}  # the same for each of them, when it was sent alone

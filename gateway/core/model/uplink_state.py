@@ -2,7 +2,7 @@
 
 from typing import final
 
-from gateway.core.base.uplink_config import BEAT, Event
+from gateway.core.base.uplink_config import BEAT, Event, Login
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_progress import Progress
@@ -25,6 +25,7 @@ class DeadLetter:
 class Uplinks:
     def __init__(self) -> None:
         self.calls: dict[str, Client] = {}  # by uplink name, including handshakes in progress
+        self.standby: dict[str, Client] = {}  # their replacements
         self.events: list[Event] = []
         self.dead: list[DeadLetter] = []  # no copy yet
         self.copying: list[DeadLetter] = []  # the copy awaits its commit
@@ -44,8 +45,8 @@ class Uplinks:
             self.progress[s.client_id] = found
         return found
 
-    def heartbeat_returned(self, name: str, data: bytes) -> None:
-        event = Event(name, BEAT)
+    def heartbeat_returned(self, login: Login, data: bytes) -> None:
+        event = Event(login, BEAT)
         event.data = data
         self.events.append(event)
 
@@ -54,7 +55,7 @@ class Uplinks:
 
         MQTT 5 detects the loop by the origin property; with 3.1.1, messages would loop forever.
         """
-        for c in self.calls.values():
+        for c in [*self.calls.values(), *self.standby.values()]:
             if c.session is None and c.remote is not None and c.remote.login.client_id == client_id:
                 return True
         return False

@@ -93,7 +93,7 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
 def note_accepted(core: Core, s: Session, d: Delivery) -> None:
     c = s.client
     if c is not None and c.remote is not None:
-        uplink_isolation.accepted(core, s, c, c.remote.progress, d)
+        uplink_isolation.accepted(core, s, c, c.remote, d)
 
 
 def complete_on_uplink(core: Core, s: Session, d: Delivery, now: i64) -> None:

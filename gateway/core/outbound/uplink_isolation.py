@@ -1,8 +1,8 @@
 """Poison-message isolation on an uplink.
 
-After a failure, messages are sent one at a time. One that keeps failing becomes a suspect, and later messages are tried
-as probes. If a probe is accepted, the suspects are retried and judged (uplink_verdict.py). If the probes fail too, the
-uplink pauses and drops nothing. The oldest suspect goes first after each pause, which keeps the order on recovery.
+A message that fails becomes a suspect and is set aside, while the others go on. Once another is accepted, it is retried
+and judged (uplink_verdict.py). Messages are sent one at a time only while a failure cannot be tied to a message, or
+nothing is accepted. Then the uplink pauses and drops nothing, and the oldest suspect goes first to keep the order.
 """
 
 from typing import Final
@@ -23,11 +23,13 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, expire_inflight, start, write
 from gateway.core.outbound.uplink_send import dead_letter
 from gateway.core.outbound.uplink_verdict import (
+    CHEAP_PROBES,
     DOUBT_MAX,
     PROBES,
     TOPICS_MAX,
     TRIES,
     describe,
+    is_backpressure,
     is_poison,
     is_poison_tail,
 )
@@ -38,41 +40,48 @@ SUSPECTS_MAX: Final = 1000  # they are held in RAM
 SUSPECT_BYTES_MAX: Final = 4_194_304
 SUSPECTS_MIN: Final = 16  # whatever their size
 SUBACK_MS: Final = 5000  # for so long an unanswered SUBSCRIBE could be what ends the connection
+RETRY_AFTER: Final = 32  # accepted messages between two retries of a temporary refusal, or the next tick
 DOUBT_FADES: Final = 200  # by one, after so many accepted messages
 
 
-def failed(core: Core, s: Session, p: Progress, d: Delivery, kind: int, why: str, now: i64) -> None:
-    """Handle a failure that is known to concern this delivery, which no longer occupies the window."""
-    p.single = False
-    note_failure(p, why, now)
+def suspect(p: Progress, d: Delivery) -> Suspect:
     offset: int = d.message.seq
     x = p.suspects.get(offset)
     if x is None:
-        x = Suspect(d, p.echoes)
-        overtaken = kind in (SILENT, TEMPORARY) and p.accepted_offset > offset
-        x.proofs = 1 if overtaken or offset in p.last_chance else 0
-        p.last_chance.discard(offset)
+        x = p.rejoined.pop(offset, None) or Suspect(d)
         p.suspects[offset] = x
         p.suspect_bytes += d.message.size
     x.delivery = d
+    return x
+
+
+def failed(core: Core, s: Session, remote: Remote, x: Suspect, kind: int, why: str, now: i64) -> None:
+    """Handle a failure that is known to concern this message, which no longer occupies the window."""
+    p = remote.progress
+    p.single = False
+    note_failure(p, why, now)
     x.kind = kind
     x.why = why
     x.failures += 1
     x.unproven = True
     x.due = False
-    if is_poison(p, x, has_probe(s, p), s.uplink is not None and s.uplink.dead_topic != ""):
+    to_topic = s.uplink is not None and s.uplink.dead_topic != ""
+    if not is_backpressure(remote, x) and is_poison(p, x, has_probe(s, p), to_topic):
         condemn(core, s, p, x)
-    elif x is not first(p):
-        if kind == THROTTLED:
-            first(p).proofs = 0
+    elif x is first(p):
+        x.due = x.failures < TRIES[kind]
+        if x.due and p.isolating and kind in (TEMPORARY, THROTTLED):
+            p.until = now + PAUSE_MS
+    elif p.isolating or x.failures == 1:
         x.due = kind == CLOSED and x.failures < TRIES[kind]  # the link may be at fault, so nothing passes it yet
         p.misses += 1
-        if p.misses >= PROBES[kind] << min(p.rounds, 5 if kind == PERMANENT else 1):
+        probes = CHEAP_PROBES if x.answered else PROBES[kind]
+        if p.misses >= probes << min(p.rounds, 5 if kind == PERMANENT else 1):
+            if kind == THROTTLED and x.answered and not p.isolating:
+                uplink_rate.lower(s, p.rate, now)
+            for one in p.suspects.values():
+                one.proofs = 0 if one.kind == THROTTLED else one.proofs  # the quota is not theirs alone
             pause(core, s, p, False, now)
-    elif x.failures < TRIES[kind]:
-        x.due = True
-        if kind in (TEMPORARY, THROTTLED):
-            p.until = now + PAUSE_MS
 
 
 def note_failure(p: Progress, why: str, now: i64) -> None:
@@ -85,10 +94,14 @@ def first(p: Progress) -> Suspect:
     return next(iter(p.suspects.values()))
 
 
+def is_full(p: Progress) -> bool:
+    count = len(p.suspects)
+    return count >= SUSPECTS_MAX or (count >= SUSPECTS_MIN and p.suspect_bytes >= SUSPECT_BYTES_MAX)
+
+
 def has_probe(s: Session, p: Progress) -> bool:
     """Tell whether the queue has a message that was not tried yet, and there is room for another suspect."""
-    count = len(p.suspects)
-    if count >= SUSPECTS_MAX or (count >= SUSPECTS_MIN and p.suspect_bytes >= SUSPECT_BYTES_MAX):
+    if is_full(p):
         return False
     if any(b.count > len(b.held) for b in s.backlogs()):
         return True
@@ -121,6 +134,7 @@ def condemn(core: Core, s: Session, p: Progress, x: Suspect) -> None:
     if d.retain and len(p.rejected_retained) < SUSPECTS_MAX:
         p.rejected_retained.add(d.message.topic)
     p.condemned += 1
+    p.dead_lettered += 1
     p.early_ends = 0
     p.stuck_since = 0
     p.rejecting = False
@@ -164,10 +178,23 @@ def blocked_text(s: Session, p: Progress) -> str:
     return f"the message at position {m.seq} on {quoted(m.topic.decode())} is not accepted ({describe(x.why)})"
 
 
-def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> None:
+def send_number(s: Session, d: Delivery) -> i64:
+    """Return the place of an inflight message in the order of sending, which its packet id tells."""
+    return s.packet_ids.counter - (s.packet_ids.counter - d.packet_id) % 65_535
+
+
+def is_overtaken(s: Session, remote: Remote, d: Delivery) -> bool:
+    """Tell whether this connection has had a message accepted that was sent behind this one."""
+    offset: int = d.message.seq
+    x = remote.progress.rejoined.get(offset) or remote.progress.suspects.get(offset)
+    return remote.accepted_last > max(send_number(s, d), x.resent_after if x is not None else 0)
+
+
+def accepted(core: Core, s: Session, c: Client, remote: Remote, d: Delivery) -> None:
     """Record a successful PUBACK or PUBREC. Call advance() once the delivery has left the window."""
+    p = remote.progress
     p.accepted += 1
-    p.accepted_offset = d.message.seq
+    remote.accepted_last = send_number(s, d)
     if d.message.size > p.largest:
         p.largest = d.message.size
     if len(p.topics) < TOPICS_MAX:
@@ -176,15 +203,17 @@ def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> Non
     p.condemned = 0
     if p.doubt and p.accepted % DOUBT_FADES == 0:
         p.doubt -= 1
-    if not p.isolating and not p.stuck_since and not p.last_chance:
-        return
+    if p.retry_at and p.accepted >= p.retry_at:
+        rejoin(core, s, p, True)
     offset: int = d.message.seq
-    p.last_chance.discard(offset)
-    own = p.suspects.get(offset)
-    if own is not None:
+    own = p.rejoined.pop(offset, None) if p.rejoined else None
+    if p.suspects and offset in p.suspects:
+        own = p.suspects[offset]
         release(p, own)
-        if own.kind != PERMANENT and not p.rejecting:
-            p.doubt = min(p.doubt + 2 * own.failures, DOUBT_MAX)
+    if own is not None and own.kind != PERMANENT and not p.rejecting:
+        p.doubt = min(p.doubt + 2 * own.failures, DOUBT_MAX)
+    if not p.isolating and not p.stuck_since:
+        return
     if p.rejecting:
         core.alarms.append(f"{s.client_id}: the remote broker accepts messages again")
     if p.single:
@@ -194,26 +223,37 @@ def accepted(core: Core, s: Session, c: Client, p: Progress, d: Delivery) -> Non
     p.stuck_since = 0
     p.misses = 0
     p.rounds = 0
-    retry_suspects(core, s, p)
+    for x in p.suspects.values():
+        if x.unproven and x.kind != SILENT:  # silence may be backpressure, unless the message is overtaken
+            x.proofs += 1
+        x.unproven = False
+        x.due = True
+    rejoin(core, s, p, p.isolating)
     if p.isolating:
         c.window = 0
 
 
-def retry_suspects(core: Core, s: Session, p: Progress) -> None:
-    """Credit the suspects with a proof. Those refused by a reason code need no isolation, and rejoin the queue."""
+def rejoin(core: Core, s: Session, p: Progress, temporary: bool) -> None:
+    """Retry the suspects that cannot end the connection among the other messages, if one was accepted since."""
     prune(p)
-    if len(p.last_chance) > 2 * SUSPECTS_MAX:
-        p.last_chance = set()  # left by messages that were dropped
-    for x in reversed(list(p.suspects.values())):
+    if temporary:
+        p.retry_at = 0
+    for x in list(p.suspects.values()):
         d = x.delivery
         b = d.backlog
-        if x.unproven:
-            x.unproven = False
-            x.proofs += 1
-        x.due = True
-        if x.kind == PERMANENT and b is not None and not has_id(s, d):
-            release(p, x)
-            p.last_chance.add(d.message.seq)
+        if b is None or x.unproven or d.counted or not (x.answered or x.kind == SILENT):
+            continue
+        if x.kind in (TEMPORARY, THROTTLED) and not temporary:
+            p.retry_at = p.retry_at or p.accepted + RETRY_AFTER
+            continue
+        release(p, x)
+        if len(p.rejoined) >= 2 * SUSPECTS_MAX:  # left by messages that were dropped
+            del p.rejoined[next(iter(p.rejoined))]
+        p.rejoined[d.message.seq] = x
+        if has_id(s, d):
+            x.resent_after = s.packet_ids.counter
+            s.inflight.schedule_resend(d.packet_id)
+        else:
             requeue(core, b, d)
 
 
@@ -235,7 +275,10 @@ def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
         p.unchecked = 0
         p.stuck_since = 0
         p.rejecting = False
-    if p.suspects and not has_probe(s, p):
+    if p.retry_at:
+        rejoin(core, s, p, True)
+        pump(core, s, now)
+    if p.suspects and now - p.stuck_since >= PAUSE_MS and not has_probe(s, p):
         p.isolating = True
     advance(core, s, c, remote, now)
 
@@ -243,7 +286,7 @@ def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
 def advance(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
     """Send the next message of an isolation, or end it."""
     p = remote.progress
-    if not p.isolating or c.closing:
+    if not p.isolating or c.closing or not remote.window:
         return
     c.window = 0
     if s.inflight.used or s.inflight.staged:
@@ -297,6 +340,7 @@ def retry(core: Core, s: Session, c: Client, p: Progress, x: Suspect, now: i64) 
         expire_inflight(core, s, d, now)
     elif has_id(s, d):
         d.sent_at = now
+        x.resent_after = s.packet_ids.counter
         if write(core, c, d, True, now):
             s.inflight.occupy(d)
         else:

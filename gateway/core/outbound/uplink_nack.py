@@ -3,7 +3,6 @@
 from mypy_extensions import i64
 
 from gateway.core.base.counters import TOO_LARGE
-from gateway.core.log.durable_queue import requeue
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
@@ -13,7 +12,7 @@ from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, THROTT
 from gateway.core.outbound import uplink_isolation, uplink_rate
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_isolation import PAUSE_MS
-from gateway.core.outbound.uplink_verdict import WHY_CLOSED, WHY_SILENT, describe, kind_of_ack, why_of
+from gateway.core.outbound.uplink_verdict import WHY_CLOSED, WHY_SILENT, kind_of_ack, why_of
 from gateway.mqtt.packets import Publish
 
 
@@ -25,25 +24,16 @@ def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reas
     remove_inflight(core, s, d)
     kind = kind_of_ack(reason)
     count_refusal(core, s, p, d, kind, reason)
-    if kind == THROTTLED:
-        uplink_rate.lower(s, p.rate, now)
-    if not d.held:  # evicted while inflight
-        if b.sid == 0:
-            s.matched -= 1
-    elif kind == PERMANENT or p.single:
-        uplink_isolation.failed(core, s, p, d, kind, why_of(reason), now)
-    else:
-        requeue(core, b, d)
-        uplink_isolation.note_failure(p, why_of(reason), now)
-        p.isolating = True
-        p.unchecked = 1
-        if not p.until:
-            p.until = now + PAUSE_MS
-            core.log_lines.append(f"{s.client_id}: temporarily refused ({describe(p.why)}): retry in {PAUSE_MS} ms")
+    if d.held:
+        x = uplink_isolation.suspect(p, d)
+        x.answered = True
+        uplink_isolation.failed(core, s, remote, x, kind, why_of(reason), now)
+    elif b.sid == 0:  # evicted while inflight
+        s.matched -= 1
     if core.uplinks.dead and disk_behind(core):  # dead letters wait in RAM for the disk
         p.isolating = True
         p.until = max(p.until, now + PAUSE_MS)
-    if p.suspects and not uplink_isolation.has_probe(s, p):
+    if uplink_isolation.is_full(p):
         p.isolating = True
     if p.isolating:
         uplink_isolation.advance(core, s, c, remote, now)
@@ -54,7 +44,7 @@ def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reas
 def count_refusal(core: Core, s: Session, p: Progress, d: Delivery, kind: int, code: int) -> None:
     """Count a permanent refusal once per message, however often the isolation repeats it."""
     offset: int = d.message.seq
-    if kind != PERMANENT or (offset not in p.suspects and offset not in p.last_chance):
+    if kind != PERMANENT or (offset not in p.suspects and offset not in p.rejoined):
         core.uplinks.count(s, code)
 
 
@@ -62,27 +52,40 @@ def connection_ended(core: Core, s: Session, c: Client, remote: Remote, now: i64
     """Draw conclusions from the messages that were inflight; call before the window is cleared."""
     p = remote.progress
     kind = remote.failure or (CLOSED if c.closed else 0)
+    if remote.login.uplink in core.uplinks.standby:  # the broker ends it for its replacement
+        kind = 0
+    by_remote = kind == CLOSED and c.closed and not remote.on_trial
     remote.failure = kind
+    if p.suspects and p.stuck_since:
+        p.isolating = True  # the next connection begins with the oldest suspect
     single = p.single
     p.single = False
     sent = [d for d in s.inflight.by_id.values() if d.counted and d.state == SENT and d.held]
+    if by_remote:
+        known = any(int(d.message.seq) in p.suspects for d in sent)
+        remote.unprovoked = not sent or (p.accepted > remote.accepted_before and not known)
     if not kind or not sent or remote.on_trial:
         p.until = 0
         return
     why = why_of(remote.code) if remote.code else (WHY_SILENT if kind == SILENT else WHY_CLOSED)
     if kind == THROTTLED or (kind == SILENT and len(sent) > 1):
         uplink_rate.lower(s, p.rate, now)
-    if single and len(sent) == 1:
+    overtaken = [d for d in sent if kind == SILENT and uplink_isolation.is_overtaken(s, remote, d)]
+    if overtaken or (single and len(sent) == 1):
         if remote.code:
             count_refusal(core, s, p, sent[0], kind, remote.code)
         s.inflight.disconnected()
-        uplink_isolation.failed(core, s, p, sent[0], kind, why, now)
+        for d in overtaken or sent:
+            x = uplink_isolation.suspect(p, d)
+            x.answered = False
+            x.proofs += 1 if overtaken else 0
+            uplink_isolation.failed(core, s, remote, x, kind, why, now)
         remote.blamed = not (p.until and p.rejecting)
         return
     oldest = sent[0].message.seq
     if kind != CLOSED or p.isolating or (p.end_offset and oldest <= p.end_offset):  # one lost connection proves nothing
         p.isolating = True
-        p.unchecked = max(p.unchecked, 1 if kind == THROTTLED else len(sent))
+        p.unchecked = max(p.unchecked, 1 if kind in (THROTTLED, SILENT) else len(sent))
         uplink_isolation.note_failure(p, why, now)
         remote.blamed = kind != THROTTLED
     p.end_offset = oldest

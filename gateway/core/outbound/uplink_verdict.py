@@ -1,8 +1,12 @@
-"""Classify an uplink's failed deliveries, and decide when a message is to blame for them."""
+"""Classify an uplink's failed deliveries, and decide when a message is to blame for them.
+
+It is to blame if it keeps failing while others are accepted. Without other messages, only a reason code can blame it.
+"""
 
 from typing import Final
 
 from gateway.core.model.message import Message
+from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,
@@ -31,6 +35,7 @@ TRIES: Final = {PERMANENT: 1, TEMPORARY: 2, THROTTLED: 3, CLOSED: 3, SILENT: 1} 
 PROOFS: Final = {PERMANENT: 1, TEMPORARY: 12, THROTTLED: 8, CLOSED: 5, SILENT: 2}
 LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT: 2}  # if the queue has no more proof
 PROBES: Final = {PERMANENT: 32, TEMPORARY: 4, THROTTLED: 2, CLOSED: 8, SILENT: 2}  # later messages tried per round
+CHEAP_PROBES: Final = 32  # instead, when a failure costs no connection
 DOUBT_MAX: Final = 12
 UNPROVEN_MAX: Final = 4  # messages in a row that go to a dead-letter topic without proof
 TAIL_MAX: Final = 16  # messages in a row that are judged by how they differ from the accepted ones
@@ -64,6 +69,11 @@ def describe(why: str) -> str:
     return f"{reason_name(int(why, 16))}, {why}"
 
 
+def is_backpressure(remote: Remote, x: Suspect) -> bool:
+    """Another Forebay refuses with 0x97 while its store cannot take messages, or a retained one beyond its share."""
+    return remote.is_gateway and x.kind == THROTTLED and not x.delivery.retain
+
+
 def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
     """Judge a suspect that has just failed again.
 
@@ -78,17 +88,19 @@ def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
         return True
     if more or x.failures < LAST_TRIES[x.kind] + (0 if x.kind == PERMANENT else p.doubt):
         return False
-    return x.proofs > 0 or is_lone_poison(p, x) or is_poison_tail(p, x)
+    return x.proofs > 0 or is_poison_tail(p, x)
 
 
 def is_poison_tail(p: Progress, x: Suspect) -> bool:
-    """Judge one of several suspects that no message follows.
+    """Judge a refused message that none follows.
 
-    A heartbeat proves the link, but not the permission for data topics. So every suspect must also differ from all
-    accepted messages: one that does not shows that the remote has changed.
+    The permission for all topics may have been revoked. So it must be the only one, or every suspect must differ from
+    all accepted messages.
     """
-    if x.kind != PERMANENT and not (x.kind in (CLOSED, SILENT) and p.echoes > x.echoes):
+    if x.kind != PERMANENT:
         return False
+    if len(p.suspects) == 1 and not p.condemned and not p.rejecting:
+        return x.why != why_of(NOT_AUTHORIZED) or p.accepted > 0
     if x.why == why_of(PACKET_TOO_LARGE) and 0 < p.largest < x.delivery.message.size // 2:
         return True
     if p.accepted < SAMPLE_MIN or p.condemned + len(p.suspects) > TAIL_MAX:
@@ -101,12 +113,3 @@ def is_unusual(p: Progress, m: Message) -> bool:
     if m.size > 2 * p.largest + SIZE_MARGIN:
         return True
     return len(p.topics) < min(TOPICS_MAX, p.accepted // 2) and hash(m.topic) not in p.topics
-
-
-def is_lone_poison(p: Progress, x: Suspect) -> bool:
-    """Judge the only queued message by weaker evidence. This happens once, until a message is accepted again."""
-    if p.condemned or len(p.suspects) > 1 or p.rejecting:
-        return False
-    if x.kind == PERMANENT:
-        return x.why != why_of(NOT_AUTHORIZED) or p.accepted > 0 or p.echoes > 0
-    return x.kind in (CLOSED, SILENT) and p.echoes > x.echoes

@@ -1,6 +1,7 @@
 """Detect a remote that answers PINGREQ but does not acknowledge a message.
 
 A PINGRESP proves that the remote has read everything sent before the PINGREQ, so a slow link is not taken for silence.
+Another Forebay is silent only under backpressure, which a reconnect would not end.
 """
 
 from typing import Final
@@ -43,7 +44,7 @@ def is_overdue(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> b
         remote.oldest_since = now
         remote.marker = 0
         remote.marker_at = 0
-    if d is None or not remote.ack_timeout_ms or now == remote.oldest_since:
+    if d is None or not remote.ack_timeout_ms or remote.is_gateway or now == remote.oldest_since:
         return False
     if not remote.marker:
         ping(core, c, remote, now)

@@ -17,14 +17,17 @@ from gateway.core.base.uplink_config import (
     FORGOTTEN,
     LOST,
     REFUSED,
+    REPLACED,
     SESSION_PREFIX,
     Event,
     Login,
     Uplink,
 )
 from gateway.core.inbound import remote_commands
+from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
+from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import APPLICATION, Client, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import SILENT
@@ -33,7 +36,7 @@ from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import detach, disconnect, resume_session
-from gateway.core.uplink import ack_timeout, remote_session, side_traffic
+from gateway.core.uplink import ack_timeout, handover, remote_session, side_traffic, subscriptions
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
@@ -54,6 +57,7 @@ from gateway.mqtt.packets import (
     Will,
 )
 from gateway.mqtt.reasons import (
+    ADMINISTRATIVE_ACTION,
     KEEP_ALIVE_TIMEOUT,
     QOS_NOT_SUPPORTED,
     SESSION_TAKEN_OVER,
@@ -74,13 +78,15 @@ QOS2_WINDOW_V3: Final = 20
 
 
 def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Client:
-    """Send CONNECT on an open transport, closing the uplink's previous connection."""
+    """Send CONNECT on an open transport. The previous connection is closed now, or with ``login.replaces`` later."""
     uplink = s.uplink
     assert uplink is not None
     uplinks = core.uplinks
+    close_standby(core, uplink.name, now)
     before = uplinks.calls.get(uplink.name)
-    if before is not None:
-        close(core, before, "replaced by a new connection", SESSION_TAKEN_OVER, now)
+    stands_by = login.replaces and before is not None and before.session is not None
+    if before is not None and not stands_by:
+        close(core, before, REPLACED, SESSION_TAKEN_OVER, now)
     opened: int = now
     c = Client(link, peer, core.limits.max_packet_bytes, opened)
     c.decoder = Decoder(core.limits.max_packet_bytes, login.version)
@@ -93,7 +99,7 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     c.simple = False
     c.connect = connect_packet(uplink, login, core.limits, uplinks.origin, login.clean)
     core.clients[c] = True
-    uplinks.calls[uplink.name] = c
+    (uplinks.standby if stands_by else uplinks.calls)[uplink.name] = c
     data = encode(c.connect, login.version)
     if remote_session.connecting(core, s, c.remote):
         core.send_after_commit(c, data)
@@ -139,8 +145,26 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
     if not apply_limits(core, c, s, remote, p):
         refuse(core, c, QOS_NOT_SUPPORTED, "the remote supports only QoS 0")
         return
+    remote.connack_at = now
+    old = s.client
+    if old is None or old.remote is None:
+        start(core, c, s, remote, p, now)
+        return
+    remote.connack = p
+    c.gate.close(CONNECTING)
+    if remote.login.ends_filters:  # so that one of the two sessions is subscribed at all times
+        subscriptions.subscribe_rules(core, c, s, remote, False)
+        remote.subscribed = True
+    handover.begin(core, old, s, old.remote, remote, now)
+
+
+def start(core: Core, c: Client, s: Session, remote: Remote, p: Connack, now: i64) -> None:
+    """Carry the session on an accepted connection."""
+    name = remote.login.uplink
+    if core.uplinks.standby.get(name) is c:
+        core.uplinks.calls[name] = core.uplinks.standby.pop(name)
     attach(core, c, s, remote, p.session_present, now)
-    event = Event(name, CONNECTED)
+    event = Event(remote.login, CONNECTED)
     event.present = p.session_present
     event.expiry_s = p.properties.session_expiry_interval if p.properties is not None else -1
     core.uplinks.events.append(event)
@@ -157,11 +181,12 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
     assert uplink is not None
     properties = p.properties if p.properties is not None else Properties()
     most = properties.receive_maximum if properties.receive_maximum > 0 else 65_535
-    if uplink.max_qos < 2 or not [rule for rule in uplink.out_rules() if rule.qos == 2]:
+    if uplink.max_qos < 2 or remote.login.contested or not [rule for rule in uplink.out_rules() if rule.qos == 2]:
         remote.qos_max = 1  # also for messages that were queued under an earlier rule
     elif c.version != V5:
         most = QOS2_WINDOW_V3
-    remote.window = min(most, uplink.window or core.limits.max_inflight)
+    remote.window = 0 if remote.login.visits else min(most, uplink.window or core.limits.max_inflight)
+    remote.is_gateway = OFFERS_DELAYED in properties.user_properties
     c.window = remote.window
     c.max_packet = max(properties.maximum_packet_size, 0)
     remote.max_payload = uplink.max_payload
@@ -182,7 +207,7 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     """Attach the session to this connection; reset its protocol state if the remote has none."""
     assert s.uplink is not None
     remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
-    remote.fresh_at = 0 if present else now
+    remote.fresh_at = 0 if present else remote.connack_at
     remote_session.resume(core, s, remote, present, now)
     if not remote.present:
         remote.progress.resend_retained = s.user != ""  # the first connection finds them queued
@@ -198,6 +223,8 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     remote.accepted_before = remote.progress.accepted
     uplink_rate.apply(s, remote.progress.rate)
     set_live_first(core, s, True)
+    if remote.login.id_offset:
+        s.packet_ids.start_at(s.packet_ids.wanted + remote.login.id_offset)
     reserve_ids(core, s, now)
     c.path = APPLICATION
     flush_policy.configure(core, c)
@@ -209,11 +236,13 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
     if p.type == PINGRESP:
         remote.pongs += 1
         remote_commands.on_pingresp(remote)
+        if remote.leaving is not None and handover.is_done(c, s, remote, remote.leaving):
+            close(core, c, REPLACED, ADMINISTRATIVE_ACTION, now)
         return
     if p.type == UNSUBACK:
         assert isinstance(p, Unsuback)
         if remote.unsubscribing.pop(p.packet_id, False) and not remote.unsubscribing:
-            core.uplinks.events.append(Event(remote.login.uplink, FORGOTTEN))
+            core.uplinks.events.append(Event(remote.login, FORGOTTEN))
         return
     if p.type == SUBACK:
         assert isinstance(p, Suback)
@@ -222,14 +251,15 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
             raise ProtocolError("SUBACK does not match the SUBSCRIBE")
         for filter, reason in zip(filters, p.reasons, strict=True):
             if reason >= 0x80:
-                core.uplinks.events.append(Event(remote.login.uplink, DENIED, reason, filter))
+                core.uplinks.events.append(Event(remote.login, DENIED, reason, filter))
         uplink_isolation.advance(core, s, c, remote, now)
     elif p.type == DISCONNECT and c.version == V5:
         assert isinstance(p, Disconnect)
         remote.code = p.reason
         remote.close_reason = reason_name(p.reason)
-        remote.failure = kind_of_disconnect(p.reason)
-        if p.reason == SESSION_TAKEN_OVER and core.uplinks.calls.get(remote.login.uplink) is c:
+        if p.reason != SESSION_TAKEN_OVER:
+            remote.failure = kind_of_disconnect(p.reason)
+        elif remote.login.uplink not in core.uplinks.standby:
             remote_session.doubt(core, s, True)
         c.closing = True
         core.touch(c)
@@ -242,7 +272,7 @@ def refuse(core: Core, c: Client, code: int, text: str) -> None:
     remote = c.remote
     assert remote is not None
     remote.refused = True
-    core.uplinks.events.append(Event(remote.login.uplink, REFUSED, code, text))
+    core.uplinks.events.append(Event(remote.login, REFUSED, code, text))
     c.closing = True
     core.touch(c)
 
@@ -256,30 +286,64 @@ def close(core: Core, c: Client, text: str, reason: int, now: i64) -> None:
     disconnect(core, c, reason, now)
 
 
-def closed(core: Core, c: Client, remote: Remote) -> None:
+def close_standby(core: Core, name: str, now: i64) -> None:
+    c = core.uplinks.standby.pop(name, None)
+    if c is not None:
+        close(core, c, "closed by this gateway", ADMINISTRATIVE_ACTION, now)
+
+
+def close_all(core: Core, name: str, text: str, now: i64) -> None:
+    close_standby(core, name, now)
+    c = core.uplinks.calls.get(name)
+    if c is not None:
+        close(core, c, text, ADMINISTRATIVE_ACTION, now)
+
+
+def closed(core: Core, c: Client, remote: Remote, now: i64) -> None:
+    """Report the end of a connection, and let its replacement take over."""
+    uplinks = core.uplinks
     name = remote.login.uplink
-    if core.uplinks.calls.get(name) is c:
-        del core.uplinks.calls[name]
+    successor: Client | None = None
+    if uplinks.standby.get(name) is c:
+        del uplinks.standby[name]
+    elif uplinks.calls.get(name) is c:
+        del uplinks.calls[name]
+        successor = uplinks.standby.pop(name, None)
     if not remote.refused:
         text = remote.close_reason or "the remote has closed the connection"
         side_traffic.connection_ended(core, remote)
-        event = Event(name, LOST, remote.code, text)
+        event = Event(remote.login, LOST, remote.code, text)
         event.blamed = remote.blamed
+        event.unprovoked = remote.unprovoked
+        event.replaced = successor is not None
         event.moved = c.connected and remote.progress.accepted > remote.accepted_before
         event.unanswered = [filter for filters in remote.asked.values() for filter in filters]
-        core.uplinks.events.append(event)
+        uplinks.events.append(event)
+    if successor is not None:
+        uplinks.calls[name] = successor
+        s = core.sessions.get(SESSION_PREFIX + name)
+        new = successor.remote
+        if s is None or s.uplink is None or core.stopping:
+            close(core, successor, "the uplink was removed", 0, now)
+        elif new is not None and new.connack is not None and not successor.closing:
+            start(core, successor, s, new, new.connack, now)
 
 
 def check(core: Core, now: i64) -> None:
     """Send PINGREQs, run the timeouts and end pauses; runs once a second."""
-    for c in list(core.uplinks.calls.values()):
+    for c in [*core.uplinks.calls.values(), *core.uplinks.standby.values()]:
         remote = c.remote
         s = c.session
         if remote is None or c.closing:
             continue
         if s is None:
-            if now - c.opened > remote.login.connack_timeout_ms:
-                close(core, c, "timed out waiting for CONNACK", KEEP_ALIVE_TIMEOUT, now)
+            limit_ms = remote.login.connack_timeout_ms
+            if remote.connack is None and now - c.opened > limit_ms:
+                close(core, c, f"CONNECT: no answer within {limit_ms // 1000} s", KEEP_ALIVE_TIMEOUT, now)
+            continue
+        if remote.leaving is not None:
+            if handover.tick(core, c, s, remote, remote.leaving, now):
+                close(core, c, REPLACED, ADMINISTRATIVE_ACTION, now)
             continue
         if remote_commands.begin_proof(core, c, remote, now) or (
             remote.keep_alive_ms and (now - remote.pinged) * 1000 >= remote.keep_alive_ms * PING_SHARE
@@ -300,7 +364,7 @@ def check(core: Core, now: i64) -> None:
 def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
     """Queue the retained messages again for a remote that has lost its state, once no message is under suspicion."""
     p = remote.progress
-    if p.resend_retained and not p.isolating:
+    if p.resend_retained and not p.isolating and remote.window:
         p.resend_retained = False
         if remote.retains:
             feeding = {f.subscription.filter for f in s.feeds if not f.resend}

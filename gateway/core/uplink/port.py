@@ -5,16 +5,15 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import origin_pair
-from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, Event, Login, Uplink
+from gateway.core.base.uplink_config import DEAD_PREFIX, REPLAY_PREFIX, SESSION_PREFIX, Activity, Event, Login, Uplink
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
 from gateway.core.outbound import client_policy
 from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
-from gateway.core.uplink import ack_timeout, handshake, side_traffic, subscriptions
+from gateway.core.uplink import ack_timeout, handshake, queues, side_traffic, subscriptions
 from gateway.mqtt.packets import Filter
-from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 
 
 @final
@@ -24,6 +23,7 @@ class UplinkPort:
     def __init__(self, core: Core) -> None:
         self._core = core
         self._uplinks: dict[str, Uplink] = {}  # by the client id of their sessions
+        self._retired: list[str] = []  # names that had a queue but no uplink at the last configure()
 
     def configure(self, uplinks: list[Uplink], origin: str, hops_max: int, now: int) -> None:
         """Replace the uplinks and subscribe their sessions according to the rules.
@@ -42,6 +42,28 @@ class UplinkPort:
                 retire(core, s, now)
         for uplink in uplinks:
             set_up(core, uplink, now)
+        owners = {queues.owner_of(client_id) for client_id in core.sessions}
+        self._retired = sorted(owners - {uplink.name for uplink in uplinks} - {""})
+
+    def orphans(self, now: int) -> dict[str, dict[str, object]]:
+        """Return a session row for each former uplink that has a backlog in its queue or its Sparkplug replay."""
+        found: dict[str, dict[str, object]] = {}
+        for name in self._retired:
+            own = self._core.sessions.get(SESSION_PREFIX + name)
+            replay = self._core.sessions.get(REPLAY_PREFIX + name)
+            history = replay.owed() if replay is not None else 0
+            s = own if own is not None and own.owed() else (replay if history else None)
+            if s is not None:
+                found[name] = report.session_row(self._core, s, now)
+                found[name]["orphaned_messages"] = history + (own.owed() if own is not None else 0)
+                found[name]["orphaned_history"] = history
+        return found
+
+    def rename(self, old: str, new: str, now: int) -> None:
+        """Give an uplink's queue and dead letters to a name that has none; call just before configure()."""
+        handshake.close_all(self._core, old, "renamed", now)
+        queues.rename(self._core, SESSION_PREFIX, old, new, now)
+        queues.rename(self._core, DEAD_PREFIX, old, new, now)
 
     def removed(self, client_id: str, now: int) -> None:
         """Recreate an uplink's session, empty, after an operator removed it."""
@@ -59,9 +81,11 @@ class UplinkPort:
 
     def close(self, name: str, now: int) -> None:
         """End its connection, if there is one; the remote publishes the will (status "0")."""
-        c = self._core.uplinks.calls.get(name)
-        if c is not None:
-            handshake.close(self._core, c, "closed by this gateway", ADMINISTRATIVE_ACTION, now)
+        handshake.close_all(self._core, name, "closed by this gateway", now)
+
+    def abandon(self, name: str, now: int) -> None:
+        """End the connection that was to replace the current one."""
+        handshake.close_standby(self._core, name, now)
 
     def beat(self, name: str, data: bytes, now: int) -> bool:
         """Publish ``data`` at QoS 0 on the remote's heartbeat topic; BEAT is the event of its return.
@@ -79,10 +103,31 @@ class UplinkPort:
         if c is not None and c.remote is not None and c.session is not None and not c.closing and filters:
             subscriptions.unsubscribe(self._core, c, c.session, c.remote, filters)
 
-    def received(self, name: str) -> int:
-        """Count the messages received on the current connection."""
+    def activity(self, name: str) -> Activity:
+        core = self._core
+        s = core.sessions.get(SESSION_PREFIX + name)
+        if s is None:
+            return Activity()
+        p = core.uplinks.progress_of(s)
+        c = s.client
+        waiting = s.owed() > 0
+        if c is None or c.remote is None:
+            return Activity(p.delivered, p.dead_lettered, waiting)
+        paced = s in core.apps.paced and not s.inflight.used and not p.stuck_since
+        limited = paced if waiting else c.paused is not None
+        return Activity(p.delivered, p.dead_lettered, waiting, c.remote.received, c.remote.pongs, c.heard, limited)
+
+    def ping(self, name: str, now: int) -> None:
+        """Send a PINGREQ, unless one is unanswered."""
         c = self._core.uplinks.calls.get(name)
-        return c.remote.received if c is not None and c.remote is not None else 0
+        if c is not None and c.remote is not None and c.session is not None and c.remote.pongs >= c.remote.pings:
+            ack_timeout.ping(self._core, c, c.remote, now)
+
+    def bytes_moved(self, name: str, now: int) -> None:
+        """Restart the keep alive: the link works, but is busy with a large message."""
+        c = self._core.uplinks.calls.get(name)
+        if c is not None:
+            c.heard = now
 
     def take_events(self) -> list[Event]:
         events = self._core.uplinks.events
@@ -103,7 +148,6 @@ class UplinkPort:
         p = core.uplinks.progress_of(s)
         row["pause_ms"] = max(0, p.until - now) if p.until else 0
         row["blocked"] = ack_timeout.stall_text(core, s, now) or None
-        row["blocked_ms"] = now - (p.stuck_since or (remote.oldest_since if remote is not None else 0) or now)
         row["rejecting"] = p.rejecting
         row["suspects"] = len(p.suspects)
         row["throttled_rate"] = p.rate.limit or None
@@ -124,9 +168,7 @@ def set_up(core: Core, uplink: Uplink, now: i64) -> None:
     before = s.uplink
     s.uplink = uplink
     if before is not None and before.key() != uplink.key():
-        c = core.uplinks.calls.get(uplink.name)
-        if c is not None:
-            handshake.close(core, c, "its settings have changed", ADMINISTRATIVE_ACTION, now)
+        handshake.close_all(core, uplink.name, "its settings have changed", now)
     no_local = bool(uplink.in_rules())
     wanted: dict[str, Filter] = {}
     for rule in uplink.out_rules():
@@ -142,16 +184,14 @@ def set_up(core: Core, uplink: Uplink, now: i64) -> None:
 def retire(core: Core, s: Session, now: i64) -> None:
     """Retire an uplink that is no longer configured."""
     name = s.client_id[len(SESSION_PREFIX) :]
-    c = core.uplinks.calls.get(name)
-    if c is not None:
-        handshake.close(core, c, "no longer configured", ADMINISTRATIVE_ACTION, now)
+    handshake.close_all(core, name, "no longer configured", now)
     s.uplink = None
     if not core.uplinks.progress_of(s).suspects:  # those are out of the queue's read-ahead, and must be retried
         del core.uplinks.progress[s.client_id]
     set_subscriptions(core, s, [], now)
     waits = s.owed()
     if waits:
-        remove = f"forebay sessions remove '{s.client_id}'"
+        remove = f"forebay uplink rename {name} NEW, or forebay uplink remove {name} --discard"
         core.alarms.append(f"uplink {name} is no longer configured: {waits} messages remain queued ({remove})")
     else:
         end_session(core, s, now)

@@ -17,6 +17,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Session
 from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink_progress import Progress
 from gateway.core.model.uplink_sessions import RemoteSessions
 
 META_KEY: Final = "uplink.sessions"  # older versions ignore this row
@@ -40,7 +41,7 @@ def known(core: Core, s: Session, login: Login) -> RemoteSessions:
 def connecting(core: Core, s: Session, remote: Remote) -> bool:
     """Doubt the session until the CONNACK. Return True if that must be on disk before the CONNECT is sent."""
     sessions = known(core, s, remote.login)
-    remote.trusted = sessions.continues(address_of(remote.login))
+    remote.trusted = sessions.continues(address_of(remote.login)) and not remote.login.contested
     remote.doubted_before = sessions.doubted
     doubt(core, s, True)
     return not remote.doubted_before and holds_released(s) and not core.health.error_since
@@ -71,7 +72,7 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
         if holds_released(s):
             core.commit.urgent = True  # or a crash would repeat them
     else:
-        abandoned = requeue_inflight(core, s, remote, sessions)
+        abandoned = requeue_inflight(core, s, remote.progress, sessions)
         if sessions.last and not login.clean:
             sessions.leave_open(sessions.last, abandoned)
         left = sessions.open_ids.get(address, [])
@@ -89,7 +90,7 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
     save(core)
 
 
-def requeue_inflight(core: Core, s: Session, remote: Remote, sessions: RemoteSessions) -> list[int]:
+def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessions) -> list[int]:
     """Requeue the inflight messages, clear the QoS 2 state, and return the packet ids that the remote may hold."""
     abandoned: list[int] = []
     for packet_id, d in list(s.inflight.by_id.items()):
@@ -102,7 +103,7 @@ def requeue_inflight(core: Core, s: Session, remote: Remote, sessions: RemoteSes
             s.matched -= 1  # it only waited for its acknowledgement
         elif not d.held:
             forget_id(d)
-        elif int(d.message.seq) not in remote.progress.suspects:  # those are retried by the isolation
+        elif int(d.message.seq) not in p.suspects:  # those are retried by the isolation
             requeue(core, b, d)
     s.inflight.clear()
     s.awaiting = {}

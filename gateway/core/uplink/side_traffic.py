@@ -94,4 +94,4 @@ def connection_ended(core: Core, remote: Remote) -> None:
         p.trial_ends[kind] = p.trial_ends.get(kind, 0) + 1
         if p.trial_ends[kind] >= TRIAL_ENDS - (1 if remote.code else 0):
             del p.trial_ends[kind]
-            core.uplinks.events.append(Event(remote.login.uplink, UNWELCOME, remote.code, kind))
+            core.uplinks.events.append(Event(remote.login, UNWELCOME, remote.code, kind))

@@ -28,7 +28,7 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
 def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote, heartbeat: bool) -> None:
     """Subscribe to the "in" rules and, with ``heartbeat``, to its topic."""
     assert s.uplink is not None
-    filters = filters_of(s.uplink, c.version, remote.present)
+    filters = [] if remote.login.visits else filters_of(s.uplink, c.version, remote.present or remote.subscribed)
     if heartbeat and remote.login.beat_topic:
         filters.append(heartbeat_filter(remote.login.beat_topic, c.version))
     if filters:
@@ -51,7 +51,7 @@ def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[F
         remote.asked[packet_id] = [f.filter for f in filters]
         core.send(c, data)
     elif len(filters) == 1:
-        core.uplinks.events.append(Event(remote.login.uplink, DENIED, PACKET_TOO_LARGE, filters[0].filter))
+        core.uplinks.events.append(Event(remote.login, DENIED, PACKET_TOO_LARGE, filters[0].filter))
     else:
         half = len(filters) // 2
         subscribe(core, c, s, remote, filters[:half])

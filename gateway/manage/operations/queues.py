@@ -46,7 +46,11 @@ def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None
 
 def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int] | None) -> int:
     """Start an edit and wait for its end."""
-    state = gateway.ask(command, client_id=client_id, positions=positions)
+    return finish_edit(gateway, client_id, gateway.ask(command, client_id=client_id, positions=positions))
+
+
+def finish_edit(gateway: Gateway, client_id: str, state: dict[str, Any]) -> int:
+    """Wait for the end of an edit that is in this state; return the number of messages."""
     deadline = time.monotonic() + EDIT_TIMEOUT_S
     while not state["done"]:
         if time.monotonic() > deadline:

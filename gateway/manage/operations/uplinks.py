@@ -7,16 +7,18 @@ from collections.abc import Sequence
 from typing import Any
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
-from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import save
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
-from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink import UplinkRow, parsed
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.uplink.orphans import ORPHANED
 from gateway.util.masking import mask_urls_in
 
 
@@ -42,7 +44,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
         state = "applies at the next start"
     elif saved["fault"]:
         state = f"the running broker could not apply it: {saved['fault']}"
-    elif any(row["name"] == name for row in gateway.ask("uplinks")):
+    elif any(row["name"] == name and row["state"] != ORPHANED for row in gateway.ask("uplinks")):
         state = "applied"
     else:
         state = "the running broker reads other settings"
@@ -51,7 +53,12 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
 
 @operation("DELETE", "/uplinks", OPERATOR)
 def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]:
-    """Remove an uplink. If it has queued messages, `discard` must allow their deletion."""
+    """Remove an uplink or an orphaned backlog. If it has queued messages, `discard` must allow their deletion."""
+    if orphan := _orphan(gateway, name):
+        if not discard:
+            raise RefusedError(orphan["error"])
+        _remove_sessions(gateway, name)
+        return {"name": name, "removed": True, "discarded": orphan["orphaned_messages"]}
     path = gateway.settings_file
     uplink_named(gateway.settings.uplink, name)
     history = _sparkplug_backlog(gateway, name)
@@ -62,14 +69,66 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]
         raise RefusedError(f"{path}: saved, but the running broker could not apply it: {saved['fault']}")
     queued = _backlog(gateway, name)  # it gets no new messages now
     if queued is None or (queued and not discard):
-        gateway.warn(f"any queued messages stay in the session {SESSION_PREFIX}{name}: see forebay sessions list")
+        gateway.warn(f"any queued messages stay in the session {SESSION_PREFIX}{name}: see forebay uplink list")
         queued = 0
     else:
-        with contextlib.suppress(RefusedError):  # it had no session
-            gateway.ask("remove", client_id=SESSION_PREFIX + name)
-        with contextlib.suppress(RefusedError):  # it had no Sparkplug replay, or an empty one
-            gateway.ask("remove", client_id=f"{STREAM_PREFIX}uplink/{name}")
+        _remove_sessions(gateway, name)
     return {"name": name, "removed": True, "discarded": queued + history}
+
+
+@operation("POST", "/uplinks/rename", OPERATOR)
+def rename(gateway: Gateway, name: str, to: str) -> dict[str, Any]:
+    """Rename an uplink with its queue, or move an orphaned backlog to the end of the queue of the uplink `to`."""
+    rows = {row["name"]: row for row in gateway.ask("uplinks")}
+    if orphan := _orphan(gateway, name):
+        return {"name": to, "from": name, "moved": _move(gateway, orphan, to)}
+    old = uplink_named(gateway.settings.uplink, name)
+    if to in rows:
+        raise RefusedError(rows[to]["error"] if rows[to]["state"] == ORPHANED else f"the uplink {to} exists already")
+    if name not in rows:
+        raise RefusedError(f"the running broker has no uplink {name}: reload its settings first")
+    if history := _sparkplug_backlog(gateway, name):
+        raise RefusedError(f"{name} has {history} Sparkplug messages to replay: run forebay uplink drain {name} first")
+    # A derived client id contains the name, and the remote session must stay the same.
+    keys = {"name": to, "client_id": old.client_id or rows[name]["remote_client_id"]}
+    path = gateway.settings_file
+    text = with_keys(path, read(path), "uplink", lambda row: row.get("name") == name, keys)
+    save(gateway, text, dry_run=True)
+    gateway.ask("uplink_rename", name=name, to=to)
+    if fault := save(gateway, text)["fault"]:
+        raise RefusedError(f"{path}: saved, but the running broker could not apply it: {fault}")
+    if orphan := _orphan(gateway, name):
+        gateway.warn(orphan["error"])
+    return {"name": to, "from": name, "moved": _backlog(gateway, to) or 0}
+
+
+def _move(gateway: Gateway, orphan: dict[str, Any], to: str) -> int:
+    name = orphan["name"]
+    uplink_named(gateway.settings.uplink, to)
+    if orphan["orphaned_history"]:
+        raise RefusedError(f"Sparkplug history cannot be moved: {orphan['error']}")
+    gateway.ask("uplink_move", name=name, to=to)
+    client_id = SESSION_PREFIX + name
+    moved = finish_edit(gateway, client_id, gateway.ask("queue_edit", client_id=client_id))
+    if left := _orphan(gateway, name):
+        raise RefusedError(f"{moved} messages were moved, but {left['error']}")
+    _remove_sessions(gateway, name)
+    return moved
+
+
+def _orphan(gateway: Gateway, name: str) -> dict[str, Any] | None:
+    """Return the row of the backlog that a former uplink of this name has left."""
+    try:
+        rows = gateway.ask("uplinks")
+    except (NoBrokerError, RefusedError):
+        return None
+    return next((row for row in rows if row["name"] == name and row["state"] == ORPHANED), None)
+
+
+def _remove_sessions(gateway: Gateway, name: str) -> None:
+    for prefix in (SESSION_PREFIX, REPLAY_PREFIX):
+        with contextlib.suppress(RefusedError):  # it has none
+            gateway.ask("remove", client_id=prefix + name)
 
 
 @operation("POST", "/uplinks/pause", OPERATOR, control="uplink_pause")

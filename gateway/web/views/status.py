@@ -44,7 +44,7 @@ REASONS: Final = {
     counters.RETENTION: "beyond the application log's age or size limit",
 }
 UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
-STUCK: Final = ("waiting", "dialling", "refused", "stalled")
+STUCK: Final = ("waiting", "dialling", "refused", "stalled", "orphaned")
 STUCK_S: Final = 30  # shorter outages are not reported
 HARMLESS: Final = ("qos0_offline", "congested")  # QoS 0 promises nothing
 
@@ -73,7 +73,7 @@ def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) 
         return {"level": "bad", "text": f"Doctor reports {errors}: see Flows"}
     if lost(report):
         return {"level": "warn", "text": f"{count(lost(report))} messages dropped since the start"}
-    stuck = [row for row in status.get("uplinks", []) if row["state"] in STUCK and row["since_s"] >= STUCK_S]
+    stuck = [row for row in status.get("uplinks", []) if _is_stuck(row)]
     if stuck:
         return {"level": "warn", "text": f"Uplink {stuck[0]['name']} is not forwarding: {stuck[0]['state']}"}
     if problem := replays.problem(status.get("replays", [])):
@@ -186,6 +186,10 @@ def session(row: Report, history: History) -> Values:
             for rank in row.get("priorities", [])
         ],
     }  # fmt: skip
+
+
+def _is_stuck(uplink: Report) -> bool:
+    return uplink["state"] in STUCK and (uplink.get("no_progress_s") or uplink["since_s"]) >= STUCK_S
 
 
 def uplinks(report: Report) -> Values:

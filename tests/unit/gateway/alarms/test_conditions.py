@@ -11,7 +11,10 @@ STORE = {
     "used_bytes": 0, "kept_bytes": 0, "max_bytes": 1000, "full": False, "evicting": False, "error": None,
     "read_errors": False,
 }  # fmt: skip
-UPLINK = {"name": "cloud", "client_id": "$uplink/cloud", "state": "forwarding", "max_bytes": 100, "queue_bytes": 0}
+UPLINK = {
+    "name": "cloud", "state": "forwarding", "max_bytes": 100, "queue_bytes": 0, "no_progress_s": 0,
+    "has_progressed": True, "takeovers": None,
+}  # fmt: skip
 HOST = {"state": "live", "uplink": None, "primary_host": "scada"}
 MINUTE = 60_000
 
@@ -47,8 +50,9 @@ def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tupl
         (seen(uplinks=[UPLINK | {"queue_bytes": 90}]), ("buffer_filling", "$uplink/cloud"), 1),
         (seen(connected=False), ("collector_offline", "historian"), 16),
         (seen(replays=[HOST | {"state": "waiting_for_host"}]), ("collector_offline", "scada"), 16),
-        (seen(uplinks=[UPLINK | {"state": "stalled"}]), ("uplink_offline", "cloud"), 16),
-        (seen(uplinks=[UPLINK | {"state": "paused"}], safe_mode={"crashes": 3}), ("uplink_offline", "cloud"), 16),
+        (seen(uplinks=[UPLINK | {"no_progress_s": 900}]), ("uplink_offline", "cloud"), 1),
+        (seen(uplinks=[UPLINK | {"takeovers": "another client"}]), ("uplink_taken_over", "cloud"), 1),
+        (seen(uplinks=[UPLINK | {"state": "orphaned", "error": "5 wait"}]), ("queue_orphaned", "cloud"), 1),
         (seen({"error": "disk I/O error"}), ("disk_error", ""), 1),
         (seen({"read_errors": True}), ("disk_error", ""), 1),
         (seen(read_only="read-only file system"), ("disk_error", ""), 1),
@@ -82,9 +86,9 @@ def test_drops_count_from_the_last_run_and_recover_after_five_quiet_minutes() ->
     assert [(minute, active) for minute, _, active in changes] == [(0, True), (5, False)]
 
 
-def test_a_pause_is_no_recovery() -> None:
+def test_neither_a_pause_nor_a_restart_is_a_recovery() -> None:
     key = Key("uplink_offline", "cloud")
-    paused = seen(uplinks=[UPLINK | {"state": "paused"}])
+    paused = seen(uplinks=[UPLINK | {"state": "paused", "has_progressed": False}])
     assert run(Conditions({key: "offline"}, {}, 0), paused, paused, seen()) == [(2, key, False)]
 
 

@@ -32,7 +32,7 @@ async def test_once_there_is_one(tmp_path: Path) -> None:
         rules = [{"direction": "out", "filter": "#"}]
         row = parsed({"name": "u", "addresses": [f"mqtt://127.0.0.1:{remote.port}"], "rules": rules}, "")
         uplinks.configure([row], here.now())
-        assert uplinks.command("uplink_pause", "u")["state"] == "paused"
+        assert (await uplinks.command("uplink_pause", "u"))["state"] == "paused"
         assert [one["name"] for one in uplinks.rows(here.now())] == ["u"]
         uplinks.configure([], here.now())
         assert uplinks.rows(here.now()) == []

@@ -7,12 +7,13 @@ import pytest
 from gateway.uplink.remembered import FILE, SavedState
 
 
-def test_the_id_stays_and_so_does_a_pause(tmp_path: Path) -> None:
+async def test_the_id_stays_and_so_does_a_pause(tmp_path: Path) -> None:
     first = SavedState(tmp_path)
     assert first.gateway_id.isalnum()
     first.pause("plant", True)
     first.pause("other", True)
     first.pause("other", False)
+    await first.save()
     again = SavedState(tmp_path)
     assert (again.gateway_id, again.paused, again.note) == (first.gateway_id, {"plant"}, "")
 
@@ -24,41 +25,43 @@ def test_two_gateways_differ(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"{", b"[]", b'{"id": "", "paused": []}', b'{"id": "a", "paused": 1}', b"\xff"])
-def test_a_damaged_file_is_set_aside_and_told(tmp_path: Path, text: bytes) -> None:
+async def test_a_damaged_file_is_set_aside_and_told(tmp_path: Path, text: bytes) -> None:
     (tmp_path / FILE).write_bytes(text)
     found = SavedState(tmp_path)
     assert "set aside" in found.note
     assert (tmp_path / "uplinks.bad").read_bytes() == text
+    await found.save()
     assert SavedState(tmp_path).gateway_id == found.gateway_id
 
 
-def test_what_could_not_be_remembered_is_tried_again(tmp_path: Path) -> None:
+async def test_what_could_not_be_remembered_is_tried_again(tmp_path: Path) -> None:
     found = SavedState(tmp_path)
-    (tmp_path / "uplinks.json.new").mkdir()
-    for _ in range(2):
-        with pytest.raises(OSError, match=r"uplinks\.json\.new"):
-            found.pause("plant", True)
-    (tmp_path / "uplinks.json.new").rmdir()
+    (tmp_path / "uplinks.json").mkdir()
     found.pause("plant", True)
+    for _ in range(2):
+        with pytest.raises(OSError, match=r"uplinks\.json"):
+            await found.save()
+    (tmp_path / "uplinks.json").rmdir()
+    await found.save()
     assert SavedState(tmp_path).paused == {"plant"}
 
 
-def test_what_was_subscribed_to_where(tmp_path: Path) -> None:
+async def test_what_was_subscribed_to_where(tmp_path: Path) -> None:
     found = SavedState(tmp_path)
     assert found.asked("up", "a:1883") == set()
     found.ask("up", "a:1883", {"x/#", "y"})
     found.ask("up", "b:1883", {"z"})
     found.pause("up", True)
+    await found.save()
     again = SavedState(tmp_path)
     assert again.asked("up", "a:1883") == {"x/#", "y"}
     assert again.asked("up", "b:1883") == {"z"}
     assert again.paused == {"up"}
     again.ask("up", "a:1883", set())
-    assert SavedState(tmp_path).asked("up", "a:1883") == set()
-    (tmp_path / "uplinks.json.new").mkdir()
-    for _ in range(2):
-        with pytest.raises(OSError, match=r"uplinks\.json\.new"):
-            again.ask("up", "a:1883", {"x"})
+    again.rename("up", "new")
+    await again.save()
+    last = SavedState(tmp_path)
+    assert (last.asked("new", "a:1883"), last.asked("new", "b:1883"), last.paused) == (set(), {"z"}, {"new"})
 
 
 @pytest.mark.parametrize("asked", ["1", "[]", '{"up a": 1}', '{"up a": [1, "x"]}'])

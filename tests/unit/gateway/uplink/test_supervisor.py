@@ -71,8 +71,10 @@ class Gateway:
     async def until(self, true: Callable[[], object], what: str) -> None:
         try:
             async with asyncio.timeout(WAIT_S):
-                while not true():  # noqa: ASYNC110
+                while not true():
                     await asyncio.sleep(0.01)
+                    self.router.on_tick(self.now())
+                    self.turn.touch()
         except TimeoutError:
             raise AssertionError(f"{what} did not come\n{self.text.getvalue()}") from None
         assert not self.faults
@@ -161,7 +163,7 @@ async def test_who_acknowledges_and_does_not_forward_is_left_for_the_next() -> N
         await here.until(lambda: second.links, "the other address")
         await here.is_in(course.FORWARDING)
         assert (
-            f"WARNING uplink u: {addresses[0]} accepts messages but does not forward them: heartbeat 1"
+            f"WARNING uplink u: {addresses[0]} accepts messages but does not forward them: heartbeat "
             in here.text.getvalue()
         )
 
@@ -237,11 +239,10 @@ async def test_a_renewed_certificate_is_used_at_once(
         assert (here.state(), remote.dials) == (course.FORWARDING, dials)
 
 
-async def test_no_answer_to_the_connect_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.uplink.course.HANDSHAKE_MS", 100)
+async def test_no_answer_to_the_connect_is_given_up() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.silent = True
-        here.begin([f"mqtt://127.0.0.1:{remote.port}"])
+        here.begin([f"mqtt://127.0.0.1:{remote.port}"], connack_timeout=1)
         await here.until(lambda: "no answer" in here.text.getvalue(), "the end of patience")
         remote.silent = False
         await here.is_in(course.FORWARDING)

@@ -39,6 +39,7 @@ class Site(Gateway):
 
     async def stop(self) -> None:
         self.uplinks.stop()
+        await self.uplinks._remembered.save()
         await self.until(lambda: not self.turn.open_connections, "the end of the connections")
 
 
@@ -63,12 +64,12 @@ async def test_a_pause_is_remembered(tmp_path: Path) -> None:
         here = Site(tmp_path)
         here.uplinks.configure([row(remote, "one")], here.now())
         await here.forwarding("one")
-        assert here.uplinks.command("uplink_pause", "one")["state"] == "paused"
+        assert (await here.uplinks.command("uplink_pause", "one"))["state"] == "paused"
         await here.stop()
         again = Site(tmp_path)
         again.uplinks.configure([row(remote, "one")], again.now())
         assert again.states() == {"one": "paused"}
-        again.uplinks.command("uplink_resume", "one")
+        await again.uplinks.command("uplink_resume", "one")
         await again.forwarding("one")
         first, second = remote.connects
         assert first.client_id == second.client_id

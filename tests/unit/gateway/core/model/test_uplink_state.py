@@ -1,6 +1,6 @@
 """What the core notes of dialled connections."""
 
-from gateway.core.base.uplink_config import BEAT
+from gateway.core.base.uplink_config import BEAT, Login
 from gateway.core.model.message import Message
 from gateway.core.model.session import Delivery, Session
 from gateway.core.model.uplink_state import DeadLetter, Uplinks
@@ -16,7 +16,7 @@ def test_refusals_are_counted_by_session_and_reason() -> None:
 
 def test_a_heartbeat_is_an_event() -> None:
     links = Uplinks()
-    links.heartbeat_returned("one", b"7")
+    links.heartbeat_returned(Login("one", "there:1883", "id"), b"7")
     (event,) = links.events
     assert (event.kind, event.uplink, event.data) == (BEAT, "one", b"7")
 

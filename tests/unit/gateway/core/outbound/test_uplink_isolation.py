@@ -65,8 +65,8 @@ def test_many_poison_messages(how: Verdict, bad: range) -> None:
     assert row(remote.b)["dead_letters"] == len(bad)
 
 
-@pytest.mark.parametrize("how", [("nack", 0x87), ("nack", 0x95), CLOSE, IGNORE], ids=str)
-def test_the_last_message_is_judged_with_the_heartbeat(how: Verdict) -> None:
+@pytest.mark.parametrize("how", [("nack", 0x87), ("nack", 0x95)], ids=str)
+def test_the_last_message_is_judged_by_its_reason_code(how: Verdict) -> None:
     made = login()
     made.beat_topic, made.status_topic = "beat", "status"
     remote = rejecting(backlog(3), {2}, how, made=made)
@@ -85,7 +85,7 @@ def with_tail(tail: list[tuple[str, int]], how: Verdict, beat_topic: str = "beat
     return ScriptedRemote(b, lambda p: how if p.payload.startswith(b"x") else None, made)
 
 
-@pytest.mark.parametrize("how", [("nack", 0x87), ("disconnect", 0x95), CLOSE, IGNORE], ids=str)
+@pytest.mark.parametrize("how", [("nack", 0x87), ("disconnect", 0x95)], ids=str)
 def test_poison_messages_at_the_end_of_the_queue(how: Verdict) -> None:
     remote = with_tail([("t", 2000), ("t/forbidden", 1)] * 5, how)
     drain(remote)
@@ -265,3 +265,40 @@ def test_a_link_cut_during_an_isolation_keeps_the_order(how: Verdict, closes_lat
 
     for cut_at in range(30):
         assert run(cut_at) == [n for n in range(12) if n != 2], cut_at
+
+
+@pytest.mark.parametrize("how", [CLOSE, IGNORE], ids=str)
+def test_a_heartbeat_condemns_nothing_but_later_messages_do(how: Verdict) -> None:
+    made = login()
+    made.beat_topic = "beat"
+    remote = rejecting(backlog(3), {2}, how, made=made)
+    remote.run(200)
+    assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([0, 1], 0)
+    fill(remote.b, "t", 20, start=3)
+    drain(remote)
+    assert (len(remote.numbers()), row(remote.b)["dead_letters"]) == (22, 1)
+
+
+def test_silence_that_blocks_everything_behind_it_condemns_nothing() -> None:
+    """Under backpressure, a broker may still take a message that it need not store, if that one comes first."""
+    blocked_on = set()
+
+    def judge(p: Publish) -> Verdict:
+        if p.payload == b"0":
+            blocked_on.add(remote.connections)
+        return IGNORE if remote.connections in blocked_on else None
+
+    remote = ScriptedRemote(backlog(30), judge)
+    remote.run(600)
+    assert row(remote.b)["dead_letters"] == 0
+
+
+@pytest.mark.parametrize("code", [0x80, 0x87, 0x97])
+@pytest.mark.parametrize("qos", [1, 2])
+@pytest.mark.parametrize("burst", [1, 10])
+def test_one_refusal_in_a_hundred_causes_no_pause(code: int, qos: int, burst: int) -> None:
+    bad = {n for n in range(2000) if n % (100 * burst) < burst}
+    remote = rejecting(backlog(2000, qos), bad, ("nack", code))
+    remote.run(0.1)  # one step, in which the remote answers at once
+    assert (len(remote.numbers()), row(remote.b)["throttled_rate"]) == (1980, None)
+    assert remote.attempts < 2400

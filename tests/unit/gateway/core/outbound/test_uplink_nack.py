@@ -24,18 +24,18 @@ def pause(b, peer: Peer, ms: int) -> list[Publish]:  # type: ignore[no-untyped-d
 
 @pytest.mark.parametrize("code", [0x80, 0x83, 0x91, 0x97])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_temporary_refusal_is_retried_first_after_a_pause(code: int, qos: int) -> None:
+def test_a_temporary_refusal_is_retried_without_holding_up_the_others(code: int, qos: int) -> None:
     up = uplink(Rule(OUT, "t", qos=2))
     up.window = 3
     b = gateway(up)
     fill(b, "t", 5, qos=qos)
     remote = ScriptedRemote(b, lambda _: ("nack", code) if remote.attempts <= 2 else None)
     remote.run(0.1)
-    row = b.router.uplinks.row("up", b.now - 100)
+    row = b.router.uplinks.row("up", b.now)
     assert row is not None
-    assert (row["pause_ms"], row["refused"], remote.numbers()) == (PAUSE_MS, {f"0x{code:02X}": 2}, [2])
+    assert (row["pause_ms"], row["refused"], remote.numbers()) == (0, {f"0x{code:02X}": 2}, [2, 3, 4])
     remote.run(4)
-    assert remote.numbers() == [2, 0, 1, 3, 4]
+    assert remote.numbers() == [2, 3, 4, 0, 1]
     assert not any(p.dup for p in remote.got)
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {}
 

@@ -114,10 +114,10 @@ def test_no_answer() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.expect(Connect)
-    b.advance(b.limits.connect_timeout_ms + 2000)
+    b.advance(login().connack_timeout_ms + 2000)
     assert peer.link.closed
     (event,) = events(b)
-    assert (event.kind, event.text) == (LOST, "timed out waiting for CONNACK")
+    assert (event.kind, event.text) == (LOST, "CONNECT: no answer within 10 s")
 
 
 @pytest.mark.parametrize("packet", [Pingreq(), Connect(5, "x", True, 0), Connack(False, 0)])
@@ -249,7 +249,7 @@ def test_heartbeats_come_back_as_events_and_go_nowhere_else() -> None:
     assert [event.kind for event in found] == [CONNECTED, BEAT]
     assert found[1].data == b"1"
     assert b.router.core.ledger.dropped(0) == 0
-    assert b.router.uplinks.received("up") == 1
+    assert b.router.uplinks.activity("up").received == 1
     peer.nothing()
 
 

@@ -1,0 +1,54 @@
+"""Leave a working connection in good order once its replacement has a CONNACK.
+
+The replacement is not read meanwhile. If both lead to one broker, that broker has closed the old connection already,
+so the UNSUBSCRIBE sent here cannot touch the shared session.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Client, Session
+from gateway.core.model.uplink_peer import Leaving, Remote
+from gateway.core.uplink import ack_timeout, subscriptions
+
+SILENCE_MS: Final = 2000  # after which the old connection is given up
+LONGEST_MS: Final = 10_000
+
+
+def begin(core: Core, c: Client, s: Session, remote: Remote, successor: Remote, now: i64) -> None:
+    """Send no further messages, and end the subscriptions that the successor's login names."""
+    keep_alive_ms: i64 = successor.login.keep_alive_s * 1000
+    leaving = Leaving(now, now + min(LONGEST_MS, keep_alive_ms or LONGEST_MS))
+    remote.leaving = leaving
+    remote.window = 0
+    c.window = 0
+    if successor.login.ends_filters:
+        subscriptions.unsubscribe(core, c, s, remote, successor.login.ends_filters)
+    probe(core, c, s, remote, leaving, now)
+
+
+def probe(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> None:
+    ack_timeout.ping(core, c, remote, now)
+    leaving.ping = remote.pings
+    leaving.received = remote.received if is_idle(c, s) else -1
+
+
+def is_idle(c: Client, s: Session) -> bool:
+    return not (s.inflight.used or s.awaiting or c.unacked or c.recs or c.paused is not None)
+
+
+def is_done(c: Client, s: Session, remote: Remote, leaving: Leaving) -> bool:
+    """A round trip without any message shows that the remote's queue is empty."""
+    quiet = remote.pongs >= leaving.ping and remote.received == leaving.received
+    return quiet and not remote.unsubscribing and is_idle(c, s)
+
+
+def tick(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> bool:
+    """Return True when the connection is to be closed."""
+    if now >= leaving.until or now - max(c.heard, leaving.since) >= SILENCE_MS or is_done(c, s, remote, leaving):
+        return True
+    if remote.pongs >= leaving.ping:
+        probe(core, c, s, remote, leaving, now)
+    return False

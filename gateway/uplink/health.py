@@ -1,0 +1,72 @@
+"""The one measure of an uplink's health: the time without progress. It does no I/O; times are gateway ms.
+
+That time passes while the uplink is disconnected, while messages wait and none is delivered, and while a heartbeat is
+missing on an idle link. It stands still while a slow link carries bytes, and during an operator's pause.
+"""
+
+from typing import Final, NamedTuple, final
+
+from gateway.core.base.uplink_config import Activity
+
+MOVED_BYTES_MIN: Final = 128  # between two samples; more than a PINGREQ or heartbeat
+MOVING_MS: Final = 5_000  # a slow link delivers its segments with gaps
+
+
+class Traffic(NamedTuple):
+    """The byte counts of a connection."""
+
+    received: int = 0
+    acknowledged: int = 0  # by the TCP peer
+    unacknowledged: int = 0
+
+
+@final
+class Health:
+    def __init__(self, now: int) -> None:
+        self.stuck_ms = 0  # the time without progress
+        self.stuck_here_ms = 0  # the part of it spent connected to the current address
+        self.has_progressed = False  # since the gateway started
+        self.answered = False  # this connection has carried more than its CONNACK
+        self.waiting = False
+        self.moved_at = -MOVING_MS  # when bytes last moved on a busy link
+        self._at = now
+        self._counting = False  # since the last sample
+        self._linked = False
+        self._activity = Activity()
+        self._traffic = Traffic()
+
+    def connected(self, elsewhere: bool) -> None:
+        self.answered = False
+        self._activity = self._activity._replace(received=0, pongs=0)
+        self._traffic = Traffic()
+        if elsewhere:
+            self.stuck_here_ms = 0
+
+    def observe(self, now: int, activity: Activity, traffic: Traffic | None, beat_missing: bool, paused: bool) -> None:
+        """Take a sample, about once a second and at each change. ``traffic`` is None without a connection."""
+        before = self._activity
+        if self._counting:
+            self.stuck_ms += now - self._at
+            self.stuck_here_ms += now - self._at if self._linked else 0
+        delivered = activity.delivered > before.delivered
+        self._linked = traffic is not None
+        self.waiting = activity.waiting
+        self.answered = self._linked and (self.answered or delivered or activity.received + activity.pongs > 0)
+        if traffic is not None and self._moved(traffic, activity.heard == before.heard):
+            self.moved_at = now
+        idle = self.answered and not activity.waiting
+        content = idle and not beat_missing
+        if delivered or content or (idle and activity.received > before.received):
+            self.stuck_ms = self.stuck_here_ms = 0
+            self.has_progressed = True
+        excused = paused or (self._linked and (activity.self_limited or now - self.moved_at < MOVING_MS))
+        self._counting = not content and not excused
+        self._at, self._activity, self._traffic = now, activity, traffic or Traffic()
+
+    def _moved(self, traffic: Traffic, no_packet: bool) -> bool:
+        """Tell whether the link is the bottleneck: a send queue drains, or a packet arrives in pieces."""
+        before = self._traffic
+        if no_packet and traffic.received - before.received >= MOVED_BYTES_MIN:
+            return True
+        busy = min(before.unacknowledged, traffic.unacknowledged) > 0
+        return busy and traffic.acknowledged - before.acknowledged >= MOVED_BYTES_MIN
