@@ -60,6 +60,7 @@ class Conditions:
         self.dropped = dropped
         self._true_at = dict.fromkeys(active, now)
         self._offline_since: dict[Key, int] = {}
+        self._started: int | None = now  # until the first update
 
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
         """Return what has changed: the alarm, whether it is active, and a text for a person."""
@@ -119,7 +120,8 @@ class Conditions:
             for row in seen.status["replays"]
             if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down
         ]
-        self._offline_since = {key: self._offline_since.get(key, now) for key in away}
+        first, self._started = now if self._started is None else self._started, None
+        self._offline_since = {key: self._offline_since.get(key, first) for key in away}
         after_ms = 1000 * settings.alarms_offline_after
         for key, since in self._offline_since.items() if after_ms else ():
             if key in self.active or now - since >= after_ms:

@@ -238,7 +238,10 @@ class Router:
         if c.watch is not None:
             probe.closed(c, now)
         if c.remote is not None:
-            handshake.closed(core, c, c.remote, now)
+            successor = handshake.closed(core, c, c.remote, now)
+            if successor is not None and successor.remote is not None:
+                while successor.remote.early:
+                    self.on_packet(successor, successor.remote.early.pop(0), now)
 
     def on_unread(self, c: Client, data: bytes) -> None:
         """Bytes that arrive after a connection has ended under backpressure."""
@@ -474,8 +477,8 @@ class Router:
     def release_withheld(self, c: Client) -> None:
         probe.release(self.core, c)
 
-    def status(self, now: int) -> dict[str, object]:
-        return report.status(self.core, now)
+    def status(self, now: int, brief: bool = False) -> dict[str, object]:
+        return report.status(self.core, now, brief)
 
     def sessions(self, now: int) -> Iterator[dict[str, object]]:
         """Iterate over the sessions; safe across event-loop iterations."""

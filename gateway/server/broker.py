@@ -219,7 +219,7 @@ class Broker:
             settings.on_board, self._read_only, self.now(),
             self._replays.rows, self._decoding.view, self._faults.report,
         )  # fmt: skip
-        self._alarms = Alarms(self._turn, self._log, lambda: self._settings, reporter.status)
+        self._alarms = Alarms(self._turn, self._log, lambda: self._settings, reporter.brief)
         self._commands = Commands(
             self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
             self._reload, self._reload_users, self._leave_safe_mode, self._alarms,

@@ -56,6 +56,10 @@ class Reporter:
         """Return the data of ``forebay status``."""
         return self._status(now, self._store.stats())
 
+    def brief(self, now: int) -> dict[str, Any]:
+        """Return the status without the totals over all sessions, for the periodic alarm check."""
+        return self._status(now, self._store.stats(), True)
+
     def report(self, now: int, sessions: int, log_after: int) -> dict[str, Any]:
         """Return the extended status, which is polled every second.
 
@@ -78,8 +82,8 @@ class Reporter:
         replays = {row["uplink"]: row for row in self._replays()}
         return [{**row, "sparkplug": replays.get(row["name"])} for row in self._uplinks(now)]
 
-    def _status(self, now: int, stats: StoreStats) -> dict[str, Any]:
-        status = self._router.status(now)
+    def _status(self, now: int, stats: StoreStats, brief: bool = False) -> dict[str, Any]:
+        status = self._router.status(now, brief)
         store = status["store"]
         assert isinstance(store, dict)
         store["free_bytes"] = stats.free_bytes

@@ -68,12 +68,13 @@ class OpenConnection(asyncio.Protocol):
 
     def traffic(self) -> Traffic:
         """Return the byte counts. Those of the sending side come from Linux, and are 0 elsewhere."""
-        if self.socket is not None and not self.lost and hasattr(socket, "TCP_INFO"):
+        if self.socket is not None and self.transport is not None and not self.lost and hasattr(socket, "TCP_INFO"):
             with contextlib.suppress(OSError, ValueError):  # already closed
                 info = self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTES_ACKED_AT + 8)
                 queued = fcntl.ioctl(self.socket.fileno(), termios.TIOCOUTQ, bytes(4))
                 acked = int.from_bytes(info[BYTES_ACKED_AT:], sys.byteorder)
-                return Traffic(self.received, acked, int.from_bytes(queued, sys.byteorder))
+                unsent = self.transport.get_write_buffer_size()
+                return Traffic(self.received, acked, int.from_bytes(queued, sys.byteorder) + unsent)
         return Traffic(self.received)
 
     def close(self) -> None:

@@ -8,7 +8,8 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.uplink_config import Activity
 
-MOVED_BYTES_MIN: Final = 128  # between two samples; more than a PINGREQ or heartbeat
+SPAN_MS: Final = 900  # at least, between two byte counts that are compared
+MOVED_BYTES_MIN: Final = 128  # in that time; more than a PINGREQ or heartbeat
 MOVING_MS: Final = 5_000  # a slow link delivers its segments with gaps
 
 
@@ -33,12 +34,12 @@ class Health:
         self._counting = False  # since the last sample
         self._linked = False
         self._activity = Activity()
-        self._traffic = Traffic()
+        self._traffic = (now, 0, Traffic())  # when it was counted, and the time of the last packet by then
 
     def connected(self, elsewhere: bool) -> None:
         self.answered = False
         self._activity = self._activity._replace(received=0, pongs=0)
-        self._traffic = Traffic()
+        self._traffic = (self._at, 0, Traffic())
         if elsewhere:
             self.stuck_here_ms = 0
 
@@ -52,8 +53,11 @@ class Health:
         self._linked = traffic is not None
         self.waiting = activity.waiting
         self.answered = self._linked and (self.answered or delivered or activity.received + activity.pongs > 0)
-        if traffic is not None and self._moved(traffic, activity.heard == before.heard):
-            self.moved_at = now
+        counted_at, heard, earlier = self._traffic
+        if traffic is not None and now - counted_at >= SPAN_MS:
+            self._traffic = (now, activity.heard, traffic)
+            if _is_busy(earlier, traffic, activity.heard == heard):
+                self.moved_at = now
         idle = self.answered and not activity.waiting
         content = idle and not beat_missing
         if delivered or content or (idle and activity.received > before.received):
@@ -61,12 +65,11 @@ class Health:
             self.has_progressed = True
         excused = paused or (self._linked and (activity.self_limited or now - self.moved_at < MOVING_MS))
         self._counting = not content and not excused
-        self._at, self._activity, self._traffic = now, activity, traffic or Traffic()
+        self._at, self._activity = now, activity
 
-    def _moved(self, traffic: Traffic, no_packet: bool) -> bool:
-        """Tell whether the link is the bottleneck: a send queue drains, or a packet arrives in pieces."""
-        before = self._traffic
-        if no_packet and traffic.received - before.received >= MOVED_BYTES_MIN:
-            return True
-        busy = min(before.unacknowledged, traffic.unacknowledged) > 0
-        return busy and traffic.acknowledged - before.acknowledged >= MOVED_BYTES_MIN
+
+def _is_busy(before: Traffic, after: Traffic, no_packet: bool) -> bool:
+    """Tell whether the link is the bottleneck: a packet arrives in pieces, or old bytes leave and others still wait."""
+    if no_packet and after.received - before.received >= MOVED_BYTES_MIN:
+        return True
+    return MOVED_BYTES_MIN <= after.acknowledged - before.acknowledged < before.unacknowledged

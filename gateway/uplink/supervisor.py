@@ -312,7 +312,7 @@ class Supervisor:
 
     def _on_beat(self, link: Link, data: bytes) -> None:
         if data.decode("ascii", "replace").partition(" ")[0] == self._nonce:
-            if not link.forwards or self._stalled:
+            if not link.forwards or (self._stalled and not self._health.waiting):
                 self._site.log.info(f"uplink {self.row.name}: forwarding, heartbeat OK from {link.remote}")
             link.forwards, link.beat_missing = True, False
 
@@ -490,6 +490,8 @@ class Supervisor:
         if old is not None and not login.visits:
             here, there = ((link.login.client_id, link.login.remote, _ip(link)) for link in (old, attempt))
             login.ends_filters = sorted(self._asked(old.login.remote)) if here != there else []
+        if login.ends_filters:  # it subscribes at once, and may then fail
+            self._ask(login.remote, self._asked(login.remote) | self._wanted(login))
         self._attempt = attempt
         # a compiled class cannot inherit from asyncio.Protocol
         attempt.held.take(cast(asyncio.Protocol, attach(self._site.turn, login, login.remote)))

@@ -1,11 +1,17 @@
 """Patterns for names of clients and users."""
 
-from fnmatch import fnmatchcase
+import re
+from fnmatch import fnmatchcase, translate
 
 
 def matches(text: str, pattern: str) -> bool:
     """Match the whole text; only ``*`` and ``?`` are wildcards."""
     return fnmatchcase(text, pattern.replace("[", "[[]"))
+
+
+def any_of(patterns: list[str]) -> "re.Pattern[str]":
+    """Combine patterns, so that one ``match`` tests a text against all of them."""
+    return re.compile("|".join([translate(pattern.replace("[", "[[]")) for pattern in patterns]) or "(?!)")
 
 
 def is_plain(pattern: str) -> bool:

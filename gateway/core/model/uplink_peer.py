@@ -8,7 +8,7 @@ from gateway.core.base.loop_prevention import first_mark
 from gateway.core.base.uplink_config import Login, Rule, TopicLimits, renamed, rule_for
 from gateway.core.model.uplink_progress import Progress
 from gateway.mqtt.encode import publish_properties
-from gateway.mqtt.packets import V5, Connack
+from gateway.mqtt.packets import V5, Connack, Packet
 
 NAMES_MAX: Final = 10_000
 CACHED_TOPIC_BYTES_MAX: Final = 256
@@ -79,8 +79,8 @@ class Remote:
         self.unconfirmed: bool = False  # they were sent lately, and no heartbeat has returned
         # replacing one connection by another
         self.connack: Connack | None = None  # it waits for the end of the old connection
+        self.early: list[Packet] = []  # what has followed it meanwhile
         self.connack_at: i64 = 0
-        self.subscribed: bool = False  # already while it waited
         self.leaving: Leaving | None = None
         # how the connection ended
         self.unprovoked: bool = False

@@ -10,7 +10,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import EVICTED
-from gateway.core.base.name_patterns import matches
+from gateway.core.base.name_patterns import any_of, matches
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.log import gaps
 from gateway.core.log.durable_queue import (
@@ -90,7 +90,7 @@ def is_declared(core: Core, s: Session) -> bool:
 
 def victims(core: Core) -> list[Holder]:
     """Return the holders above their fair share, in the order in which they lose messages."""
-    holders = [Holder(core, s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if s.durable]
+    holders = [Holder(core, s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if _holds_any(s)]
     holders += [Holder(core, g.share, [g.backlog], g.members) for g in core.groups.values() if g.backlog is not None]
     holders = [h for h in holders if h.bytes > 0]
     if not holders:
@@ -103,9 +103,20 @@ def victims(core: Core) -> list[Holder]:
     # when they are all small and something else takes the room.
     share = max(min(room, total), room // 4) // len(holders)
     above = [h for h in holders if h.bytes >= share]
+    # Most sessions are ruled out at once, instead of by each pattern in turn.
+    rules = core.limits.client_types
+    ids = any_of(["$*", *core.limits.collectors, *[rule.client_id for rule in rules if rule.client_id]])
+    users = any_of([rule.username or "*" for rule in rules if not rule.client_id])
     for h in above:
-        h.declared = any(is_declared(core, s) for s in h.members)
+        for s in h.members:
+            if (ids.match(s.client_id) or users.match(s.user)) and is_declared(core, s):
+                h.declared = True
     return sorted(above, key=_order)
+
+
+def _holds_any(s: Session) -> bool:
+    b = s.backlog
+    return b is not None and (b.count > 0 or len(b.gaps) > 0 or s.ranks is not None)
 
 
 def _order(h: Holder) -> tuple[bool, int]:

@@ -144,7 +144,7 @@ def _evict_in_s(core: Core) -> int | None:
     return left if core.quota.evicting else left + max(0, core.limits.push_back_ms - int(core.quota.paused_ms)) // 1000
 
 
-def status(core: Core) -> dict[str, object]:
+def status(core: Core, brief: bool = False) -> dict[str, object]:
     q = core.quota
     most = core.limits.store_bytes_max
     return {
@@ -157,6 +157,6 @@ def status(core: Core) -> dict[str, object]:
         "lasts_s": _lasts_s(core),
         "stored_share": int(q.recent_stored) / int(q.recent_bytes) if q.recent_bytes else None,  # of recent commits
         "evict_in_s": _evict_in_s(core),
-        "evict_from": _at_risk(core),
+        "evict_from": [] if brief else _at_risk(core),
         "shares": quota_shares.status(core),
     }

@@ -7,7 +7,7 @@ collector generates its client id, the session is stored under the id's pattern 
 from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER, Collector
-from gateway.core.base.name_patterns import matches
+from gateway.core.base.name_patterns import any_of, matches
 from gateway.core.base.store_batch import DAMAGE_COUNTER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
@@ -22,6 +22,8 @@ def ensure(core: Core, now: i64) -> None:
     for s in list(core.sessions.values()):
         if s.incomplete and s.client is None and s.rights is not None and s.rights.revoked and not s.owed():
             end_session(core, s, now)  # its collector was removed before it connected or got a message
+    ids = any_of([collector.client_id for collector in core.limits.declared])
+    candidates = [s for s in core.sessions.values() if ids.match(s.client_id)]
     for collector in core.limits.declared:
         proof = core.limits.users.proof_for(collector.user)
         if core.limits.users.reserved.get(collector.client_id) != collector.user or is_internal(collector.client_id):
@@ -31,8 +33,9 @@ def ensure(core: Core, now: i64) -> None:
         if known is not None:
             if known.incomplete and known.client is None and known.user == collector.user:
                 add_filters(core, known, filters)
-        elif filters and not any(serves(s, collector) for s in core.sessions.values()):
+        elif filters and not any(serves(s, collector) for s in candidates):
             create(core, collector, proof, filters, now)
+            candidates.append(core.sessions[collector.client_id])
 
 
 def serves(s: Session, collector: Collector) -> bool:

@@ -21,14 +21,15 @@ SYS: Final = "$SYS/broker/"
 CLIENT_ID_CHARS_MAX: Final = 16_000  # a longer one may not fit into a topic
 
 
-def status(core: Core, now: i64) -> Row:
+def status(core: Core, now: i64, brief: bool = False) -> Row:
+    """``brief`` leaves the figures that need a pass over all sessions at 0."""
     ledger = core.ledger
     messages = 0
     size = 0
     inflight = 0
     persistent = 0
     connected = 0
-    for s in core.by_sid.values():
+    for s in [] if brief else list(core.by_sid.values()):
         inflight += len(s.inflight)
         connected += 1 if s.client is not None else 0
         persistent += 1 if s.durable else 0
@@ -51,7 +52,7 @@ def status(core: Core, now: i64) -> Row:
         "subscriptions": len(core.trie),
         "parked": len(core.paused_clients),
         "store": {
-            **full_store.status(core),
+            **full_store.status(core, brief),
             "segments": len(core.log.segments),
             "kept_bytes": core.log.replayable_bytes,
             "error": core.health.error or None,
@@ -84,17 +85,29 @@ def drain_row(core: Core) -> Row:
     }
 
 
+def plain_backlog(s: Session) -> Backlog | None:
+    """Return a session's only durable queue if all of it is unsent: the common case, which needs no lists."""
+    b = s.backlog
+    return b if b is not None and s.ranks is None and not s.inflight.by_id and not b.gaps else None
+
+
 def queued(s: Session) -> int:
-    own = s.backlogs()
     waiting: int = len(s.queue.qos12) + len(s.queue.qos0) + s.queue.prioritized
+    plain = plain_backlog(s)
+    if plain is not None:
+        return waiting + plain.count
+    own = s.backlogs()
     if own:
         waiting += sum([b.count + b.unreadable() for b in own]) - len(in_flight(s, own))
     return waiting
 
 
 def queued_bytes(s: Session) -> int:
-    own = s.backlogs()
     size: int = s.queue.bytes
+    plain = plain_backlog(s)
+    if plain is not None:
+        return size + max(0, plain.bytes)
+    own = s.backlogs()
     if own:
         size += waiting_bytes(own, in_flight(s, own))
     return size
@@ -266,9 +279,12 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
     ledger = core.ledger
     n = ledger.snapshot()
     total = len(core.by_sid)
-    connected = len([s for s in core.by_sid.values() if s.client is not None])
-    stored = sum([queued(s) for s in core.by_sid.values()])
-    stored_bytes = sum([queued_bytes(s) for s in core.by_sid.values()])
+    connected = stored = stored_bytes = inflight = 0
+    for s in core.by_sid.values():
+        connected += 1 if s.client is not None else 0
+        stored += queued(s)
+        stored_bytes += queued_bytes(s)
+        inflight += len(s.inflight.by_id)
     received = n["received_qos0"] + n["received_qos1"] + n["received_qos2"]
     sent = n["sent_qos0"] + n["sent_qos1"] + n["sent_qos2"]
     out = {
@@ -286,7 +302,7 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
         "messages/received": str(n["packets_received"]),
         "messages/sent": str(n["packets_sent"]),
         "messages/stored": str(stored + len(core.retained)),
-        "messages/inflight": str(sum([len(s.inflight) for s in core.by_sid.values()])),
+        "messages/inflight": str(inflight),
         "store/messages/count": str(stored + len(core.retained)),
         "store/messages/bytes": str(stored_bytes),
         "publish/messages/received": str(received),
@@ -303,7 +319,7 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
     for reason, count in ledger.drops(0).items():
         out["dropped/" + reason] = str(count)
     for s in core.by_sid.values():
-        for reason, count in drops(core, s).items():
+        for reason, count in (ledger.drops(s.sid) if s.ranks is None else drops(core, s)).items():
             if len(s.client_id) <= CLIENT_ID_CHARS_MAX:
                 out["sessions/" + level(s.client_id) + "/dropped/" + reason] = str(count)
     return out

@@ -1,4 +1,4 @@
-"""Leave a working connection in good order once its replacement has a CONNACK.
+"""Leave a working connection in good order once its replacement has a CONNACK and has answered a PINGREQ.
 
 The replacement is not read meanwhile. If both lead to one broker, that broker has closed the old connection already,
 so the UNSUBSCRIBE sent here cannot touch the shared session.
@@ -9,12 +9,25 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
+from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Client, Session
 from gateway.core.model.uplink_peer import Leaving, Remote
 from gateway.core.uplink import ack_timeout, subscriptions
+from gateway.mqtt.packets import PINGRESP, Packet
 
 SILENCE_MS: Final = 2000  # after which the old connection is given up
 LONGEST_MS: Final = 10_000
+EARLY_MAX: Final = 32  # packets, which prove as much as the PINGRESP
+
+
+def on_early(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
+    """Keep a packet that follows the replacement's CONNACK, and begin once that connection has proved to work."""
+    remote.early.append(p)
+    old = core.uplinks.calls.get(remote.login.uplink)
+    if p.type == PINGRESP or len(remote.early) >= EARLY_MAX:
+        c.gate.close(CONNECTING)
+        if old is not None and old.session is not None and old.remote is not None:
+            begin(core, old, old.session, old.remote, remote, now)
 
 
 def begin(core: Core, c: Client, s: Session, remote: Remote, successor: Remote, now: i64) -> None:

@@ -27,7 +27,6 @@ from gateway.core.inbound import remote_commands
 from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
-from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import APPLICATION, Client, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import SILENT
@@ -127,7 +126,10 @@ def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, cl
 
 
 def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
-    """Handle the CONNACK. Raises PacketError."""
+    """Handle a packet on a connection that does not carry the session yet. Raises PacketError."""
+    if remote.connack is not None:
+        handover.on_early(core, c, remote, p, now)
+        return
     if p.type != CONNACK:
         raise ProtocolError("the first packet from the server is not CONNACK")
     assert isinstance(p, Connack)
@@ -146,16 +148,15 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
         refuse(core, c, QOS_NOT_SUPPORTED, "the remote supports only QoS 0")
         return
     remote.connack_at = now
+    remote_session.answered(core, s, remote.login, p.session_present)
     old = s.client
     if old is None or old.remote is None:
         start(core, c, s, remote, p, now)
         return
     remote.connack = p
-    c.gate.close(CONNECTING)
     if remote.login.ends_filters:  # so that one of the two sessions is subscribed at all times
         subscriptions.subscribe_rules(core, c, s, remote, False)
-        remote.subscribed = True
-    handover.begin(core, old, s, old.remote, remote, now)
+    ack_timeout.ping(core, c, remote, now)
 
 
 def start(core: Core, c: Client, s: Session, remote: Remote, p: Connack, now: i64) -> None:
@@ -299,8 +300,8 @@ def close_all(core: Core, name: str, text: str, now: i64) -> None:
         close(core, c, text, ADMINISTRATIVE_ACTION, now)
 
 
-def closed(core: Core, c: Client, remote: Remote, now: i64) -> None:
-    """Report the end of a connection, and let its replacement take over."""
+def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
+    """Report the end of a connection. Return its replacement if that takes over; its early packets are then due."""
     uplinks = core.uplinks
     name = remote.login.uplink
     successor: Client | None = None
@@ -327,6 +328,8 @@ def closed(core: Core, c: Client, remote: Remote, now: i64) -> None:
             close(core, successor, "the uplink was removed", 0, now)
         elif new is not None and new.connack is not None and not successor.closing:
             start(core, successor, s, new, new.connack, now)
+            return successor
+    return None
 
 
 def check(core: Core, now: i64) -> None:
@@ -338,8 +341,9 @@ def check(core: Core, now: i64) -> None:
             continue
         if s is None:
             limit_ms = remote.login.connack_timeout_ms
-            if remote.connack is None and now - c.opened > limit_ms:
-                close(core, c, f"CONNECT: no answer within {limit_ms // 1000} s", KEEP_ALIVE_TIMEOUT, now)
+            if not c.blocked and now - max(c.opened, remote.connack_at) > limit_ms:
+                step = "CONNECT" if remote.connack is None else "PINGREQ"
+                close(core, c, f"{step}: no answer within {limit_ms // 1000} s", KEEP_ALIVE_TIMEOUT, now)
             continue
         if remote.leaving is not None:
             if handover.tick(core, c, s, remote, remote.leaving, now):

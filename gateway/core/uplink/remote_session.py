@@ -60,14 +60,22 @@ def doubt(core: Core, s: Session, doubted: bool) -> None:
             core.commit.urgent = True
 
 
+def answered(core: Core, s: Session, login: Login, present: bool) -> None:
+    """Record a successful CONNACK."""
+    sessions = known(core, s, login)
+    address = address_of(login)
+    if not present and address in sessions.open_ids and address not in sessions.ambiguous and not login.clean:
+        sessions.ambiguous.append(address)
+    sessions.leave_open(address, [])
+    save(core)
+
+
 def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> None:
     """Keep the inflight state or requeue its messages. The session must be offline."""
     login = remote.login
     sessions = known(core, s, login)
     address = address_of(login)
     remote.present = present and address == sessions.last
-    if not present and address in sessions.open_ids and address not in sessions.ambiguous and not login.clean:
-        sessions.ambiguous.append(address)
     if present and remote.trusted:
         if holds_released(s):
             core.commit.urgent = True  # or a crash would repeat them

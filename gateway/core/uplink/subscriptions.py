@@ -28,7 +28,8 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
 def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote, heartbeat: bool) -> None:
     """Subscribe to the "in" rules and, with ``heartbeat``, to its topic."""
     assert s.uplink is not None
-    filters = [] if remote.login.visits else filters_of(s.uplink, c.version, remote.present or remote.subscribed)
+    known = remote.present or (c.connected and remote.connack is not None and bool(remote.login.ends_filters))
+    filters = [] if remote.login.visits else filters_of(s.uplink, c.version, known)
     if heartbeat and remote.login.beat_topic:
         filters.append(heartbeat_filter(remote.login.beat_topic, c.version))
     if filters:
