@@ -28,8 +28,10 @@ image: $(if $(filter test journey plant upgrade faults update-test,$(TASK)),.ven
 soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
 	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
 
-soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks for five minutes while links, brokers and the gateway fail at random
+soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks with random failures, then run their seeded scenarios in memory and against mosquitto
 	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/test_uplink_chaos.py
+	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 2000 --jobs $(JOBS)
+	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 30 --mosquitto --jobs $(JOBS)
 
 sweep-settings: .venv/.dev .venv/.installed  ## give every setting and card key its plausible mistakes, and restart after each
 	SWEEP_ALL=1 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/management/test_mistakes.py

@@ -1,0 +1,34 @@
+"""A sample of the seeded uplink scenarios; ``make soak-uplinks`` runs them all."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.property.uplinks import reverts
+from tests.property.uplinks.run import against_mosquitto, in_memory
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_in_memory(seed: int) -> None:
+    in_memory(seed)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(400)
+def test_against_mosquitto() -> None:
+    against_mosquitto(1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", reverts.REVERTS)
+def test_the_scenarios_catch_a_reverted_fix(name: str) -> None:
+    command = [sys.executable, "-m", reverts.__name__, name]
+    env = os.environ | {"PYTHONPATH": str(ROOT)}
+    result = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.startswith("caught by seed")

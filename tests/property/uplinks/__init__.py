@@ -1,0 +1,1 @@
+"""Seeded scenarios for uplinks, run in memory or against mosquitto. See run.py."""
