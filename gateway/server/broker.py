@@ -353,7 +353,7 @@ class Broker:
 
     def _recover(self, now: int) -> None:
         """Leave safe mode or read-only mode when its cause has passed."""
-        if self._safe_mode.lasted() and self._safe_mode.safe:
+        if self._safe_mode.lasted(wait=False) and self._safe_mode.safe:
             with contextlib.suppress(CommandError):  # already logged
                 self._leave_safe_mode()
         if self._read_only and now >= self._disk_check_at:

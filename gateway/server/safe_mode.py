@@ -4,6 +4,7 @@ Settings are good once a run with them has lasted ``safe_mode.within``; the file
 """
 
 import dataclasses
+import threading
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -60,14 +61,19 @@ class SafeMode:
         self._settled = False
         self.old = False
 
-    def lasted(self) -> bool:
-        """Return True once the run is stable, and record that. The caller ends safe mode."""
+    def lasted(self, wait: bool = True) -> bool:
+        """Return True once the run is stable, and record that. The caller ends safe mode.
+
+        Without ``wait``, the settings are synced to disk in the background.
+        """
         if self._settled or boottime_ms() - self._since < self._within_ms:
             return False
         self._settled = True
         self._crashes.settled()
         if not self.safe:
-            self._keep()
+            keeping = threading.Thread(target=self._keep, name="good settings", daemon=True)
+            keeping.start()
+            keeping.join(None if wait else 0)
         return True
 
     def left(self) -> None:

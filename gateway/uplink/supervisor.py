@@ -15,7 +15,6 @@ from gateway.core.base.uplink_config import (
     LOST,
     OUT,
     REFUSED,
-    REPLACED,
     STATUS,
     UNWELCOME,
     Event,
@@ -276,9 +275,8 @@ class Supervisor:
         elif event.kind == UNWELCOME:
             self._takeovers.explained()
             self._do_without(link.login, event.text, now)
-        elif event.kind == FORGOTTEN:
-            leaving = self._attempt is not None and self._attempt.login.ends_filters
-            self._ask(link.login.remote, set() if leaving else self._wanted(link.login))
+        elif event.kind == FORGOTTEN and self._attempt is None:
+            self._ask(link.login.remote, self._wanted(link.login))
         elif event.kind == DENIED:
             self.denied[event.text] = event.code
             self._warn(f"{link.remote} refuses the subscription to {event.text} (0x{event.code:02x})")
@@ -290,8 +288,8 @@ class Supervisor:
         self._link = None
         attempt = self._attempt
         if event.replaced and attempt is not None:
-            if attempt.login.ends_filters and event.text != REPLACED:
-                self._ask(link.login.remote, set())  # taken over: the new address leads to the same session
+            if attempt.login.ends_filters and event.vacated:
+                self._ask(link.login.remote, set())
             return self._course.dialling(attempt.address, now)
         if not self._course.linked:
             return  # it had the previous settings

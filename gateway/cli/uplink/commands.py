@@ -139,6 +139,9 @@ def drain(
             if timeout and time.monotonic() >= end:
                 raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")
             time.sleep(_POLL_S)
+    for other in gateway.call(uplinks.list_):
+        if other["state"] == "orphaned":
+            console.print(shown(other["error"]))
     say(as_json, f"{name}: empty", name=name, waiting=0)
 
 

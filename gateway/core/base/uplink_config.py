@@ -30,8 +30,6 @@ FORGOTTEN: Final = "forgotten"  # the remote has acknowledged all UNSUBSCRIBEs
 UNWELCOME: Final = "unwelcome"  # the remote disconnects for ``text``: STATUS or HEARTBEAT
 DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``text``, with ``code``
 
-REPLACED: Final = "replaced by a new connection"  # text of LOST, if this gateway closed it for that
-
 
 @final
 class Rule(NamedTuple):
@@ -161,6 +159,7 @@ class Event:
         self.moved: bool = False  # LOST: the remote accepted messages on that connection
         self.unanswered: list[str] = []  # LOST: filters without a SUBACK
         self.replaced: bool = False  # LOST: its replacement was under way
+        self.vacated: bool = False  # LOST: its session is drained and unsubscribed, or the replacement has taken it
         self.unprovoked: bool = False  # LOST: the remote closed it, and no message is the likely cause
 
 

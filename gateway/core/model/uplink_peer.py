@@ -23,6 +23,7 @@ class Leaving:
         self.until = until
         self.ping: int = 0  # number of the PINGREQ that tests for the end of the remote's queue
         self.received: int = 0  # ``Remote.received`` when it was sent; -1 = handshakes were open
+        self.done: bool = False
 
 
 @final

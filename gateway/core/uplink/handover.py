@@ -55,7 +55,8 @@ def is_idle(c: Client, s: Session) -> bool:
 def is_done(c: Client, s: Session, remote: Remote, leaving: Leaving) -> bool:
     """A round trip without any message shows that the remote's queue is empty."""
     quiet = remote.pongs >= leaving.ping and remote.received == leaving.received
-    return quiet and not remote.unsubscribing and is_idle(c, s)
+    leaving.done = quiet and not remote.unsubscribing and is_idle(c, s)
+    return leaving.done
 
 
 def tick(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> bool:

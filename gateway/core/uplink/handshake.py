@@ -17,7 +17,6 @@ from gateway.core.base.uplink_config import (
     FORGOTTEN,
     LOST,
     REFUSED,
-    REPLACED,
     SESSION_PREFIX,
     Event,
     Login,
@@ -71,6 +70,7 @@ RETURN_CODES: Final = [
     "bad user name or password",
     "not authorized",
 ]  # of a CONNACK of 3.1.1
+REPLACED: Final = "replaced by a new connection"
 PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
 # 3.1.1 has no Receive Maximum. Above 20 open QoS 2 messages, a default mosquitto acknowledges and discards them.
 QOS2_WINDOW_V3: Final = 20
@@ -317,6 +317,8 @@ def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
         event.blamed = remote.blamed
         event.unprovoked = remote.unprovoked
         event.replaced = successor is not None
+        taken = remote.code == SESSION_TAKEN_OVER or not remote.close_reason
+        event.vacated = taken or (remote.leaving is not None and remote.leaving.done)
         event.moved = c.connected and remote.progress.accepted > remote.accepted_before
         event.unanswered = [filter for filters in remote.asked.values() for filter in filters]
         uplinks.events.append(event)
