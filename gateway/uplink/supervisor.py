@@ -401,7 +401,9 @@ class Supervisor:
         if link is not None and now >= link.beat_at:
             self._beats += 1
             link.beat_at = now + self.row.heartbeat_ms if self.row.heartbeat_ms else course.FAR
-            link.beat_missing |= self._port.beat(name, f"{self._nonce} {self._beats}".encode(), now)
+            sent = self._port.beat(name, f"{self._nonce} {self._beats}".encode(), now)
+            # mosquitto and Forebay never send a bridge its own messages
+            link.beat_missing |= sent and (link.forwards or not link.login.bridge)
         if link is not None and not self._health.answered and now - self._course.since >= SAMPLE_MS // 2:
             self._port.ping(name, now)
         if self._dialling is not None or self._attempt is not None:

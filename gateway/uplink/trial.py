@@ -152,6 +152,8 @@ class _Trial:
             sent_at = time.monotonic()
             await client.publish(topic, payload)
             self._report("PUBLISH", f"acknowledged in {(time.monotonic() - sent_at) * 1000:.0f} ms")
+            if self._login.bridge:
+                return self._report("heartbeat", "not awaited: a bridge may not get its own messages back")
             while (await client.expect("heartbeat", Publish)).payload != payload:
                 pass  # the running uplink's heartbeat
         except CheckError as error:

@@ -147,6 +147,8 @@ class Pipe:
 
     def _downwards(self, kind: int, frame: bytes) -> bool:
         record = self.route.record
+        if self.near.transport.is_closing():
+            return False
         if kind == mqtt.CONNACK:
             if not frame[2]:
                 record.introduced.add(self.broker)

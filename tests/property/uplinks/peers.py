@@ -99,8 +99,8 @@ class ModelBroker:
     def protocol(self) -> asyncio.Protocol:
         return ModelLink(self)
 
-    def route(self, p: mqtt.Publish) -> None:
-        for s in self.sessions.values():
+    def route(self, p: mqtt.Publish, bridge: Session | None = None) -> None:
+        for s in [s for s in self.sessions.values() if s is not bridge]:
             granted = [qos for filter, qos in s.filters.items() if matches(filter, p.topic.decode())]
             if granted and (qos := min(p.qos, max(granted))):
                 s.last_id += 1
@@ -155,7 +155,7 @@ class ModelLink(Endpoint):
             rival.connection_lost(None)
         present = p.client_id in sessions and not p.clean_start
         self.session = sessions[p.client_id] = sessions[p.client_id] if present else Session()
-        self.name, self.session.link = p.client_id, self
+        self.name, self.session.link, self.is_bridge = p.client_id, self, p.bridge
         self.lasts = p.properties.session_expiry_interval > 0 if p.version == 5 else not p.clean_start
         properties = mqtt.Properties()
         properties.receive_maximum = HELD_MAX
@@ -166,7 +166,7 @@ class ModelLink(Endpoint):
     def _publish(self, p: mqtt.Publish) -> None:
         held = self.session.held
         if p.qos < 2:
-            self.broker.route(p)
+            self.broker.route(p, self.session if self.is_bridge else None)
         elif len(held) < HELD_MAX:
             held.setdefault(p.packet_id, p)
         elif p.packet_id not in held and self.decoder.version == 5:

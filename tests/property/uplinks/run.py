@@ -191,7 +191,8 @@ class Run:
         certain = [self.excused[0], *(record.acknowledged if scenario.out else record.published)]
         possible = sorted(self.excused + (record.completed if scenario.out else record.answered))
         certain.sort()
-        unnoticed_s = STEP_S if scenario.out else scenario.heartbeat_s or 1.5 * KEEP_ALIVE_S + 1
+        heartbeat_s = scenario.heartbeat_s if scenario.version == "5" else 0  # a 3.1.1 bridge does not get it back
+        unnoticed_s = STEP_S if scenario.out else heartbeat_s or 1.5 * KEEP_ALIVE_S + 1
 
         def since(times: list[float], at: float) -> float:
             return at - times[max(bisect_right(times, at) - 1, 0)]
