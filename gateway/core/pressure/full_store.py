@@ -158,5 +158,5 @@ def status(core: Core, brief: bool = False) -> dict[str, object]:
         "stored_share": int(q.recent_stored) / int(q.recent_bytes) if q.recent_bytes else None,  # of recent commits
         "evict_in_s": _evict_in_s(core),
         "evict_from": [] if brief else _at_risk(core),
-        "shares": quota_shares.status(core),
+        "shares": {} if brief else quota_shares.status(core),
     }
