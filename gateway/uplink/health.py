@@ -38,7 +38,6 @@ class Health:
 
     def connected(self, elsewhere: bool) -> None:
         self.answered = False
-        self._activity = self._activity._replace(received=0, pongs=0)
         self._traffic = (self._at, 0, Traffic())
         if elsewhere:
             self.stuck_here_ms = 0
@@ -50,17 +49,17 @@ class Health:
             self.stuck_ms += now - self._at
             self.stuck_here_ms += now - self._at if self._linked else 0
         delivered = activity.delivered > before.delivered
+        received = activity.received > before.received
         self._linked = traffic is not None
         self.waiting = activity.waiting
-        self.answered = self._linked and (self.answered or delivered or activity.received + activity.pongs > 0)
+        self.answered = self._linked and (self.answered or delivered or received or activity.pongs > 0)
         counted_at, heard, earlier = self._traffic
         if traffic is not None and now - counted_at >= SPAN_MS:
             self._traffic = (now, activity.heard, traffic)
             if _is_busy(earlier, traffic, activity.heard == heard):
                 self.moved_at = now
-        idle = self.answered and not activity.waiting
-        content = idle and not beat_missing
-        if delivered or content or (idle and activity.received > before.received):
+        content = self.answered and not activity.waiting and not beat_missing
+        if delivered or content or (received and not activity.waiting):
             self.stuck_ms = self.stuck_here_ms = 0
             self.has_progressed = True
         excused = paused or (self._linked and (activity.self_limited or now - self.moved_at < MOVING_MS))

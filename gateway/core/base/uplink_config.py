@@ -170,7 +170,7 @@ class Activity(NamedTuple):
     delivered: int = 0  # messages whose handshake has ended
     dead_lettered: int = 0
     waiting: bool = False  # messages are queued or inflight
-    received: int = 0  # messages on this connection, including heartbeats
+    received: int = 0  # messages, including heartbeats
     pongs: int = 0  # on this connection
     heard: int = 0  # time of its last packet
     self_limited: bool = False  # only this gateway's own rate limit or backpressure holds it up

@@ -20,7 +20,7 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish, now: i
     """Handle a PUBLISH that must not be routed; return False for any other."""
     remote = c.remote
     if remote is not None:
-        remote.received += 1
+        remote.progress.received += 1
         if topic != remote.heartbeat_topic:
             remote.received_at = now
     if not p.cut and (not p.props or not is_from(p.props, core.uplinks.mark)):

@@ -22,7 +22,7 @@ class Leaving:
         self.since = since
         self.until = until
         self.ping: int = 0  # number of the PINGREQ that tests for the end of the remote's queue
-        self.received: int = 0  # ``Remote.received`` when it was sent; -1 = handshakes were open
+        self.received: int = 0  # ``Progress.received`` when it was sent; -1 = handshakes were open
         self.done: bool = False
 
 
@@ -42,7 +42,6 @@ class Remote:
         self.retains: bool = True
         self.window: i64 = 0  # inflight window when not paused
         self.there: bytes = b""  # remote topic of the message being sent
-        self.received: int = 0  # messages
         self.present: bool = False  # Session Present, at the address of the last connection
         self.trusted: bool = False  # Session Present 1 will mean the session of the last connection
         self.doubted_before: bool = False  # ``RemoteSessions.doubted`` before the CONNECT

@@ -65,6 +65,7 @@ class Progress:
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
         self.accepted: int = 0  # messages
         self.delivered: int = 0  # messages whose handshake has ended
+        self.received: int = 0  # incoming messages, including heartbeats
         self.dead_lettered: int = 0
         self.largest: i64 = 0  # size of the largest accepted one
         self.topics: set[int] = set()  # hashes of their topics, up to TOPICS_MAX

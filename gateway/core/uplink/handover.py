@@ -45,7 +45,7 @@ def begin(core: Core, c: Client, s: Session, remote: Remote, successor: Remote, 
 def probe(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> None:
     ack_timeout.ping(core, c, remote, now)
     leaving.ping = remote.pings
-    leaving.received = remote.received if is_idle(c, s) else -1
+    leaving.received = remote.progress.received if is_idle(c, s) else -1
 
 
 def is_idle(c: Client, s: Session) -> bool:
@@ -54,7 +54,7 @@ def is_idle(c: Client, s: Session) -> bool:
 
 def is_done(c: Client, s: Session, remote: Remote, leaving: Leaving) -> bool:
     """A round trip without any message shows that the remote's queue is empty."""
-    quiet = remote.pongs >= leaving.ping and remote.received == leaving.received
+    quiet = remote.pongs >= leaving.ping and remote.progress.received == leaving.received
     leaving.done = quiet and not remote.unsubscribing and is_idle(c, s)
     return leaving.done
 

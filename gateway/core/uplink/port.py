@@ -112,10 +112,10 @@ class UplinkPort:
         c = s.client
         waiting = s.owed() > 0
         if c is None or c.remote is None:
-            return Activity(p.delivered, p.dead_lettered, waiting)
+            return Activity(p.delivered, p.dead_lettered, waiting, p.received)
         paced = s in core.apps.paced and not s.inflight.used and not p.stuck_since
         limited = paced if waiting else c.paused is not None
-        return Activity(p.delivered, p.dead_lettered, waiting, c.remote.received, c.remote.pongs, c.heard, limited)
+        return Activity(p.delivered, p.dead_lettered, waiting, p.received, c.remote.pongs, c.heard, limited)
 
     def ping(self, name: str, now: int) -> None:
         """Send a PINGREQ, unless one is unanswered."""
