@@ -99,6 +99,7 @@ async def gateway() -> AsyncIterator[Gateway]:
             if made.supervisor is not None:
                 made.supervisor.stop()
             await made.until(lambda: not made.turn.open_connections, "the end of the connection")
+            await made.site.save_soon()  # no write may outlast the folder
 
 
 async def test_it_connects_and_shows_that_the_broker_forwards() -> None:
