@@ -103,7 +103,7 @@ class Uplinks:
             raise CommandError(
                 f"cannot save the uplink state, so the change lasts only until a restart: {e.filename}: {e.strerror}"
             ) from e
-        return mask_urls_in(supervisor.view(self._turn.now()))
+        return dict(mask_urls_in(supervisor.view(self._turn.now())))
 
     def _named(self, name: object) -> Supervisor:
         supervisor = self._uplinks.get(name) if isinstance(name, str) else None
