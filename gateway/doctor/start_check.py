@@ -1,5 +1,6 @@
 """Find out, without starting the gateway, what would keep its broker or its management from working."""
 
+import contextlib
 import errno
 import os
 import socket
@@ -149,6 +150,15 @@ def _users(settings: Settings) -> Iterator[Problem]:
             yield Problem(key, str(error))
 
 
+def ca_key_error(settings: Settings) -> str:
+    """The CA's key loads, since the chain has its certificate, but no client would accept that for the gateway."""
+    with contextlib.suppress(OSError):
+        key, own = settings.tls_key, settings.data_dir / "ca/ca.key"
+        if key is not None and key.is_file() and key.read_bytes() == own.read_bytes():
+            return f"{key}: this is the CA's key: expected the key of the gateway's certificate"
+    return ""
+
+
 def tls(settings: Settings) -> Iterator[Problem]:
     """Load the files of the TLS listeners."""
     cert, key, ca, crl = settings.tls_cert, settings.tls_key, settings.tls_client_ca, settings.tls_crl
@@ -157,7 +167,9 @@ def tls(settings: Settings) -> Iterator[Problem]:
     for name, path in absent.items():
         if not _is_no_file(path) and not _is_hidden(path):
             yield Problem(name, f"{path}: there is no such file", can_pass=True)
-    if cert is not None and key is not None and not absent:
+    if why := ca_key_error(settings):
+        yield Problem("tls", why)
+    elif cert is not None and key is not None and not absent:
         try:
             Files(cert, key, ca, crl, settings.tls_min_version, settings.tls_ciphers).context(required=True)
         except TlsError as error:

@@ -162,7 +162,7 @@ def certificate_error(settings: Settings) -> str:
         server_context(settings.tls_cert, settings.tls_key)
     except TlsError as error:
         return str(error)
-    return ""
+    return start_check.ca_key_error(settings)
 
 
 def _take(settings: Settings, values: Values, *names: str) -> None:

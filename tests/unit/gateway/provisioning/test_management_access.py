@@ -94,3 +94,8 @@ def test_the_firewall_opens_no_management_or_ssh_port_for_mqtt() -> None:
 def test_a_misspelt_section_is_recognised_as_a_card(tmp_path: Path, text: str, expected: bool) -> None:
     (tmp_path / "forebay.toml").write_text(text)
     assert is_card(tmp_path / "forebay.toml") is expected
+
+
+def test_the_key_of_the_ca_is_refused_for_the_listeners(places: Places) -> None:
+    (error,) = boot(places, f'[settings]\ntls.key = "{places.data}/ca/ca.key"\n')
+    assert "this is the CA's key" in error and "ca.key" not in places.settings.read_text()
