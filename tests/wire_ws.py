@@ -18,9 +18,10 @@ class WebSocketSocket:
         self._got = bytearray()
 
     @classmethod
-    def open(cls, sock: socket.socket, cut: int = 1 << 20, path: str = "/mqtt") -> Self:
-        """After the handshake."""
-        lines = [f"GET {path} HTTP/1.1", "Host: localhost", "Upgrade: websocket", "Connection: Upgrade"]
+    def open(cls, sock: socket.socket, cut: int = 1 << 20, path: str = "/mqtt", name: str = "") -> Self:
+        """Complete the handshake. With ``name``, address that host and send it as the origin too, as Paho does."""
+        lines = [f"GET {path} HTTP/1.1", f"Host: {name or 'localhost'}", "Upgrade: websocket", "Connection: Upgrade"]
+        lines += [f"Origin: http://{name}"] if name else []
         lines += ["Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==", "Sec-WebSocket-Version: 13"]
         sock.sendall("\r\n".join([*lines, "Sec-WebSocket-Protocol: mqtt", "", ""]).encode())
         made = cls(sock, cut)

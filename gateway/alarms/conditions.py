@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final, NamedTuple, final
 
+from gateway.auth.certificates import WARN_S, kind_of
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.settings.alarms import AlarmSettings
@@ -37,7 +38,6 @@ RECOVERED: Final = {
 }
 QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
-CERTIFICATE_S: Final = 30 * 86_400
 _EXPECTED_DROPS: Final = (ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END)
 
 
@@ -108,9 +108,11 @@ class Conditions:
                 yield Key(alarm, ""), lead + "; ".join(texts[:3]) + "; and more" * (len(texts) > 3)
         for row in status["certificates"]:
             left = row["expires_in_s"]
-            if left < CERTIFICATE_S:
+            if row.get("problem"):
+                yield Key(CERTIFICATE, row["name"]), f"{row['name']}: {row['problem']}"
+            elif left < row.get("warn_s", WARN_S):
                 when = f"expires in {span(1000 * left)}" if left > 0 else "has expired"
-                yield Key(CERTIFICATE, row["name"]), f"the certificate {row['name']} {when}"
+                yield Key(CERTIFICATE, row["name"]), f"the {kind_of(row['name'])} {row['name']} {when}"
 
     def _offline(self, seen: Observed, settings: AlarmSettings, now: int) -> Iterator[tuple[Key, str]]:
         away = [Key(COLLECTOR, name) for name, rows in seen.collectors.items() if not any(r["connected"] for r in rows)]

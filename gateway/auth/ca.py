@@ -72,7 +72,7 @@ class Authority:
             key = _generate(key_type)
             subject = _subject(name)
             end = self._now + datetime.timedelta(days=days)
-            made = self._builder(subject, subject, key.public_key(), key.public_key(), end)
+            made = self._builder(subject, subject, key.public_key(), key.public_key(), self._now - _SKEW, end)
             made = made.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             made = made.add_extension(_usage(x509, key_cert_sign=True, crl_sign=True), critical=True)
             self._write(self._key, _private(key), SECRET)
@@ -114,15 +114,18 @@ class Authority:
             return None
         return _type_of(old.public_key())
 
-    def recertify(self, name: str, hosts: Sequence[str], days: int) -> None:
-        """Reissue a server certificate for its existing key. Only one file changes, so a power cut is harmless."""
+    def recertify(self, name: str, hosts: Sequence[str], days: int, *, widen: bool = False) -> None:
+        """Reissue a server certificate for its existing key. Only one file changes, so a power cut is harmless.
+
+        With ``widen``, the new certificate is also valid whenever the old one was.
+        """
         x509 = _x509()
         with self._changing():
             try:
                 old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
             except ValueError as error:
                 raise CertificateError(f"{name}: its certificate cannot be used: {error}") from None
-            self._issue(name, True, tuple(hosts), days, old.public_key())
+            self._issue(name, True, tuple(hosts), days, old.public_key(), covering=old if widen else None)
 
     def revoke(self, name: str) -> int:
         """Revoke the name's valid certificates and return their number. Raises CertificateError if it has none."""
@@ -160,6 +163,7 @@ class Authority:
         days: int,
         public_key: Any = None,
         key_type: KeyType | None = None,
+        covering: "x509.Certificate | None" = None,
     ) -> tuple[Path, Path]:
         if not _NAME.fullmatch(name):
             raise SubjectError(f"{name!r}: expected a name of 1 to 64 letters, digits and . _ @ -")
@@ -167,10 +171,13 @@ class Authority:
         from cryptography.x509.oid import ExtendedKeyUsageOID
 
         own, certificate = self._load(x509)
-        end = min(self._now + datetime.timedelta(days=days), certificate.not_valid_after_utc)
+        lifetime = datetime.timedelta(days=days)
+        start, end = self._now - _SKEW, min(self._now + lifetime, certificate.not_valid_after_utc)
+        if covering is not None:
+            start, end = min(start, covering.not_valid_before_utc), max(end, covering.not_valid_after_utc)
         key = None if public_key else _generate(key_type or _type_of(own.public_key()))
         public_key = public_key if key is None else key.public_key()
-        made = self._builder(certificate.subject, _subject(name), own.public_key(), public_key, end)
+        made = self._builder(certificate.subject, _subject(name), own.public_key(), public_key, start, end)
         made = made.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         usage = _usage(x509, digital_signature=True, key_encipherment=_type_of(public_key) == "rsa")
         made = made.add_extension(usage, critical=True)
@@ -182,9 +189,8 @@ class Authority:
         folder = self.folder / "issued"
         folder.mkdir(exist_ok=True)
         files = folder / f"{name}.crt", folder / f"{name}.key"
-        row = Issued(
-            f"{signed.serial_number:x}", name, server, hosts, int(self._now.timestamp()), int(end.timestamp()), 0
-        )
+        issued = max(self._now, end - lifetime)  # the next renewal takes its lifetime from the index
+        row = Issued(f"{signed.serial_number:x}", name, server, hosts, int(issued.timestamp()), int(end.timestamp()), 0)
         rows = [*self.issued(), row]
         if key is None:  # automatic renewals must not grow the index for ever
             superseded = [one for one in rows if one.name == name and not one.revoked][:-RENEWALS_KEPT]
@@ -209,11 +215,13 @@ class Authority:
         except (ValueError, TypeError) as error:
             raise CertificateError(f"{self._key} or {self.certificate}: cannot be used: {error}") from None
 
-    def _builder(self, issuer: Any, subject: Any, signer: Any, public_key: Any, end: datetime.datetime) -> Any:
+    def _builder(
+        self, issuer: Any, subject: Any, signer: Any, public_key: Any, start: datetime.datetime, end: datetime.datetime
+    ) -> Any:
         x509 = _x509()
         made = x509.CertificateBuilder().issuer_name(issuer).subject_name(subject).public_key(public_key)
         made = made.serial_number(x509.random_serial_number())
-        made = made.not_valid_before(self._now - _SKEW).not_valid_after(end)
+        made = made.not_valid_before(start).not_valid_after(end)
         made = made.add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
         return made.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
 

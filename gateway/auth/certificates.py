@@ -2,9 +2,11 @@
 
 import datetime
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from gateway.util import der, pem
+
+WARN_S: Final = 30 * 86_400  # before a certificate expires
 
 
 class Certificate(NamedTuple):
@@ -26,11 +28,19 @@ def read_chain(path: Path) -> list[Certificate]:
 
 def _parse(certificate: bytes) -> Certificate:
     serial, _, _, validity, *_ = der.certificate_fields(certificate)
-    not_before, not_after = map(_seconds, der.elements(validity.content))
+    not_before, not_after = map(seconds, der.elements(validity.content))
     return Certificate(certificate, int.from_bytes(serial.content, "big"), not_before, not_after)
 
 
-def _seconds(time: der.Element) -> int:
+def kind_of(setting: str) -> str:
+    return "revocation list" if setting == "tls.crl" else "certificate"
+
+
+def day(utc_s: int) -> str:
+    return (datetime.date(1970, 1, 1) + datetime.timedelta(seconds=utc_s)).isoformat()
+
+
+def seconds(time: der.Element) -> int:
     text = time.content.decode("ascii")
     if time.tag == der.TIMES[0]:
         text = ("19" if text >= "50" else "20") + text

@@ -2,6 +2,8 @@
 
 The broker checks ``is_due``, which is cheap, and runs ``python -m gateway.auth.renewal`` so that it never loads
 ``cryptography`` itself. The listeners reload the changed file.
+
+A clock that is not synchronised may be wrong in either direction, so a renewal then only widens the validity.
 """
 
 import ipaddress
@@ -14,6 +16,7 @@ from typing import Final, NamedTuple
 
 from gateway.auth.ca import Authority, CertificateError, Issued
 from gateway.auth.certificates import read_chain
+from gateway.system.clock import ntp_synchronised
 from gateway.util.files import replace
 
 AUTOMATIC: Final = "automatic.json"  # the hosts that were added here, as opposed to those the owner asked for
@@ -42,21 +45,21 @@ def is_own(folder: Path, path: Path, now_ms: int) -> bool:
         return False
 
 
-def is_due(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> bool:
-    return _plan(folder, path, names, now_ms) is not None
+def is_due(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchronised: bool = False) -> bool:
+    return _plan(folder, path, names, now_ms, synchronised) is not None
 
 
-def renew(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> bool:
+def renew(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchronised: bool = False) -> bool:
     """Reissue the certificate if it is due, and return whether it was. Raises CertificateError and OSError.
 
     With ``names``, it covers them and the hosts that the owner asked for. Without, its hosts stay the same.
     """
-    plan = _plan(folder, path, names, now_ms)
+    plan = _plan(folder, path, names, now_ms, synchronised)
     if plan is None:
         return False
     if names:
         note_automatic(folder, [*_automatic(folder, ()), *plan.automatic])  # both, in case the next step fails
-    Authority(folder, now_ms).recertify(plan.name, plan.hosts, plan.days)
+    Authority(folder, now_ms).recertify(plan.name, plan.hosts, plan.days, widen=not synchronised)
     if names:
         note_automatic(folder, plan.automatic)
     return True
@@ -66,7 +69,7 @@ def note_automatic(folder: Path, hosts: Sequence[str]) -> None:
     replace(folder / AUTOMATIC, json.dumps(list(dict.fromkeys(hosts))).encode())
 
 
-def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> _Renewal | None:
+def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchronised: bool) -> _Renewal | None:
     try:
         authority = Authority(folder, now_ms)
         entry = _entry(authority, path)
@@ -81,7 +84,9 @@ def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int) -> _Renew
     lifetime = entry.expires - entry.issued
     aging = entry.expires - now < lifetime / 3 and entry.expires < root[0].not_after
     has_chain = chain[-1].der == root[0].der
-    if not aging and has_chain and chain[0].not_before <= now and set(names) <= set(hosts):
+    # Apple's clients refuse a long validity
+    too_wide = synchronised and chain[0].not_after - chain[0].not_before > lifetime + 2 * _DAY_S
+    if not aging and not too_wide and has_chain and chain[0].not_before <= now and set(names) <= set(hosts):
         return None
     owners = [host for host in hosts if host not in automatic]
     former = [host for host in automatic if host not in names and _is_address(host)][:FORMER_ADDRESSES_MAX]
@@ -115,6 +120,6 @@ def _is_address(host: str) -> bool:
 
 if __name__ == "__main__":
     try:
-        renew(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:], time.time_ns() // 1_000_000)
+        renew(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:], time.time_ns() // 1_000_000, ntp_synchronised())
     except (CertificateError, OSError) as failure:
         sys.exit(str(failure))

@@ -1,22 +1,19 @@
 """Load every certificate file that the settings name, as the broker would, and report when they expire."""
 
 import contextlib
-import datetime
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, final
 
-from gateway.auth.certificates import read_chain
+from gateway.auth import trust
+from gateway.auth.certificates import WARN_S, day, kind_of, read_chain
 from gateway.net.tls import Files, TlsError, client_context
 from gateway.settings.table import Settings, SettingsError
-
-WARN_DAYS: Final = 30
-_DAY_S: Final = 86_400
 
 
 @final
 class TlsCheck:
-    """``now_s`` is UTC. Raises SettingsError for a file that cannot be used."""
+    """``now_s`` is UTC. Raises SettingsError for a file that cannot be used, or that can admit nobody."""
 
     def __init__(self, settings: Settings, now_s: int) -> None:
         self.certificates: list[dict[str, Any]] = []
@@ -28,6 +25,8 @@ class TlsCheck:
         if settings.application_log_engine != "sqlite":
             engine = settings.application_log_engine_ca, settings.application_log_engine_cert
             self._client("application_log.engine_", *engine, settings.application_log_engine_key)
+        for name, path, state in trust.of_settings(settings, now_s):
+            self._trust(name, path, state)
 
     def _listeners(self, settings: Settings) -> None:
         cert, key, ca, crl = settings.tls_cert, settings.tls_key, settings.tls_client_ca, settings.tls_crl
@@ -35,14 +34,12 @@ class TlsCheck:
             with self._loading("tls"):
                 Files(cert, key, ca, crl, settings.tls_min_version, settings.tls_ciphers).context()
             self._validity("tls.cert", cert)
-            self._validity("tls.client_ca", ca)
 
     def _client(self, prefix: str, ca: Path | None, cert: Path | None, key: Path | None) -> None:
         if ca is not None or cert is not None:
             with self._loading(prefix[:-1]):
                 client_context(ca, cert, key)
             self._validity(f"{prefix}cert", cert)
-            self._validity(f"{prefix}ca", ca)
 
     @contextlib.contextmanager
     def _loading(self, name: str) -> Iterator[None]:
@@ -55,20 +52,25 @@ class TlsCheck:
             self.warnings.append(f"{name}: not checked: {error}")
 
     def _validity(self, name: str, path: Path | None) -> None:
-        """A chain lasts as long as all of its certificates, a list of CAs as long as any."""
+        """A chain lasts as long as all of its certificates."""
         chain = [] if path is None else read_chain(path)
         if not chain:
             return
-        end = (max if name.endswith("ca") else min)(one.not_after for one in chain)
+        end = min(one.not_after for one in chain)
         self.certificates.append({"name": name, "file": str(path), "not_after": end})
         if end <= self._now_s:
             self.warnings.append(f"{name}: the certificate in {path} expired on {day(end)}")
-        elif end - self._now_s < WARN_DAYS * _DAY_S:
+        elif end - self._now_s < WARN_S:
             self.warnings.append(f"{name}: the certificate in {path} expires on {day(end)}")
-        elif name.endswith("cert") and chain[0].not_before > self._now_s:
+        elif chain[0].not_before > self._now_s:
             start = day(chain[0].not_before)
             self.warnings.append(f"{name}: the certificate in {path} is not valid before {start}; is the clock right?")
 
-
-def day(utc_s: int) -> str:
-    return (datetime.date(1970, 1, 1) + datetime.timedelta(seconds=utc_s)).isoformat()
+    def _trust(self, name: str, path: Path, state: trust.Trust) -> None:
+        if not state.admits:
+            raise SettingsError(f"{name}: no certificate can be accepted: {state.problem}")
+        self.certificates.append({"name": name, "file": str(path), "not_after": state.not_after})
+        if state.problem:
+            self.warnings.append(f"{name}: {state.problem}")
+        elif state.not_after - self._now_s < state.warn_s:
+            self.warnings.append(f"{name}: the {kind_of(name)} in {path} expires on {day(state.not_after)}")

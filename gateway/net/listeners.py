@@ -17,7 +17,6 @@ from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control_path import ShortPath
 from gateway.net.pending import Pending
-from gateway.net.tls import HANDSHAKE_TIMEOUT_S
 from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
@@ -125,8 +124,8 @@ class Listener:
     """One listening socket.
 
     These attributes may change at any time and apply to new connections: ``tls`` (None = no usable certificate),
-    ``anonymous`` (no user name needed), ``origins`` (allowed WebSocket origins), ``bucket`` (accept rate limit) and
-    ``refuses(host)`` (returns a rejection reason).
+    ``anonymous`` (no user name needed), ``origins`` (allowed WebSocket origins), ``bucket`` (accept rate limit),
+    ``handshake_s`` (for each of TLS and WebSocket) and ``refuses(host)`` (returns a rejection reason).
     """
 
     def __init__(
@@ -140,6 +139,7 @@ class Listener:
         self.anonymous = False
         self.realm = DEFAULT_REALM
         self.tls: ssl.SSLContext | None = None
+        self.handshake_s = 10.0
         self.origins: Sequence[str] = ()
         self.bucket: Bucket | None = None
         self.pending = Pending()
@@ -226,11 +226,11 @@ class Listener:
 
     async def _begin(self, sock: socket.socket, peer: str, mqtt: Connection) -> None:
         tls = self.tls
-        timeout = HANDSHAKE_TIMEOUT_S if tls is not None else None
+        timeout = self.handshake_s if tls is not None else None
         try:
             connection = cast(asyncio.Protocol, mqtt)  # a compiled class cannot inherit from asyncio.Protocol
             if self.kind in (WS, WSS):
-                connection = self._over_websocket(connection, peer)
+                connection = self._over_websocket(mqtt, peer)
             await self._loop.connect_accepted_socket(lambda: connection, sock, ssl=tls, ssl_handshake_timeout=timeout)
         except (OSError, TimeoutError) as e:  # ssl.SSLError is an OSError
             sock.close()
@@ -238,13 +238,16 @@ class Listener:
         except asyncio.CancelledError:
             sock.close()
 
-    def _over_websocket(self, connection: asyncio.Protocol, peer: str) -> asyncio.Protocol:
+    def _over_websocket(self, mqtt: Connection, peer: str) -> asyncio.Protocol:
         from gateway.net.websocket import ServerWebSocket
 
         def refused(why: str) -> None:
             self._log.noise("no connection", f"{peer} handshake failed: {why}")
 
-        return ServerWebSocket(connection, self.origins, refused)
+        def require_login() -> None:
+            mqtt.anonymous = False
+
+        return ServerWebSocket(cast(asyncio.Protocol, mqtt), self.origins, refused, require_login, self.handshake_s)
 
     def _run_short(self, error: OSError) -> None:
         """Out of descriptors or memory: the socket stays readable, so watching it would spin the loop."""
@@ -273,6 +276,8 @@ def _peer_process(sock: socket.socket) -> str:
 
 
 def _why(error: Exception) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"certificate verify failed: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:
         hint = " (the client may be using plain MQTT on a TLS port)" if error.reason == "WRONG_VERSION_NUMBER" else ""
         return error.reason.replace("_", " ").lower() + hint

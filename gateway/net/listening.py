@@ -20,6 +20,7 @@ from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
 POLL_MS: Final = 1000  # for certificate file changes
+HANDSHAKE_MIN_S: Final = 10.0  # a short mqtt.connect_timeout does not cut off the slower TLS handshake
 
 Contexts = dict[str, ssl.SSLContext]
 """By kind of listener."""
@@ -92,6 +93,7 @@ class Listeners:
         rate = settings.connection_rate
         for listener in self.all:
             listener.bucket = Bucket(rate, 1, self._turn.now()) if rate else None
+            listener.handshake_s = max(settings.mqtt_connect_timeout / 1000, HANDSHAKE_MIN_S)
             listener.origins = settings.websocket_origins
             listener.anonymous = settings.allow_anonymous == "true" or (
                 settings.allow_anonymous == "auto" and listener.local

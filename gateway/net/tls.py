@@ -8,7 +8,6 @@ from typing import Any, Final, NamedTuple, cast
 from gateway.net.tls_files import TlsError as TlsError
 from gateway.net.tls_files import load_identity, load_trust
 
-HANDSHAKE_TIMEOUT_S = 10.0
 NAME_CHARS_MAX: Final = 1024
 
 
@@ -96,13 +95,19 @@ def trusting(ca: Path | None) -> ssl.SSLContext:
 
 
 def client_context(
-    ca: Path | None, cert: Path | None, key: Path | None, *, insecure: bool = False, alpn: Sequence[str] = ()
+    ca: Path | None,
+    cert: Path | None,
+    key: Path | None,
+    *,
+    insecure: bool = False,
+    verify_name: bool = True,
+    alpn: Sequence[str] = (),
 ) -> ssl.SSLContext:
     """Build a client context; without ``ca`` it uses the system trust store. Raises TlsError."""
     context = trusting(ca)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
+    context.check_hostname = verify_name and not insecure
     if insecure:
-        context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     if alpn:
         context.set_alpn_protocols(list(alpn))

@@ -100,7 +100,8 @@ class Stream(asyncio.Transport):
 class WebSocket(asyncio.Protocol, ABC):
     """Drives the asyncio protocol ``inner`` once the handshake is complete."""
 
-    def __init__(self, inner: asyncio.Protocol, role: ConnectionType) -> None:
+    def __init__(self, inner: asyncio.Protocol, role: ConnectionType, handshake_s: float) -> None:
+        self._handshake_s = handshake_s
         self._inner = inner
         self._session = WSConnection(role)
         self._socket: asyncio.Transport | None = None
@@ -110,7 +111,7 @@ class WebSocket(asyncio.Protocol, ABC):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
-        self._timer = asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT_S, self._too_late)
+        self._timer = asyncio.get_running_loop().call_later(self._handshake_s, self._too_late)
 
     def data_received(self, data: bytes) -> None:
         if self._over:
@@ -213,11 +214,20 @@ class ServerWebSocket(WebSocket):
     """The server side. ``refused`` is called once with the reason of a failed handshake.
 
     A browser's ``Origin`` must be the address that it connects to or be in ``origins`` ("*" = any), because the browser
-    may be on a network where clients need no password.
+    may be on a network where clients need no password. An unlisted origin with the listener's host name may be a
+    client library, or a page that uses DNS rebinding; it is let through after a call of ``require_login``.
     """
 
-    def __init__(self, inner: asyncio.Protocol, origins: Sequence[str], refused: Callable[[str], None]) -> None:
-        super().__init__(inner, ConnectionType.SERVER)
+    def __init__(
+        self,
+        inner: asyncio.Protocol,
+        origins: Sequence[str],
+        refused: Callable[[str], None],
+        require_login: Callable[[], None],
+        handshake_s: float = HANDSHAKE_TIMEOUT_S,
+    ) -> None:
+        super().__init__(inner, ConnectionType.SERVER, handshake_s)
+        self._require_login = require_login
         self._origins = origins
         self._refused: Callable[[str], None] | None = refused
 
@@ -227,11 +237,17 @@ class ServerWebSocket(WebSocket):
         offered = [name for name in event.subprotocols if name in (SUBPROTOCOL, OLD_SUBPROTOCOL)]
         headers = {name.lower(): value for name, value in event.extra_headers}
         origin = headers.get(b"origin", b"").decode("latin-1")
+        allowed = origin_allowed(origin, event.host, self._origins)
         if not offered:
             self._fail("WebSocket without the subprotocol mqtt", RejectConnection(status_code=400))
-        elif not origin_allowed(origin, event.host, self._origins):
-            self._fail(f"WebSocket origin {origin[:200]!r} is not allowed", RejectConnection(status_code=403))
+        elif not allowed and not _own_host(origin, event.host):
+            self._fail(
+                f"WebSocket origin {origin[:200]!r} is not allowed (see websocket.origins)",
+                RejectConnection(status_code=403),
+            )
         else:
+            if not allowed:
+                self._require_login()
             assert self._socket is not None
             self._socket.write(self._session.send(AcceptConnection(subprotocol=offered[0])))
             self._open()
@@ -246,8 +262,15 @@ class ServerWebSocket(WebSocket):
 class ClientWebSocket(WebSocket):
     """The client side. ``opened`` resolves to the stream or to WebSocketError."""
 
-    def __init__(self, inner: asyncio.Protocol, host: str, path: str, headers: Sequence[tuple[str, str]] = ()) -> None:
-        super().__init__(inner, ConnectionType.CLIENT)
+    def __init__(
+        self,
+        inner: asyncio.Protocol,
+        host: str,
+        path: str,
+        headers: Sequence[tuple[str, str]] = (),
+        handshake_s: float = HANDSHAKE_TIMEOUT_S,
+    ) -> None:
+        super().__init__(inner, ConnectionType.CLIENT, handshake_s)
         self.opened: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
         self._request = Request(
             host=host,
@@ -285,13 +308,20 @@ def origin_allowed(origin: str, host: str, origins: Sequence[str]) -> bool:
     """
     if not origin or "*" in origins or origin in origins:
         return True
+    name = _own_host(origin, host)
     try:
-        name = urlsplit(origin).hostname
-        if name is None or name != urlsplit("//" + host).hostname:
-            return False
         return name == "localhost" or ipaddress.ip_address(name) is not None
     except ValueError:
         return False
+
+
+def _own_host(origin: str, host: str) -> str:
+    """Return the origin's host if the request is addressed to it, or else ""."""
+    try:
+        name = urlsplit(origin).hostname
+        return name if name and name == urlsplit("//" + host).hostname else ""
+    except ValueError:
+        return ""
 
 
 async def dial(

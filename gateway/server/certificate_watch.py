@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.appliance import facts
-from gateway.auth import renewal
+from gateway.auth import renewal, trust
 from gateway.auth.certificates import read_chain
 from gateway.settings.table import Settings
 from gateway.system.addresses import addresses
+from gateway.system.clock import ntp_synchronised
 from gateway.util.log import Log
 from gateway.util.threads import in_thread
 
@@ -41,6 +42,7 @@ class CertificateWatch:
         self._rows: list[dict[str, Any]] = []
         self._error = ""  # of the last renewal
         self._retry_at = 0.0
+        self._logged: set[str] = set()
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -51,13 +53,15 @@ class CertificateWatch:
             self._task.cancel()
 
     def report(self) -> list[dict[str, Any]]:
-        """List ``name``, ``file``, ``not_after`` (UTC seconds), ``expires_in_s``, ``renews`` and ``error``."""
+        """List ``name``, ``file``, ``not_after`` (UTC seconds), ``expires_in_s``, ``renews``, ``error``
+        (of the renewal), and the fields of ``Trust``.
+        """
         now = time.time_ns() // 1_000_000_000
         return [{**row, "expires_in_s": row["not_after"] - now} for row in self._rows]
 
     async def check(self) -> None:
         settings = self._settings()
-        if not any(_configured(settings)):
+        if not any(_configured(settings)) and not settings.uplink and settings.application_log_engine_ca is None:
             self._rows = []
             return
         folder, path = settings.data_dir / "ca", settings.tls_cert
@@ -73,6 +77,10 @@ class CertificateWatch:
             else:
                 self._log.info("the gateway's certificate was renewed")
         self._rows = await in_thread(lambda: list(self._read(settings)))
+        problems = {f"{row['name']}: {row['problem']}" for row in self._rows if row["problem"]}
+        for problem in sorted(problems - self._logged):
+            self._log.error(problem)
+        self._logged = problems
 
     async def _run(self) -> None:
         while True:
@@ -84,7 +92,7 @@ class CertificateWatch:
 
     def _due(self, folder: Path, path: Path) -> list[str] | None:
         names = self._names()
-        return names if renewal.is_due(folder, path, names, time.time_ns() // 1_000_000) else None
+        return names if renewal.is_due(folder, path, names, time.time_ns() // 1_000_000, ntp_synchronised()) else None
 
     def _read(self, settings: Settings) -> Iterator[dict[str, Any]]:
         for name, path in _configured(settings):
@@ -92,9 +100,17 @@ class CertificateWatch:
                 own = name == "tls.cert" and renewal.is_own(settings.data_dir / "ca", path, time.time_ns() // 1_000_000)
                 not_after = min(certificate.not_after for certificate in chain)
                 error = self._error if own else ""
-                yield {"name": name, "file": str(path), "not_after": not_after, "renews": own, "error": error}
+                yield {
+                    "name": name,
+                    "file": str(path),
+                    "renews": own,
+                    "error": error,
+                    **trust.Trust(not_after)._asdict(),
+                }
             else:  # the certificate that was loaded is still in use
                 yield from (row for row in self._rows if row["name"] == name)
+        for name, path, state in trust.of_settings(settings, time.time_ns() // 1_000_000_000):
+            yield {"name": name, "file": str(path), "renews": False, "error": "", **state._asdict()}
 
 
 def _configured(settings: Settings) -> Iterator[tuple[str, Path]]:

@@ -243,7 +243,8 @@ class Settings(CollectorSettings):
         "mqtt.connect_timeout",
         Duration(0.1, 3600, ms=True),
         "10s",
-        "Time allowed for a new connection to send CONNECT.",
+        "Time allowed for a new connection to send CONNECT. The TLS and WebSocket handshakes each get as long, and at "
+        "least 10 s.",
         "connect_timeout_ms",
     )
     mqtt_max_connections: int = setting(

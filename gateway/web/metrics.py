@@ -181,7 +181,7 @@ class Exposition(Collector):
         yield from self._sparkplug()
 
     def _certificates(self) -> Metric:
-        help = "Unix time at which a certificate that the gateway presents expires."
+        help = "Unix time at which a certificate, CA file or revocation list expires."
         family = GaugeMetricFamily(PREFIX + "certificate_expiry_timestamp_seconds", help, labels=["certificate"])
         for row in self._status.get("certificates", ()):
             family.add_metric([row["name"]], row["not_after"])

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from argon2 import PasswordHasher
 
 from gateway.auth.ca import Authority
 from gateway.auth.passwords import Passwords
@@ -310,3 +311,15 @@ def test_mqttjs_over_websocket(plant: Plant, listener: str, version: int) -> Non
     assert done.returncode == 0, done.stderr
     expected = [f"page/t {qos} {size}" for size in (10, 100_000) for qos in (0, 1, 2)]
     assert sorted(done.stdout.split("\n")[:-1]) == sorted(expected)
+
+
+@pytest.mark.parametrize(("user", "password", "code"), [("plc", "secret", 0), ("plc", "wrong", 4), (None, None, 5)])
+def test_a_websocket_origin_by_host_name_needs_a_login(tmp_path: Path, user: str, password: str, code: int) -> None:
+    port = free_port()
+    (tmp_path / "passwd").write_text(f"plc:{PasswordHasher(1, 8, 1).hash('secret')}\n")
+    settings = {"listeners.ws": f"127.0.0.1:{port}", "password_file": tmp_path / "passwd", "allow_anonymous": "true"}
+    with Broker(tmp_path / "data", settings):
+        sock = WebSocketSocket.open(socket.create_connection(("127.0.0.1", port), 10), name="gateway.plant")
+        with Wire(sock, 4, 10) as wire:
+            wire.send(mqtt.connect("plc", 4, username=user, password=password))
+            wire.expect(mqtt.CONNACK, code=code)

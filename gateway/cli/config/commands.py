@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from gateway.auth.certificates import day
 from gateway.cli.common import completion
 from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
@@ -15,7 +16,6 @@ from gateway.cli.config import edit
 from gateway.cli.config.import_broker import import_settings
 from gateway.cli.status import JsonOption, say
 from gateway.manage.operations import config as operations
-from gateway.manage.tls_check import day
 from gateway.provisioning import card_check
 from gateway.settings.file import create
 from gateway.settings.table import TABLE, as_toml

@@ -1,6 +1,7 @@
 import shutil
 from pathlib import Path
 
+import pytest
 import trustme
 from cryptography import x509
 
@@ -37,7 +38,7 @@ def test_the_reader_agrees_with_cryptography(tmp_path: Path) -> None:
 def test_it_is_renewed_in_its_last_third_with_the_same_key(tmp_path: Path) -> None:
     path = issued(tmp_path, "mqtt.plant.example")
     assert not renew(tmp_path, path, [], NOW_MS + 500 * DAY_MS)
-    assert renew(tmp_path, path, [], NOW_MS + 600 * DAY_MS)
+    assert renew(tmp_path, path, [], NOW_MS + 600 * DAY_MS, synchronised=True)
     assert read_chain(path)[0].not_after * 1000 == NOW_MS + (600 + 825) * DAY_MS
     assert names_in(path) == {"mqtt.plant.example"}
     server_context(path, path.with_suffix(".key"))
@@ -73,3 +74,19 @@ def test_an_installed_or_revoked_certificate_is_never_replaced(tmp_path: Path) -
     theirs = trustme.CA().issue_cert("gateway").cert_chain_pems[0].bytes()
     path.write_bytes(theirs)
     assert not renew(tmp_path, path, names, later) and path.read_bytes() == theirs
+
+
+@pytest.mark.parametrize("wrong_days", [600, 3000, -200])
+def test_a_wrong_clock_never_invalidates_the_certificate(tmp_path: Path, wrong_days: int) -> None:
+    Authority(tmp_path, NOW_MS - 300 * DAY_MS).create("test")
+    path = Authority(tmp_path, NOW_MS).issue("gateway", server=True)[0]
+    before = read_chain(path)[0]
+    assert renew(tmp_path, path, [], NOW_MS + wrong_days * DAY_MS)
+    after = read_chain(path)[0]
+    assert after.not_before <= min(before.not_before, NOW_MS // 1000 + wrong_days * 86_400)
+    assert after.not_after >= max(before.not_after, NOW_MS // 1000 + wrong_days * 86_400)
+    assert not is_due(tmp_path, path, [], NOW_MS + wrong_days * DAY_MS)
+    assert not is_due(tmp_path, path, [], NOW_MS)
+    assert renew(tmp_path, path, [], NOW_MS, synchronised=True)
+    assert read_chain(path)[0][2:] == before[2:], "a synchronised clock restores the usual validity"
+    assert not is_due(tmp_path, path, [], NOW_MS, synchronised=True)

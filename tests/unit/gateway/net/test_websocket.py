@@ -8,7 +8,6 @@ from typing import ClassVar
 import pytest
 import trustme
 
-from gateway.net import websocket
 from gateway.net.websocket import ServerWebSocket, Stream, WebSocketError, dial, origin_allowed
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
@@ -64,11 +63,12 @@ class Listening:
         self.sides: list[Side] = []
         self.refused: list[str] = []
         self.port = 0
+        self.handshake_s = 10.0
 
     def make(self) -> ServerWebSocket:
         side = Side()
         self.sides.append(side)
-        return ServerWebSocket(side, self.origins, self.refused.append)
+        return ServerWebSocket(side, self.origins, self.refused.append, lambda: None, self.handshake_s)
 
     async def start(self, tls: ssl.SSLContext | None = None) -> asyncio.Server:
         server = await asyncio.get_running_loop().create_server(self.make, "127.0.0.1", 0, ssl=tls)
@@ -284,8 +284,8 @@ async def test_the_subprotocol_is_answered(listening: Listening, protocol: str) 
     assert "extensions" not in answer.lower()
 
 
-async def test_who_says_nothing_is_not_waited_for(listening: Listening, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(websocket, "HANDSHAKE_TIMEOUT_S", 0.05)
+async def test_a_silent_client_times_out(listening: Listening) -> None:
+    listening.handshake_s = 0.05
     raw = await Raw.connect(listening.port)
     assert await raw.end() == b""
     assert listening.refused == ["timed out"]
