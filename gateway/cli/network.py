@@ -41,6 +41,7 @@ def set_(
     remove: Annotated[bool, typer.Option("--remove", help="Delete the entry of this port or VLAN.")] = False,
     router: Annotated[str, typer.Option(help="Default gateway for a static address.")] = "",
     dns: Annotated[list[str] | None, typer.Option(help="Name server; may be repeated.")] = None,
+    domain: Annotated[list[str] | None, typer.Option(help="DNS search domain, or none; may be repeated.")] = None,
     ntp: Annotated[list[str] | None, typer.Option(help="Time server; may be repeated.")] = None,
     ssid: Annotated[str, typer.Option(help="Wi-Fi network; its password comes from --password-file.")] = "",
     country: Annotated[str, typer.Option(help="Wi-Fi country code, such as DE.")] = "",
@@ -59,6 +60,8 @@ def set_(
     given = _set({"address": address, "gateway": router, "dns": dns, "ntp": ntp})
     if allow is not None:
         given["allow"] = [] if allow == "none" else allow
+    if domain:
+        given["domains"] = [] if domain == ["none"] else domain
     if route:
         given["routes"] = [] if route == ["none"] else route
     changes: dict[str, Any] = {"hostname": hostname} if hostname else {}
@@ -68,7 +71,7 @@ def set_(
         password = read_password(password_file, f"Password for {ssid}") or b""
         changes["wifi"] = _set({"ssid": ssid, "country": country, "password": password.decode(errors="replace")})
     if not changes:
-        raise UsageError("nothing to change: expected --hostname, --address, --allow, --dns, --ntp or --ssid")
+        raise UsageError("nothing to change: expected --hostname, --address, --allow, --dns, --domain, --ntp or --ssid")
     trial = gateway.call(machine.set_network, changes, revert_after)
     if not isinstance(gateway, Remote):
         line = f"changed; it reverts in {revert_after} s unless you run forebay network confirm"

@@ -9,6 +9,7 @@ from gateway.image.plan import BuildError, Plan
 from gateway.image.running import environment, run
 
 SLOT: Final = "a"  # the other one is empty until the first update
+OWNER_SETTINGS: Final = "usercfg.txt"
 FIRMWARE: Final = Path("usr/lib/raspi-firmware")
 # of the firmware, by model: bootcode.bin only up to the Pi 3, start4 and fixup4 from the Pi 4
 FIRMWARE_FILES: Final = ("bootcode.bin", "start.elf", "fixup.dat", "start4.elf", "fixup4.dat")
@@ -30,7 +31,8 @@ def loader_settings() -> str:
 
 def pi_settings(slot: str) -> str:
     """``config.txt`` of the Pi's firmware: everything of a slot lies in a folder of its own."""
-    lines = ["# Written with the image. Updates change os_prefix."]
+    lines = [f"# Updates replace this file. Put your own lines in {OWNER_SETTINGS}."]
+    lines += [f"include {OWNER_SETTINGS}", "[all]"]  # first, so that it cannot override what selects the slot
     lines += ["arm_64bit=1", f"os_prefix={slot}/", "kernel=vmlinuz", "initramfs initrd.img followkernel"]
     lines += ["enable_uart=1", "disable_overscan=1", "upstream_kernel=1"]
     return "".join(line + "\n" for line in lines)
@@ -70,6 +72,7 @@ def _fill_pi(plan: Plan, root: Path, out: Path) -> None:
         (slot / "overlays/README").write_text("The firmware reads this folder only if this file exists.\n")
         run(["dtc", "-q", "-O", "dtb", "-o", slot / "overlays" / f"{source.stem}.dtbo", source], environment(0))
     (out / "config.txt").write_text(pi_settings(SLOT))
+    (out / OWNER_SETTINGS).write_text("# Your own lines for config.txt. Updates keep this file.\n")
     (slot / "cmdline.txt").write_text(plan.command_line(SLOT) + "\n")
 
 

@@ -18,7 +18,7 @@ from gateway.image.foreign import allow
 from gateway.image.initrd import entries, newc
 from gateway.image.manifest import SIGNATURE, SUFFIX, describe
 from gateway.image.plan import MIB, SETTINGS_MIB, BuildError, Plan
-from gateway.image.root import bootstrap, finish, kernel_release, squash, trim_modules
+from gateway.image.root import bootstrap, finish, kernel_release, require_drivers, squash, trim_modules
 from gateway.image.running import environment, require, run
 from gateway.image.sbom import debian, document, python
 from gateway.image.signing import Signing, sign
@@ -88,6 +88,7 @@ def _build(order: Order, say: Callable[[str], None]) -> Path:
     bootstrap(plan, find(order.apt, plan.components, backports=bool(plan.backports)), order.packages, root, order.epoch)
     say("root file system")
     parts = [*debian((root / "var/lib/dpkg/status").read_text()), *python(sorted(root.glob(_SITES)))]
+    require_drivers(plan, root)
     trim_modules(plan, root, order.epoch)
     initrd = make_initrd(order, root)
     boot = work / "boot"

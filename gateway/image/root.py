@@ -9,7 +9,7 @@ from shlex import quote
 from typing import Final
 
 from gateway import __version__
-from gateway.image.initrd import dependencies, kept
+from gateway.image.initrd import dependencies, kept, named
 from gateway.image.plan import BuildError, Plan
 from gateway.image.running import environment, run
 from gateway.image.sources import SUITE, Source
@@ -135,12 +135,23 @@ def kernel_release(root: Path) -> str:
     return found[0]
 
 
+def require_drivers(plan: Plan, root: Path) -> None:
+    """Raise BuildError for a listed driver that the kernel has neither as a module nor built in."""
+    folder = root / "lib/modules" / kernel_release(root)
+    built_in = (folder / "modules.builtin").read_text().split()
+    present = dependencies((folder / "modules.dep").read_text()) | {path: [] for path in built_in}
+    missing = [name for name in plan.modules_early if not named(present, [name])]
+    missing += [prefix for prefix in plan.modules_keep if not kept(present, [prefix])]
+    if missing:
+        raise BuildError(f"{plan.folder}/image.toml: the kernel {folder.name} has no {', '.join(missing)}")
+
+
 def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
-    """Only the modules that the plan keeps, and what they need, stay."""
+    """Remove the modules that the plan neither lists nor needs."""
     release = kernel_release(root)
     folder = root / "lib/modules" / release
     needs = dependencies((folder / "modules.dep").read_text())
-    stay = kept(needs, plan.modules_keep)
+    stay = kept(needs, plan.modules_keep).union(named(needs, plan.modules_early))
     for path in needs.keys() - stay:
         (folder / path).unlink()
     run(["depmod", "-b", root, release], environment(epoch))
@@ -158,7 +169,8 @@ def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) 
         (root / name).mkdir(parents=True, exist_ok=True)
     copy_tree(overlay, root)
     copy_tree(plan.folder / "overlay", root)
-    for line in overlay.with_name("links.txt").read_text().splitlines():
+    lists = filter(Path.exists, (overlay.with_name("links.txt"), plan.folder / "links.txt"))
+    for line in (line for path in lists for line in path.read_text().splitlines()):
         if line and not line.startswith("#"):
             name, target = line.split()
             (root / name).parent.mkdir(parents=True, exist_ok=True)

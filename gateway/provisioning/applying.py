@@ -20,7 +20,7 @@ from gateway.provisioning.card import BYTES_MAX, Card
 from gateway.provisioning.card_files import CardFile, read_files
 from gateway.provisioning.changes import Changes, Record, label, record_of
 from gateway.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
-from gateway.provisioning.host import damaged_networks
+from gateway.provisioning.host import damaged_networks, prepare_new_installation
 from gateway.provisioning.network import CardError
 from gateway.system.impersonate import as_owner_of
 from gateway.util.files import replace, replace_durably
@@ -77,6 +77,7 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     changes = Changes(places, card, files, record, step, stamp)
 
     step("network", lambda: network_trial.revert(places.own))
+    step("network", lambda: prepare_new_installation(places.own))
     step("hostname", lambda: name_machine(places))
     step("settings", lambda: first_settings(places, stamp))
     if is_new:

@@ -92,6 +92,12 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
     write_files(folder, files)
 
 
+def prepare_new_installation(folder: Path) -> None:
+    """Call before the host is named. An updated gateway keeps its DHCP client identifier, and with it its address."""
+    if not (folder / HOSTNAME).exists():
+        write_files(folder, topology.dhcp_by_mac())
+
+
 def _chosen_first(folder: Path, stored: Host, host: Host, ports: list[str]) -> list[str]:
     """Keep a static address on the port that was chosen for it while its subnet stays, whatever is cabled now."""
     chosen = chosen_port(_text(folder / topology.FIRST) or "")
@@ -147,7 +153,7 @@ def _network_files(folder: Path) -> list[str]:
 def write_files(folder: Path, files: Mapping[str, str | None]) -> None:
     for name, text in files.items():
         path = folder / name
-        path.parent.mkdir(exist_ok=True)
+        path.parent.mkdir(parents=True, exist_ok=True)
         if text is None:
             path.unlink(missing_ok=True)
             sync_folder(path.parent)

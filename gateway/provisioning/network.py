@@ -21,6 +21,7 @@ _AUTOMATIC: Final = "# the port was chosen automatically"
 _ALLOW: Final = "# allow"  # networkd has no key for the firewall
 _NAME_MAX: Final = 15
 _ROUTES_MAX: Final = 64
+_DOMAINS_MAX: Final = 16
 _SINGLE_PORT: Final = "eth0 end0 enx*"  # boards whose only port may appear after provisioning
 
 
@@ -44,6 +45,7 @@ class Network:
     vlan: int = 0
     routes: tuple[str, ...] = ()  # "10.20.0.0/16 via 192.168.1.1"
     allow: tuple[str, ...] | None = None
+    domains: tuple[str, ...] = ()  # searched for short names
 
     @property
     def link(self) -> str:
@@ -55,7 +57,7 @@ class Network:
 
     def as_table(self) -> dict[str, Any]:
         """Return the form that ``parse_network`` accepts."""
-        unset = {"vlan": 0, "routes": (), "allow": None}
+        unset = {"vlan": 0, "routes": (), "allow": None, "domains": ()}
         return {key: value for key, value in dataclasses.asdict(self).items() if (key, value) not in unset.items()}
 
 
@@ -91,7 +93,7 @@ def parse_hostname(value: object) -> str:
 
 def parse_network(table: Mapping[str, Any]) -> Network:
     """Raises CardError."""
-    _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow"))
+    _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow", "domains"))
     address = _address(_text("network", table, "address", DHCP))
     interface = _text("network", table, "interface", "")
     if interface and not _INTERFACE.fullmatch(interface):
@@ -119,7 +121,17 @@ def parse_network(table: Mapping[str, Any]) -> Network:
     routes = tuple(_route(text, address) for text in _texts(table, "routes"))
     if len(routes) > _ROUTES_MAX:
         raise CardError(f"network.routes: expected {_ROUTES_MAX} at most")
-    return Network(address, interface, gateway, dns, ntp, vlan, routes, allow)
+    return Network(address, interface, gateway, dns, ntp, vlan, routes, allow, _domains(_texts(table, "domains")))
+
+
+def _domains(texts: tuple[str, ...]) -> tuple[str, ...]:
+    names = tuple(dict.fromkeys(text.strip(". ").lower() for text in texts))
+    for name in names:
+        if not is_host(name) or name.rpartition(".")[2].isdecimal():
+            raise CardError(f'network.domains = "{name}": expected search domains such as "plant.example"')
+    if len(names) > _DOMAINS_MAX:
+        raise CardError(f"network.domains: expected {_DOMAINS_MAX} at most")
+    return names
 
 
 def _services(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -215,6 +227,7 @@ def network_file(network: Network, ports: Callable[[], list[str]] = list, vlans:
     if network.gateway:
         lines.append(f"Gateway={network.gateway}")
     lines += [f"DNS={name}" for name in network.dns]
+    lines += [f"Domains={name}" for name in network.domains]
     lines += [f"NTP={name}" for name in network.ntp]
     lines += [f"VLAN={name}" for name in vlans]
     lines += ["MulticastDNS=yes", "", "[Link]", "RequiredForOnline=no"]
@@ -241,7 +254,8 @@ def network_from_file(text: str) -> Network:
     address = "".join(values("Address")) or DHCP
     allow = tuple(values(_ALLOW)[0].split()) if values(_ALLOW) else None
     vlan = int("".join(values("# vlan")) or 0)
-    return Network(address, interface, "".join(values("Gateway")), values("DNS"), values("NTP"), vlan, routes, allow)
+    gateway = "".join(values("Gateway"))
+    return Network(address, interface, gateway, values("DNS"), values("NTP"), vlan, routes, allow, values("Domains"))
 
 
 def chosen_port(text: str) -> str:
@@ -265,7 +279,7 @@ def wifi_file(wifi: Wifi) -> str:
     lines = ["ctrl_interface=/run/wpa_supplicant"]
     if wifi.country:
         lines.append(f"country={wifi.country}")
-    lines += ["network={", f"    ssid={wifi.ssid.encode().hex()}"]
+    lines += ["network={", f"    ssid={wifi.ssid.encode().hex()}", "    scan_ssid=1"]  # also finds a hidden network
     if wifi.password:
         # quotes inside need no escape there: the last one on the line ends the text
         lines += [f'    psk="{wifi.password}"', "    key_mgmt=WPA-PSK WPA-PSK-SHA256 SAE", "    ieee80211w=1"]

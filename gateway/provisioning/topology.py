@@ -123,6 +123,12 @@ def files_of(networks: Sequence[Network], ports: Callable[[], list[str]]) -> dic
     return files
 
 
+def dhcp_by_mac() -> dict[str, str]:
+    """Return drop-ins that make every possible entry, and the image's default, use its MAC address for DHCP."""
+    numbers = (*range(10, 10 + ENTRIES_MAX), 80)
+    return {f"network/{number}-forebay.network.d/dhcp.conf": "[DHCPv4]\nClientIdentifier=mac\n" for number in numbers}
+
+
 def from_files(files: Mapping[str, str | None]) -> tuple[Network, ...]:
     """Invert ``files_of``."""
     entries = ((name, text) for name, text in sorted(files.items()) if name.endswith("-forebay.network"))

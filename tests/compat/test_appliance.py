@@ -100,3 +100,12 @@ def test_backups_in_both_directions(released: Path, tmp_path: Path) -> None:
     shutil.rmtree(data)
     run(released, tmp_path, "-m", "gateway", "restore", "new.backup")
     assert (data / "passwd").read_bytes() == users
+
+
+def test_only_a_new_installation_uses_its_mac_address_for_dhcp(released: Path, tmp_path: Path) -> None:
+    for name, first in (("updated", released), ("new", gateway_root())):
+        (tmp_path / name).mkdir()
+        flashed(first, tmp_path / name)
+        assert boot(gateway_root(), tmp_path / name)[0] == []
+        drop_ins = [path.read_text() for path in (tmp_path / name).glob("own/network/[18]0-forebay.network.d/*.conf")]
+        assert drop_ins == ["[DHCPv4]\nClientIdentifier=mac\n"] * 2 * (name == "new")

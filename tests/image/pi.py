@@ -60,8 +60,9 @@ def _faults(boot: Path, model: Model) -> Iterator[str]:
     if not text:
         yield f"{SETTINGS}: not there"
         return
+    text = re.sub(r"^include (.+)$", lambda line: _bytes(boot / line[1]).decode(), text, flags=re.MULTILINE)
     told = dict(re.findall(r"^(\w+)=(.*?)\s*$", text, re.MULTILINE))
-    if "[" in text or "include " in text:
+    if "[" in text.rpartition("[all]")[2]:
         yield f"{SETTINGS}: parts that hold for some models only"
     for key, value in (("arm_64bit", "1"), ("upstream_kernel", "1"), ("enable_uart", "1")):
         if told.get(key) != value:

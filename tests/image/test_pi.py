@@ -131,7 +131,9 @@ def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path
 
     def nodes(path: Path) -> list[object]:
         found = device_tree.read(path.read_bytes()).all()
-        return [(node.name, node.values | {"gpio-line-names": b""}) for node in found]
+        root, *others = found
+        rest = [(node.name, node.values | {"gpio-line-names": b""}) for node in others]
+        return [root.values | {"compatible": b""}, *rest]  # the D0 tree has a board name of its own
 
     assert nodes(merged) == nodes(slot / "bcm2712-d-rpi-5-b.dtb")
 

@@ -59,7 +59,7 @@ def test_the_pi_finds_firmware_device_trees_and_a_slot(tmp_path: Path) -> None:
     plan = read_plan(IMAGES, "rpi")
     fill(plan, a_root(tmp_path), b"initrd", "1.2.3", out)
     slot = {"vmlinuz", "initrd.img", "cmdline.txt", *plan.device_trees}
-    assert files(out) == {"config.txt", *FIRMWARE_FILES, *(f"a/{name}" for name in slot)}
+    assert files(out) == {"config.txt", "usercfg.txt", *FIRMWARE_FILES, *(f"a/{name}" for name in slot)}
     assert "os_prefix=a/\n" in (out / "config.txt").read_text()
     assert (out / "a/cmdline.txt").read_text() == plan.command_line("a") + "\n"
     assert "os_prefix=b/" in pi_settings("b")
@@ -130,7 +130,7 @@ def test_a_pi_5_takes_kernel_and_trees_from_the_modules_folder(tmp_path: Path) -
     for name in ("vmlinuz", *(f"dtb/broadcom/{tree}" for tree in plan.device_trees)):
         (folder / name).write_text(name)
     fill(plan, tmp_path / "root", b"initrd", "1.2.3", tmp_path / "out")
-    assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["a", "config.txt"]
+    assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["a", "config.txt", "usercfg.txt"]
     assert b"bcm2712d0-pinctrl" in (tmp_path / "out/a/overlays/bcm2712d0.dtbo").read_bytes()
     assert (tmp_path / "out/a/vmlinuz").read_text() == "vmlinuz"
     assert (tmp_path / "out/a/bcm2712d0-rpi-5-b.dtb").read_text() == "dtb/broadcom/bcm2712-d-rpi-5-b.dtb"

@@ -1,10 +1,11 @@
+import dataclasses
 import os
 from pathlib import Path
 
 import pytest
 
 from gateway.image.plan import BuildError, read_plan
-from gateway.image.root import UNITS, copy_tree, finish, kernel_release
+from gateway.image.root import UNITS, copy_tree, finish, kernel_release, require_drivers, trim_modules
 
 TOP = Path(__file__).parents[4]
 
@@ -59,3 +60,21 @@ def test_one_kernel(tmp_path: Path) -> None:
     (tmp_path / "lib/modules/6.2").mkdir()
     with pytest.raises(BuildError, match=r"expected one kernel, found 6\.1, 6\.2"):
         kernel_release(tmp_path)
+
+
+def test_listed_drivers_stay_and_missing_ones_fail_the_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    folder = tmp_path / "lib/modules/6.12"
+    needs = {"kernel/scsi/vmw_pvscsi.ko": "kernel/scsi/base.ko", "kernel/scsi/base.ko": "", "kernel/scsi/tape.ko": ""}
+    for path in needs:
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).touch()
+    (folder / "modules.dep").write_text("".join(f"{path}: {other}\n" for path, other in needs.items()))
+    (folder / "modules.builtin").write_text("kernel/fs/ext4/ext4.ko\n")
+    plan = read_plan(TOP / "images", "x86-64")
+    plan = dataclasses.replace(plan, modules_early=("vmw_pvscsi", "ext4"), modules_keep=("fs/ext4",))
+    require_drivers(plan, tmp_path)
+    with pytest.raises(BuildError, match="has no mptsas, drivers/hv"):
+        require_drivers(dataclasses.replace(plan, modules_early=("mptsas",), modules_keep=("drivers/hv",)), tmp_path)
+    monkeypatch.setattr("gateway.image.root.run", lambda *_: b"")
+    trim_modules(plan, tmp_path, 0)
+    assert {path.name for path in folder.rglob("*.ko")} == {"vmw_pvscsi.ko", "base.ko"}

@@ -8,6 +8,7 @@ from gateway.provisioning.network import (
     Wifi,
     is_host,
     network_file,
+    network_from_file,
     parse_network,
     parse_wifi,
     wifi_file,
@@ -80,3 +81,17 @@ def test_wrong_wifi(table: dict[str, Any]) -> None:
 )
 def test_names_of_machines(name: str, good: bool) -> None:
     assert is_host(name) is good
+
+
+def test_search_domains_reach_networkd_and_are_read_back() -> None:
+    network = parse_network({"domains": "Plant.local., line4.example"})
+    assert "Domains=plant.local\nDomains=line4.example\n" in network_file(network)
+    assert network_from_file(network_file(network)) == network
+    assert "domains" not in parse_network({}).as_table(), "0.2.0 restores a backup without them"
+    for wrong in ("10.0.0.1", "a\nDNS=192.0.2.1", "~."):
+        with pytest.raises(CardError, match="expected search domains"):
+            parse_network({"domains": [wrong]})
+
+
+def test_wifi_probes_for_a_hidden_network() -> None:
+    assert "    scan_ssid=1\n" in wifi_file(parse_wifi({"ssid": "plant", "open": True}))

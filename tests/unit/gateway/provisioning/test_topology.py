@@ -141,4 +141,4 @@ def test_a_bad_card_leaves_the_network_as_it_is(tmp_path: Path) -> None:
     ports.append("eth2")
     assert boot(CARD.replace("eth1", "eth2")) == [] and not (places.fat / ERRORS).exists()
     assert [network.link for network in read_host(places.own).networks] == ["eth0", "eth2.20"]
-    assert boot("") == [] and not list((places.own / "network").iterdir())
+    assert boot("") == [] and not list(places.own.glob("network/*.net*[kv]"))
