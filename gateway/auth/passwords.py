@@ -101,7 +101,7 @@ class Passwords:
     def verify(self, username: str, password: bytes) -> bool:
         """Check the password. Every failure costs a slow hash, so that timing does not reveal which users exist."""
         hashed = self._hashes.get(username, "")
-        if hashed and self._matches(hashed, password):
+        if hashed and password and self._matches(hashed, password):
             return True
         if not hashed.startswith(_SLOW):
             self._matches(_NOBODY, password)

@@ -36,7 +36,7 @@ def of_settings(settings: Settings, now_s: int) -> Iterator[tuple[str, Path, Tru
     """Examine the trust files in use, by the name of their setting. Those that cannot be read are left out."""
     ca, crl = settings.tls_client_ca, settings.tls_crl
     if ca is not None and settings.tls_cert is not None:
-        if state := of_authorities(ca, now_s, needs_root=True):
+        if state := _of_authorities(ca, now_s, needs_root=True):
             yield "tls.client_ca", ca, state
         if crl is not None and (state := _of_revocations(crl, ca, now_s)):
             yield "tls.crl", crl, state
@@ -44,11 +44,17 @@ def of_settings(settings: Settings, now_s: int) -> Iterator[tuple[str, Path, Tru
     if settings.application_log_engine != "sqlite":
         remotes["application_log.engine_ca"] = settings.application_log_engine_ca
     for name, path in remotes.items():
-        if path is not None and (state := of_authorities(path, now_s, needs_root=False)):
+        if path is not None and (state := _of_authorities(path, now_s, needs_root=False)):
             yield name, path, state
 
 
-def of_authorities(path: Path, now_s: int, *, needs_root: bool) -> Trust | None:
+def lacks_root(path: Path) -> bool:
+    """Return whether a readable file has certificates, but no self-signed one."""
+    certificates = (_read(path) or ((), ()))[0]
+    return bool(certificates) and all(one.issuer != one.subject for one in certificates)
+
+
+def _of_authorities(path: Path, now_s: int, *, needs_root: bool) -> Trust | None:
     """Examine a CA file, which lasts as long as any of its trust anchors. None if it cannot be read."""
     if (content := _read(path)) is None:
         return None

@@ -29,6 +29,7 @@ class Imported:
 
     taken: dict[str, Taken] = dataclasses.field(default_factory=dict)
     remarks: list[str] = dataclasses.field(default_factory=list)
+    stricter: list[str] = dataclasses.field(default_factory=list)  # defaults that have no line to remark on
 
     def toml(self) -> Iterator[str]:
         """The settings that differ from their defaults, each under a comment that names its origin."""

@@ -1,6 +1,7 @@
 """mosquitto.conf: convert it to settings, and refuse what would grant access, drop encryption or lose a bridge."""
 
 import dataclasses
+import math
 import os
 import re
 from collections.abc import Callable, Mapping
@@ -13,6 +14,7 @@ from gateway.imports import mosquitto_db
 from gateway.imports.convert import Imported, Taken
 from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
 from gateway.imports.mosquitto_bridge import Bridge
+from gateway.imports.mosquitto_defaults import stricter_defaults
 from gateway.imports.mosquitto_file import Line, flag, located, number, read
 from gateway.imports.mosquitto_users import UserConversion
 from gateway.imports.table import ImportFileError
@@ -52,10 +54,12 @@ _SAME: Final[Mapping[str, tuple[tuple[str, ...], Callable[[Line], object], str]]
     "upgrade_outgoing_qos": (("mqtt.upgrade_qos",), flag, ""),
     "sys_interval": (("sys_interval",), lambda line: max(number(line), 0), ""),
     "max_keepalive": (
-        ("mqtt.max_keepalive",), lambda line: number(line) if 0 < number(line) < 65535 else "unlimited", "",
+        ("mqtt.max_keepalive",), lambda line: number(line) if 0 < number(line) < 65535 else "unlimited",
+        "like current mosquitto, it refuses 3.1.1 clients with a longer Keep Alive or none; remove it to admit them",
     ),
     "max_topic_alias": (("mqtt.max_topic_alias",), number, ""),
 }  # fmt: skip
+_PACKET: Final = "mqtt.max_packet_size"
 _NOTHING: Final = "not configurable"
 _WHY: Final = {
     "autosave_interval": "every commit is saved before it is acknowledged",
@@ -63,13 +67,13 @@ _WHY: Final = {
     "memory_limit": "queues have their own limits: see mqtt.max_waiting_bytes",
     "max_inflight_bytes": "the inflight window counts messages, not bytes",
     "max_qos": "every QoS is always available",
+    "maximum_qos": "every QoS is always available",
     "allow_duplicate_messages": "each overlapping subscription gets a delivery with its identifier",
     "retain_available": "retained messages are always enabled; an ACL rule can deny a topic",
     "retain_expiry_interval": "each message's own expiry applies",
     "allow_zero_length_clientid": "clients with an empty client id are assigned one, as the standard specifies",
     "auto_id_prefix": "assigned client ids have a fixed prefix",
     "set_tcp_nodelay": "always enabled",
-    "max_connections": "mqtt.max_connections applies to all listeners together",
     "ciphers_tls1.3": "the TLS library's defaults apply",
     "dhparamfile": "the TLS library's defaults apply",
     "tls_engine": "only key files are supported",
@@ -82,7 +86,8 @@ _WHY: Final = {
     "log_facility": "logs go to stderr, which systemd collects",
     "log_timestamp": _NOTHING,
     "log_timestamp_format": _NOTHING,
-    "connection_messages": "connections are not logged one by one; forebay sessions shows them",
+    "connection_messages": "connections are logged at the level info: see log.level",
+    "retry_interval": "mosquitto ignores it too",
     "pid_file": "systemd tracks the process id",
     "user": "systemd starts the gateway as its own user",
     "check_retain_source": "a retained message is delivered to any client that may read its topic",
@@ -95,7 +100,7 @@ _UNSAFE: Final = {  # without a counterpart, the gateway would allow more or enc
     "bind_interface": "give the listener an address of that interface instead",
     "clientid_prefixes": "use ACL rules that match client ids instead",
 }  # fmt: skip
-_PERSISTENCE: Final = ("persistence", "persistence_location", "persistence_file")
+_PERSISTENCE: Final = ("persistence", "retained_persistence", "persistence_location", "persistence_file")
 _OWN: Final = frozenset({
     "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type", "use_subject_as_username",
     "auth_plugin_deny_special_chars", *_PERSISTENCE,
@@ -114,6 +119,7 @@ class Conversion:
         self._per_listener = False
         self._security: dict[str, Line] = {}  # of all listeners
         self._persistence: dict[str, Line] = {}
+        self._sizes: dict[str, Line] = {}
 
     def take(self, line: Line) -> None:
         key = line.key
@@ -132,14 +138,14 @@ class Conversion:
             if self._security or any(SECURITY & one.given.keys() for one in self._listeners):
                 raise ImportFileError(f"{line.where}: {key}: expected it before any other security setting")
         elif key in _PERSISTENCE:
-            self._persistence[key] = line
+            self._persistence[key.removeprefix("retained_")] = line
         elif key in _UNSAFE:
             refuse(line, _UNSAFE[key])
         elif key == "use_subject_as_username" and flag(line):
             refuse(line, "the user name is the certificate's common name: use use_identity_as_username")
         elif key == "log_type" and line.word in ("all", "debug"):
             self.set("log.level", "debug", line)
-        elif key in _SAME or (key == "max_connections" and len(self._listeners) <= 2):
+        elif key in _SAME:
             self._limit(line)
         elif key in _WHY:
             self.remark(line, f"no counterpart: {_WHY[key]}")
@@ -161,10 +167,14 @@ class Conversion:
             listener.given |= self._security
         AccessConversion(self._folder, listeners, self.require, self.result.remarks).convert()
         UserConversion(self._folder, listeners, self.require, self.result.remarks).convert()
+        self._connections(listeners)
+        if self._sizes:
+            self._packet_size()
         if self._bridges:
             self._uplinks()
         if "persistence" in self._persistence:
             self._database(self._persistence["persistence"])
+        self.result.stricter += stricter_defaults(listeners, self.result.taken)
         return self.result
 
     def require(self, target: str, value: object, line: Line) -> None:
@@ -189,14 +199,28 @@ class Conversion:
         self.result.remarks.append(f"{line.where}: {line.key}: {text}")
 
     def _limit(self, line: Line) -> None:
-        if line.key == "max_connections":
-            self.set("mqtt.max_connections", "unlimited" if number(line) < 0 else number(line), line)
-            return
         targets, reading, differs = _SAME[line.key]
-        for target in targets:
-            self.set(target, reading(line), line)
+        if targets == (_PACKET,):
+            self._sizes[line.key] = line
+        else:
+            for target in targets:
+                self.set(target, reading(line), line)
         if differs:
             self.remark(line, f"{targets[0]} differs: {differs}")
+
+    def _packet_size(self) -> None:
+        """Both of mosquitto's size limits apply, so the lower one counts."""
+        line = min(self._sizes.values(), key=lambda one: number(one) if number(one) > 0 else math.inf)
+        self.require(_PACKET, "256MiB" if not 0 < number(line) < 256 << 20 else number(line), line)
+
+    def _connections(self, listeners: list[Listener]) -> None:
+        lines = [one.given["max_connections"] for one in listeners if "max_connections" in one.given]
+        lines = [line for line in lines if number(line) >= 0]
+        if len(lines) == len(listeners):
+            self.set("mqtt.max_connections", sum(map(number, lines)), lines[-1])
+        if lines and len(listeners) > 1:
+            effect = "it is set to their sum" if len(lines) == len(listeners) else "it is not set"
+            self.remark(lines[-1], f"differs: mqtt.max_connections applies to all listeners together; {effect}")
 
     def _of_listener(self, line: Line) -> None:
         given = self._security if line.key in SECURITY and not self._per_listener else self._listeners[-1].given
@@ -245,7 +269,8 @@ class Conversion:
         self.remark(line, f"stop mosquitto before the gateway's first start, which imports {path} ({content})")
 
     def _uplinks(self) -> None:
-        rows = [bridge.row() for bridge in self._bridges]
+        qos0 = self.result.taken.get("mqtt.mqueue_store_qos0_persistent")
+        rows = [bridge.row(queues_qos0=bool(qos0 and qos0.value)) for bridge in self._bridges]
         self.require("uplink", rows, self._bridges[-1].line)
         if any("password" in row for row in rows):  # the setting's own text masks them
             tables = tomlkit.array()

@@ -10,6 +10,7 @@ from gateway.imports.table import ImportFileError
 OF_LISTENER: Final = frozenset({
     "protocol", "socket_domain", "cafile", "capath", "certfile", "keyfile", "crlfile", "ciphers", "tls_version",
     "require_certificate", "use_identity_as_username", "use_username_as_clientid", "websockets_origin",
+    "max_connections",
 })  # fmt: skip
 SECURITY: Final = frozenset({"allow_anonymous", "password_file", "acl_file"})  # per listener with per_listener_settings
 
@@ -47,6 +48,12 @@ class Listener:
     @property
     def names_by_certificate(self) -> bool:
         return self.needs_certificate and self.is_on("use_identity_as_username")
+
+    @property
+    def admits_anonymous(self) -> bool:
+        """With ``use_username_as_clientid``, mosquitto needs a user name. Without a password file, any will do."""
+        needs_login = self.is_on("use_username_as_clientid") and "password_file" in self.given
+        return self.is_on("allow_anonymous") and not needs_login
 
     @property
     def setting(self) -> str:
@@ -109,6 +116,8 @@ class AccessConversion:
         if line := self._shared(secure, "ciphers"):
             self._set("tls.ciphers", line.value, line)
         for listener in secure:
+            if listener.word("tls_version") in ("tlsv1", "tlsv1.1"):
+                self._remark(listener.given["tls_version"], "differs: clients need TLS 1.2 or newer")
             if listener.word("tls_version") == "tlsv1.3":
                 self._set("tls.min_version", "1.3", listener.given["tls_version"])
                 if any(other.word("tls_version") != "tlsv1.3" for other in secure):
@@ -121,7 +130,7 @@ class AccessConversion:
 
     def _anonymous(self) -> None:
         by_name = [one for one in self._listeners if not one.names_by_certificate]
-        admitting = [one for one in by_name if one.is_on("allow_anonymous")]
+        admitting = [one for one in by_name if one.admits_anonymous]
         default = Line("default", "allow_anonymous", "false")
         line = admitting[0].given["allow_anonymous"] if admitting else default
         is_open = bool(admitting) and admitting == by_name
@@ -155,6 +164,8 @@ def _check_listener(listener: Listener) -> None:
             refuse(given[key], "expected both certfile and keyfile")
     if listener.is_on("use_identity_as_username") and not listener.needs_certificate:
         refuse(given["use_identity_as_username"], "expected TLS and require_certificate true as well")
+    if listener.admits_anonymous and listener.is_on("use_username_as_clientid") and not listener.names_by_certificate:
+        refuse(given["use_username_as_clientid"], "without a password file, a user name cannot be required")
     if listener.needs_certificate:
         if listener.word("protocol") == "websockets":
             refuse(given["require_certificate"], "a WebSocket listener cannot require a certificate")

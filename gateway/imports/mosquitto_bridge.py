@@ -2,8 +2,10 @@
 
 import re
 import socket
+from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.auth.trust import lacks_root
 from gateway.imports.mosquitto_access import refuse
 from gateway.imports.mosquitto_file import Line, flag, number
 from gateway.imports.table import ImportFileError
@@ -17,7 +19,6 @@ _PLAIN: Final = {  # their keys whose value is ours as it stands
     "remote_password": "password", "password": "password",
 }  # fmt: skip
 _SWITCHES: Final = {
-    "bridge_insecure": "insecure",
     "bridge_outgoing_retain": "retain",
     "try_private": "try_private",
     "cleansession": "clean_session",
@@ -30,7 +31,6 @@ _WHY: Final = {
     "idle_timeout": "an uplink always stays connected",
     "threshold": "an uplink always stays connected",
     "bridge_attempt_unsubscribe": "an uplink leaves no subscriptions to remove",
-    "bridge_tls_version": "TLS 1.2 and newer are supported",
     "bridge_max_packet_size": "the remote broker announces this in its CONNACK",
     "bridge_bind_address": "the operating system chooses",
     "local_clientid": "an uplink has a fixed session; messages queued in mosquitto.db under this id do not reach it",
@@ -57,17 +57,21 @@ class Bridge:
         self._rules: list[dict[str, Any]] = []
         self._version = ""
         self._tls = False
+        self._if_tls: dict[str, object] = {}
+        self._qos0: list[Line] = []
         self._notify = {"notifications": True, "notifications_local_only": False}
 
     def take(self, line: Line) -> bool:
         """Whether the setting is one of a bridge. Raises ImportFileError."""
         key, value = line.key, line.value
         if key in ("address", "addresses"):
-            self._addresses += line.words
+            self._addresses += map(_address, line.words)
         elif key == "topic":
             self._topic(line)
         elif key in _PLAIN:
             self._row[_PLAIN[key]] = value
+            if key == "bridge_cafile" and lacks_root(Path(value)):
+                refuse(line, "it has no root CA, so mosquitto trusts no broker, while an uplink would")
             self._tls = self._tls or key in ("bridge_cafile", "bridge_certfile")
         elif key in _SWITCHES:
             self._row[_SWITCHES[key]] = flag(line)
@@ -92,6 +96,10 @@ class Bridge:
             self._tls = flag(line) or self._tls
         elif line.key == "bridge_capath" and line.value.rstrip("/") == _SYSTEM_CAS:
             self._tls = True
+        elif line.key == "bridge_insecure":  # mosquitto still verifies the chain
+            self._if_tls["verify_name"] = not flag(line)
+        elif line.key == "bridge_tls_version":
+            self._if_tls["tls_min_version"] = "1.3" if line.word.lower() == "tlsv1.3" else "1.2"
         elif line.key == "bridge_require_ocsp":
             if flag(line):
                 refuse(line, "OCSP is not supported")
@@ -101,13 +109,15 @@ class Bridge:
             return False
         return True
 
-    def row(self) -> dict[str, Any]:
+    def row(self, queues_qos0: bool = False) -> dict[str, Any]:
         """The uplink. Raises ImportFileError when an address or all topics are missing."""
         where = f"{self.line.where}: connection {self.line.value}"
         if not self._addresses:
             raise ImportFileError(f"{where}: expected an address")
         if not self._rules:
             raise ImportFileError(f"{where}: expected a topic")
+        text = "QoS 0 as in mosquitto, so nothing is queued while the link is down; use QoS 1 to queue"
+        self.remarks += [] if queues_qos0 else [f"{line.where}: topic: {text}" for line in self._qos0]
         scheme = "mqtts" if self._tls else "mqtt"
         status = "local" if self._notify["notifications_local_only"] else "both"
         row = {
@@ -119,6 +129,7 @@ class Bridge:
             "heartbeat": 0,  # the remote broker may allow no other topics
             "status_topics": status if self._notify["notifications"] else "off",
             **self._row,
+            **(self._if_tls if self._tls else {}),
         }
         try:
             try:
@@ -135,6 +146,7 @@ class Bridge:
         """topic PATTERN [[[out|in|both] QOS] LOCAL-PREFIX REMOTE-PREFIX]."""
         words = ["" if word == '""' else word for word in line.words]
         pattern, direction, qos, local, remote = [*words, *["", "out", "0", "", ""][len(words) :]][:5]
+        direction = direction.lower()
         if not words or len(words) > 5 or direction not in ("out", "in", "both") or qos not in ("0", "1", "2"):
             raise ImportFileError(
                 f"{line.where}: topic {line.value}: expected PATTERN, out, in or both, a QoS and two prefixes"
@@ -151,15 +163,18 @@ class Bridge:
         if remote:
             rule["remote_prefix"] = remote
         if qos == "0":
-            self.remarks.append(
-                f"{line.where}: topic: QoS 0 as in mosquitto, so nothing is queued while the link is down; use QoS 1 "
-                "to queue"
-            )
+            self._qos0.append(line)
         self._rules.append(rule)
+
+
+def _address(word: str) -> str:
+    """The port follows the last colon, also after an IPv6 address without brackets."""
+    host, _, port = word.rpartition(":")
+    return f"[{host}]:{port}" if ":" in host and "[" not in host else word
 
 
 def known() -> set[str]:
     """The keys of a bridge that are known here, with a counterpart or with a reason."""
     own = {"address", "addresses", "topic", "keepalive_interval", "bridge_alpn", "bridge_protocol_version"}
-    own |= {"bridge_tls_use_os_certs", "bridge_require_ocsp"}
+    own |= {"bridge_insecure", "bridge_tls_version", "bridge_tls_use_os_certs", "bridge_require_ocsp"}
     return own | {"notifications", "notifications_local_only"} | set(_PLAIN) | set(_SWITCHES) | {*_WHY, *_UNSAFE}

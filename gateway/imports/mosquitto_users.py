@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.auth.passwords import is_hash
+from gateway.auth.passwords import is_hash, is_name
 from gateway.core.base.acl import ANONYMOUS
 from gateway.core.base.topics import check_filter, overlap
 from gateway.imports.mosquitto_access import Listener, Setter, refuse
@@ -76,10 +76,7 @@ class UserConversion:
         path = located(self._folder, line.value)
         if path not in self._passwords:
             self._passwords.append(path)
-            for number, entry in enumerate(map(str.strip, text_of(path, line).split("\n")), 1):
-                if entry and not entry.startswith("#") and not is_hash(entry.partition(":")[2]):
-                    fix = "hash plain passwords with mosquitto_passwd -U"
-                    refuse(line, f"{path} line {number}: expected NAME:HASH; {fix}")
+            _check_passwords(path, line)
             self._remark(line, f"{path} stays in use: the gateway must be able to read it")
         return path
 
@@ -132,6 +129,22 @@ class UserConversion:
         remark = f"{line.where}: {line.key}: {text}"
         if remark not in self._remarks:
             self._remarks.append(remark)
+
+
+def _check_passwords(path: Path, line: Line) -> None:
+    """Refuse the entries that the two brokers read differently. The file is used as it is."""
+    first: dict[str, int] = {}
+    for number, entry in enumerate(map(str.rstrip, text_of(path, line).split("\n")), 1):
+        if not entry or entry.lstrip().startswith("#"):
+            continue
+        name, _, hashed = entry.partition(":")
+        where = f"{path} line {number}"
+        if not is_hash(hashed):
+            refuse(line, f"{where}: expected NAME:HASH; hash plain passwords with mosquitto_passwd -U")
+        if name != name.strip() or not is_name(name):
+            refuse(line, f"{where}: expected a printable user name without spaces around it")
+        if first.setdefault(name, number) != number:
+            refuse(line, f"{where}: {name} is also in line {first[name]}; keep only the line with the current password")
 
 
 def _widest(rule: AclLine) -> str:

@@ -160,7 +160,7 @@ def _passwords_sent(settings: Settings) -> set[tuple[object, Path]]:
     """Pair each password file with the peer that receives its content."""
     uses: set[tuple[object, Path]] = set()
     for row in settings.uplink:
-        peer = (row.addresses, row.proxy, row.insecure, row.ca, row.server_name)
+        peer = (row.addresses, row.proxy, row.insecure, row.verify_name, row.ca, row.server_name)
         files = {"broker": row.password_file, "proxy": row.proxy_password_file}
         uses |= {((to, peer), path) for to, path in files.items() if path}
     servers = (

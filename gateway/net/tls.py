@@ -102,9 +102,11 @@ def client_context(
     insecure: bool = False,
     verify_name: bool = True,
     alpn: Sequence[str] = (),
+    min_version: str = "1.2",
 ) -> ssl.SSLContext:
     """Build a client context; without ``ca`` it uses the system trust store. Raises TlsError."""
     context = trusting(ca)
+    context.minimum_version = VERSIONS[min_version]
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     context.check_hostname = verify_name and not insecure
     if insecure:

@@ -54,6 +54,8 @@ class UplinkRow:
     server_name: str
     alpn: tuple[str, ...]
     insecure: bool
+    verify_name: bool
+    tls_min_version: str
     keep_alive_s: int
     session_expiry_s: int
     rules: tuple[Rule, ...]
@@ -131,6 +133,10 @@ FIELDS: Final[dict[str, Field]] = {
     ),
     "alpn": Field("alpn", Names(), [], "Protocols offered in the TLS handshake."),
     "insecure": Field("insecure", Boolean(), False, "Skip certificate verification. For tests only."),
+    "verify_name": Field(
+        "verify_name", Boolean(), True, "Check the host name in the broker's certificate, and not only its CA."
+    ),
+    "tls_min_version": Field("tls_min_version", Choice("1.2", "1.3"), "1.2", "Oldest TLS version to accept."),
     "proxy": Field("proxy", Proxy(), "", "HTTP proxy that is asked to CONNECT to the broker; empty = none."),
     "proxy_user": Field("proxy_user", Text("a user name", re.compile("[^:]*")), "", "User name at the proxy."),
     "proxy_password_file": Field("proxy_password_file", FilePath(), "", "File with that user's password."),

@@ -272,7 +272,15 @@ def tls_context(uplink: UplinkRow, remote: Remote | None = None) -> ssl.SSLConte
     if not alpn and remote is not None and remote.port == 443 and not remote.websocket:
         alpn = PRESETS.get(uplink.preset, NO_PRESET).alpn_443
     try:
-        return client_context(uplink.ca, uplink.cert, uplink.key, insecure=uplink.insecure, alpn=alpn)
+        return client_context(
+            uplink.ca,
+            uplink.cert,
+            uplink.key,
+            insecure=uplink.insecure,
+            verify_name=uplink.verify_name,
+            alpn=alpn,
+            min_version=uplink.tls_min_version,
+        )
     except TlsError as e:
         raise DialError("TLS", str(e), True) from None
 

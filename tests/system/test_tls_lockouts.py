@@ -38,6 +38,9 @@ class Party:
         made = made.add_extension(x509.BasicConstraints(ca, None), critical=True)
         self.pem = made.sign(issuer.key, hashes.SHA256()).public_bytes(PEM)
 
+    def with_key(self) -> bytes:
+        return self.pem + self.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+
     def crl(self, start: float, end: float) -> bytes:
         made = x509.CertificateRevocationListBuilder(self.name, *(NOW + datetime.timedelta(x) for x in (start, end)))
         return made.sign(self.key, hashes.SHA256()).public_bytes(PEM)
@@ -100,8 +103,7 @@ def check(files: dict[str, Path]) -> str:
 def test_a_lockout_is_reported_everywhere(tmp_path: Path, case: str) -> None:
     issuer, ca, crl, setting, words, reason = LOCKOUTS[case]
     files, port, client = trust_files(tmp_path, ca, crl), free_port(), Party("plc", issuer, ca=False)
-    key = client.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    (tmp_path / "plc.pem").write_bytes(client.pem + key)
+    (tmp_path / "plc.pem").write_bytes(client.with_key())
     context = ssl.create_default_context(cafile=tmp_path / "ca/ca.crt")
     context.load_cert_chain(tmp_path / "plc.pem")
     severity = "warning" if case in ("foreign list", "one of two lists") else "error"

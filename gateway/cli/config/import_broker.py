@@ -34,7 +34,7 @@ def import_settings(
     Exit code 2 if the result would grant access, drop encryption or lose a bridge that the original had.
     """
     imported = _read(broker, file)
-    for remark in imported.remarks:
+    for remark in [*imported.remarks, *(f"stricter: {text}" for text in imported.stricter)]:
         typer.echo(f"forebay: {file}: {remark}", err=True)
     lines = [
         f"# Imported from {broker.value}. Only settings that differ from the defaults are listed.",
