@@ -76,6 +76,7 @@ class World:
         for one in (*self.receivers, *self.edges):
             one.connect()
         self.bridge.run(self.broker.now)
+        self.broker.advance(2500)  # the real bridge stores its rows in the commit of the births
 
     def utc(self):
         return self.broker.now + UTC_OFFSET_MS
