@@ -91,7 +91,9 @@ def deliveries(port: int) -> set:
         with contextlib.suppress(WireError, OSError), Wire.connect(port) as wire:
             wire.subscribe("#")
             wire.publish("/".join("a" * levels), bytes(size))
-            found.add((levels, len(wire.expect(mqtt.PUBLISH)["payload"])))
+            wire.publish("end", b"")  # mosquitto drops some messages without closing the connection
+            while payload := wire.expect(mqtt.PUBLISH)["payload"]:
+                found.add((levels, len(payload)))
     return found
 
 
