@@ -231,7 +231,8 @@ def pages_of(row: float) -> tuple[float, int]:
 def written_bytes(row: float) -> float:
     """Return the bytes written for a commit with a row of this size."""
     leaf, pages = pages_of(row)
-    return PAGE * math.ceil((row + RECORD_HEAD) / PAGE) + (leaf + pages * PAGE) * (1 + FRAME / PAGE) + FLUSH_SHARE
+    record = sum(math.ceil((row * factor + RECORD_HEAD) / PAGE) for factor in SPREAD) / len(SPREAD)
+    return PAGE * record + (leaf + pages * PAGE) * (1 + FRAME / PAGE) + FLUSH_SHARE
 
 
 def drained_bytes(row: float) -> float:
