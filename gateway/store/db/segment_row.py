@@ -1,6 +1,7 @@
 """A row of the message log as it is stored."""
 
 from contextlib import suppress
+from functools import lru_cache
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -12,6 +13,8 @@ from gateway.store.db.parity import parity_of
 
 NO_CRC: Final = -1  # no CRC-32 equals it, so that reading the row reports the loss
 BLOCK_LOSS_BYTES: Final = 256 * 1024  # of uncompressed messages that one destroyed page may cost
+_TARGETS_HEAD: Final = 24  # the first offset and two times
+_CACHED_BYTES: Final = 64
 
 # How SQLite splits a row between its leaf and overflow pages: https://sqlite.org/fileformat2.html#b_tree_pages
 _LOCAL_MAX: Final = PAGE_BYTES - 35
@@ -47,9 +50,17 @@ def segment_row(
 
 def deliveries(targets: bytes) -> int:
     """Return the messages of a row, counted once for each queue; 0 if its target list is invalid."""
+    sets = targets[_TARGETS_HEAD:]
+    return _cached_deliveries(sets) if len(sets) <= _CACHED_BYTES else _deliveries(sets)
+
+
+def _deliveries(sets: bytes) -> int:
     with suppress(Corrupt):
-        return sum([one.messages * len(one.targets) for one in unpack_segment_targets(targets)[3]])
+        return sum([one.messages * len(one.targets) for one in unpack_segment_targets(bytes(_TARGETS_HEAD) + sets)[3]])
     return 0
+
+
+_cached_deliveries: Final = lru_cache(maxsize=1024)(_deliveries)  # small commits repeat a few target lists
 
 
 def _padded(row: SegmentRow, uncompressed: int) -> SegmentRow:
