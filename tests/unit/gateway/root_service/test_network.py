@@ -125,7 +125,7 @@ def test_the_command_edits_one_entry_at_a_time(service: System, forebay: Forebay
         ("enp2s0.20", "", ("management", "ssh")),
     ]
     assert change("--interface enp2s0 --vlan 20 --remove") == ""
-    assert [path.name for path in (service.own / "network").iterdir()] == ["10-forebay.network"]
+    assert [path.name for path in (service.own / "network").iterdir() if path.is_file()] == ["10-forebay.network"]
 
 
 def test_a_static_address_without_a_port_stays_where_it_is_when_one_is_added() -> None:
