@@ -97,8 +97,11 @@ class Updater:
 
         def problem() -> str:
             end, pending = time.monotonic() + wait_s, updates.journal.pending
-            with self._gateway() as settings:
-                reason = wait_for_health(settings.control_socket, wait_s)
+            try:
+                with self._gateway() as settings:
+                    reason = wait_for_health(settings.control_socket, wait_s)
+            except SettingsError as error:  # the other version may accept them
+                return f"the broker cannot start: {error}"
             if reason or (pending is not None and pending.asked):  # a rollback may be the cure for the network
                 return reason
             boot_id = pending.boot_id if pending is not None else ""

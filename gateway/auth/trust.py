@@ -1,6 +1,7 @@
 """Find out whether CA files and revocation lists can admit anybody. OpenSSL loads them even if they cannot."""
 
 import functools
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -46,6 +47,32 @@ def of_settings(settings: Settings, now_s: int) -> Iterator[tuple[str, Path, Tru
     for name, path in remotes.items():
         if path is not None and (state := _of_authorities(path, now_s, needs_root=False)):
             yield name, path, state
+
+
+def lockout(key: str, path: Path, now_s: int, *, trusts_clock: bool) -> str:
+    """Return why the file, as ``tls.client_ca`` or ``tls.crl``, can admit nobody, or "".
+
+    A clock that is not trusted may be behind, as at a boot without a battery, so a file that starts later passes.
+    """
+    certificates, lists = _read(path) or ((), ())
+    times = [now_s, *(one.start for one in (*certificates, *lists) if one.start > now_s and not trusts_clock)]
+    states = [
+        _of_revocations(path, path, at) if key == "tls.crl" else _of_authorities(path, at, needs_root=True)
+        for at in times
+    ]
+    if states[0] is None or any(state and state.admits for state in states):
+        return ""
+    return f"no certificate can be accepted: {states[0].problem}"
+
+
+def lockout_by(key: str, content: bytes, now_s: int, *, trusts_clock: bool) -> str:
+    """As ``lockout``, for content that is to replace the file."""
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder) / "file"
+        path.write_bytes(content)
+        if key == "tls.crl" and not (_read(path) or ((), ()))[1]:
+            return "the file contains no revocation list"
+        return lockout(key, path, now_s, trusts_clock=trusts_clock).replace(str(path), "the file")
 
 
 def lacks_root(path: Path) -> bool:

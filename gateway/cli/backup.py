@@ -117,6 +117,21 @@ def restore_backup(
         min_free = Settings().store_min_free_bytes
     for line in restore(file, folder, stamp(), replace, not data_only, min_free_bytes=min_free):
         typer.echo(shown(line))
+    if not data_only:
+        _warn_of_settings(manifest, config)
+
+
+def _warn_of_settings(manifest: Manifest, config: Path | None) -> None:
+    """Name what a start would object to. It does not undo the restore, since the user can repair the files here."""
+    from gateway.doctor.start_check import after_restore
+
+    origin = Path(manifest.members[DATABASE].path).parent
+    for path in (Path(member.path) for member in manifest.members.values()):
+        is_other = path.name == "access.toml" or path.is_relative_to(origin / "profiles")
+        if (path.suffix == ".toml" and not is_other) or (config is not None and path == config.absolute()):
+            # a service starts in its data folder
+            for line in after_restore(path, origin if path.is_relative_to("/etc") else None):
+                print_error(f"warning: {line}")
 
 
 def _download(remote: Remote, file: Path) -> Manifest:

@@ -1,6 +1,5 @@
 """Find out, without starting the gateway, what would keep its broker or its management from working."""
 
-import contextlib
 import errno
 import os
 import socket
@@ -8,13 +7,15 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from gateway.auth import trust
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.auth.policy import Access, AccessError
 from gateway.net.listeners import ListenError, bind
 from gateway.net.tls import Files, TlsError
 from gateway.settings.kinds import KEYS
 from gateway.settings.ports import Port, ports_of
-from gateway.settings.table import TABLE, Settings
+from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
+from gateway.system.clock import read_clocks
 
 IMPORT: Final = "import.mosquitto_db"
 _NOT_FILES: Final = ("data_dir", "listeners.unix")
@@ -39,16 +40,28 @@ def problems(settings: Settings, own: Collection[Port] | None) -> list[Problem]:
     return found + ([] if own is None else list(unavailable(ports_of(settings), own)))
 
 
-def added(old: Settings | None, new: Settings, own: Collection[Port] | None) -> list[Problem]:
+def added(
+    old: Settings | None, new: Settings, own: Collection[Port] | None, trusts_clock: bool = True
+) -> list[Problem]:
     """List what a change would break. Earlier problems do not count, so that they can be repaired one at a time."""
     if old is None:
-        return problems(new, own)
-    known = problems(old, None)
+        return problems(new, own) + lockouts(new, trusts_clock)
+    known = problems(old, None) + lockouts(old, trusts_clock)
     unchanged = ports_of(old)
-    found = problems(new, None)
+    found = problems(new, None) + lockouts(new, trusts_clock)
     if own is not None:
         found += unavailable([port for port in ports_of(new) if port not in unchanged], own)
     return [problem for problem in found if problem not in known]
+
+
+def after_restore(path: Path, folder: Path | None = None) -> list[str]:
+    """Describe what is wrong with a restored settings file and the files that it names, from ``folder`` on."""
+    try:
+        settings = load(Sources(path, folder=folder), {})
+    except SettingsError as error:
+        return [str(error)]
+    found = problems(settings, None) + lockouts(settings)
+    return [str(one) for one in found if one.key != IMPORT and "cannot write" not in one.text]
 
 
 def admins(settings: Settings) -> set[str]:
@@ -150,13 +163,12 @@ def _users(settings: Settings) -> Iterator[Problem]:
             yield Problem(key, str(error))
 
 
-def ca_key_error(settings: Settings) -> str:
-    """The CA's key loads, since the chain has its certificate, but no client would accept that for the gateway."""
-    with contextlib.suppress(OSError):
-        key, own = settings.tls_key, settings.data_dir / "ca/ca.key"
-        if key is not None and key.is_file() and key.read_bytes() == own.read_bytes():
-            return f"{key}: this is the CA's key: expected the key of the gateway's certificate"
-    return ""
+def lockouts(settings: Settings, trusts_clock: bool = True) -> list[Problem]:
+    """List the listeners' trust files that admit nobody. That never stops a start, since time alone can cause it."""
+    files = {"tls.client_ca": settings.tls_client_ca, "tls.crl": settings.tls_crl}
+    now_s = read_clocks().wall_ms // 1000
+    texts = {key: trust.lockout(key, path, now_s, trusts_clock=trusts_clock) for key, path in files.items() if path}
+    return [Problem(key, text) for key, text in texts.items() if text]
 
 
 def tls(settings: Settings) -> Iterator[Problem]:
@@ -167,9 +179,7 @@ def tls(settings: Settings) -> Iterator[Problem]:
     for name, path in absent.items():
         if not _is_no_file(path) and not _is_hidden(path):
             yield Problem(name, f"{path}: there is no such file", can_pass=True)
-    if why := ca_key_error(settings):
-        yield Problem("tls", why)
-    elif cert is not None and key is not None and not absent:
+    if cert is not None and key is not None and not absent:
         try:
             Files(cert, key, ca, crl, settings.tls_min_version, settings.tls_ciphers).context(required=True)
         except TlsError as error:

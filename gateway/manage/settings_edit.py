@@ -101,7 +101,7 @@ def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
     for problem in found:
         if not problem.can_pass or (is_cut_off if problem.port else needs_certificate):
             raise RefusedError(f"{path}: {problem}; nothing was changed")
-    if (error := _tls_error(new)) and (old is None or error != _tls_error(old)):
+    if (error := _client_tls_error(new)) and (old is None or error != _client_tls_error(old)):
         raise RefusedError(f"{path}: {error}; nothing was changed")
     for problem in found:
         gateway.warn(str(problem))
@@ -126,9 +126,10 @@ def _running(gateway: Gateway) -> tuple[Sources, list[Port]]:
     return sources, [Port(key, *address) for key, found in addresses.items() for address in found]
 
 
-def _tls_error(settings: Settings) -> str:
+def _client_tls_error(settings: Settings) -> str:
+    """Check the files of the uplinks and the engine; ``start_check`` covers those of the listeners."""
     try:
-        TlsCheck(settings, read_clocks().wall_ms // 1000)
+        TlsCheck(dataclasses.replace(settings, tls_cert=None), read_clocks().wall_ms // 1000)
     except SettingsError as error:
         return str(error)
     return ""

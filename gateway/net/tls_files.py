@@ -34,6 +34,10 @@ def load_identity(context: ssl.SSLContext, cert: Path, key: Path | None) -> None
     for leaf in certificates[:LEAVES_MAX]:
         with _as_file(pem.Bundle(pem.chain_order(certificates, leaf), keys)) as path:
             if _loads(path, None, errors):
+                if leaf not in (pem.leaves(certificates) or certificates):  # peers would get the CA as the identity
+                    raise TlsError(
+                        f"TLS key {key or cert}: this is the CA's key: expected that of the certificate {cert}"
+                    )
                 context.load_cert_chain(path)
                 return
     reason = errors[0]
@@ -96,14 +100,14 @@ def _as_file(bundle: pem.Bundle) -> Iterator[Path]:
     """Give OpenSSL a path for the bundle. On Linux, the key stays in memory."""
     try:
         if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
-            with open(os.memfd_create("tls"), "w", encoding="ascii") as file:
+            with open(os.memfd_create("tls"), "w", encoding="utf-8") as file:
                 file.write(bundle.pem())
                 file.flush()
                 yield Path(f"/proc/self/fd/{file.fileno()}")
         else:
             with tempfile.TemporaryDirectory() as folder:
                 path = Path(folder) / "bundle.pem"
-                path.write_text(bundle.pem(), encoding="ascii")
+                path.write_text(bundle.pem(), encoding="utf-8")
                 yield path
     except ssl.SSLError:
         raise

@@ -27,6 +27,7 @@ Record = dict[str, dict[str, str]]
 Step = Callable[[str, Callable[[], None]], bool]
 """Runs a named step, reports its error, and returns whether it succeeded."""
 _SETTINGS: Final = "settings"
+_WITH: Final = {"tls.crl": "tls.client_ca"}  # without its list, a CA would admit revoked clients
 _RETYPE: Final = "its password is empty and this gateway has none stored: type the password on the card again"
 
 
@@ -134,7 +135,8 @@ class Changes:
         groups: dict[str, dict[str, object]] = {}
         for key, value in self._card.settings.items():
             paired = key.endswith(("cert", "key"))  # a certificate must never be installed without its key
-            groups.setdefault(key.removesuffix("cert").removesuffix("key") if paired else key, {})[key] = value
+            name = key.removesuffix("cert").removesuffix("key") if paired else key
+            groups.setdefault(_WITH.get(key, name), {})[key] = value
         pending = [group for group in groups.values() if any(self._changed_keys(label(_SETTINGS, k)) for k in group)]
         for batch in (list(pending), *([group] for group in pending)):
             if all(group in pending for group in batch) and self._try_settings(batch):

@@ -147,7 +147,7 @@ def _change(places: Places, edit: Callable[[str], str], stamp: str) -> None:
         old, new = None, check(path, text, sources)
         with contextlib.suppress(SettingsError):
             old = load(sources)
-        found = [str(one) for one in start_check.added(old, new, None)]  # the network is not up yet
+        found = [str(one) for one in start_check.added(old, new, None, trusts_clock=False)]  # no network yet
         known = [] if old is None else list(_unfit(places, old))
         if found := found + [line for line in _unfit(places, new) if line not in known]:
             raise SettingsError("; ".join(found))

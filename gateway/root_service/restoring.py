@@ -18,12 +18,14 @@ from typing import Any, Final
 from gateway.appliance import backups, systemd
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.doctor import start_check
 from gateway.provisioning import network_trial
 from gateway.provisioning.applying import ensure_access
 from gateway.provisioning.host import Host, read_host, write_host
 from gateway.provisioning.machine import writable
 from gateway.provisioning.network import CardError
-from gateway.root_service import network
+from gateway.provisioning.topology import static_addresses
+from gateway.root_service import backup_settings, network
 from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway
 from gateway.settings.lock import settings_lock
@@ -55,6 +57,14 @@ def restore(call: Call) -> dict[str, Any]:
             host = read_host(system.own).changed(machine)
         except CardError as error:
             raise PrivilegedError(f"the backup's host settings are invalid: {error}") from None
+    if not data_only:
+        with as_owner_of(system.data_dir):
+            why = backup_settings.refusal(system, descriptor, static_addresses(host.networks) if host else ())
+        if why:
+            raise PrivilegedError(
+                f"the backup's settings do not work on this machine: {why}; nothing was restored "
+                "(--data-only restores only the database)"
+            )
     job = secrets.token_hex(8)
     call.afterwards = partial(_run, system, job, descriptor, settings, data_only, host)
     return _record(system, job, "running")
@@ -90,6 +100,9 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
             actions.append(_restore_host(system, host))
         if system.is_appliance and not data_only:
             actions += ensure_access(system.places, partial(writable, system.places.fat), read_clocks().wall_ms, stamp)
+        if not data_only:
+            with as_owner_of(system.data_dir):
+                actions += [f"warning: {line}" for line in start_check.after_restore(system.config, system.data_dir)]
     except Exception as error:
         print(f"restore failed: {error}", file=sys.stderr)
         _record(system, job, "failed", str(error), actions)

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.appliance.slots import TRIAL
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.doctor import start_check
 from gateway.net.tls import TlsError, server_context
@@ -74,15 +75,16 @@ def dismiss(path: Path) -> None:
         _store(path, {"values": record.get("values", {})})
 
 
-def fall_back(sources: Sources, cause: str, own: Collection[Port]) -> str:
+def fall_back(sources: Sources, cause: str, own: Collection[Port], root: Path = Path("/")) -> str:
     """Undo, in the settings file, the changes that keep the broker from starting; describe that, or return "".
 
-    The failed version stays in the history. Raises SettingsError and OSError.
+    The failed version stays in the history. An update on trial changes nothing: it may be the cause itself, and the
+    version that it rolls back to needs the settings as they are. Raises SettingsError and OSError.
     """
     from gateway.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
 
     path = sources.config
-    if path is None or "values" not in (record := _record(path)):
+    if path is None or (root / TRIAL).exists() or "values" not in (record := _record(path)):
         return ""
     with settings_lock(path):
         source_files.read(path)  # nothing can be told from a file that is not TOML
@@ -162,7 +164,7 @@ def certificate_error(settings: Settings) -> str:
         server_context(settings.tls_cert, settings.tls_key)
     except TlsError as error:
         return str(error)
-    return start_check.ca_key_error(settings)
+    return ""
 
 
 def _take(settings: Settings, values: Values, *names: str) -> None:

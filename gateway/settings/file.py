@@ -106,7 +106,7 @@ def write(path: Path, text: str, stamp: str) -> Settings:
 
 
 def create(path: Path, text: str, replacing: bool, is_secret: bool = False) -> None:
-    """Write a generated file, which may be meant for another machine and so is not checked.
+    """Write a generated file, without checking it, since it may be meant for another machine.
 
     Raises SettingsError and OSError, which is a FileExistsError unless it may be ``replacing`` an existing file.
     """

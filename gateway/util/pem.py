@@ -79,16 +79,27 @@ def chain_order(certificates: Sequence[bytes], leaf: bytes | None = None) -> lis
 
     The default leaf is the first certificate that has issued none of the others.
     """
-    fields = {one: der.certificate_fields(one) for one in certificates}
-    issuer, subject = ({one: found[at].content for one, found in fields.items()} for at in (2, 4))
-    issuers = {issuer[one] for one in fields if issuer[one] != subject[one]}
-    rest, chain = sorted(fields, key=lambda one: subject[one] in issuers), []
+    issuer, subject = _names(certificates)
+    rest, chain = list(dict.fromkeys([*leaves(certificates), *certificates])), []
     following = leaf or next(iter(rest), None)
     while following is not None:
         chain.append(following)
         rest.remove(following)
         following = next((one for one in rest if subject[one] == issuer[chain[-1]]), None)
     return chain + rest
+
+
+def leaves(certificates: Sequence[bytes]) -> list[bytes]:
+    """Return the certificates that have issued none of the others."""
+    issuer, subject = _names(certificates)
+    issuers = {issuer[one] for one in issuer if issuer[one] != subject[one]}
+    return [one for one in subject if subject[one] not in issuers]
+
+
+def _names(certificates: Sequence[bytes]) -> list[dict[bytes, bytes]]:
+    """Return each certificate's issuer, and each one's subject."""
+    fields = {one: der.certificate_fields(one) for one in certificates}
+    return [{one: found[at].content for one, found in fields.items()} for at in (2, 4)]
 
 
 def _is_der(data: bytes) -> bool:

@@ -1,6 +1,7 @@
 """Whenever a real handshake refuses a good client because of a trust file, every report names that file."""
 
 import datetime
+import io
 import json
 import socket
 import ssl
@@ -14,8 +15,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from gateway.auth.ca import Authority
 from gateway.doctor import certificates
+from gateway.manage.errors import RefusedError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import certificates as operations
+from gateway.manage.settings_edit import save
 from gateway.manage.tls_check import TlsCheck
-from gateway.settings.table import Settings, SettingsError
+from gateway.settings.file import planned
+from gateway.settings.table import Settings, SettingsError, Sources
 from gateway.system.clock import read_clocks
 from tests.harness import Broker, free_port
 from tests.page import wait_for
@@ -148,3 +154,24 @@ def test_a_slow_handshake_follows_the_connect_timeout(tmp_path: Path) -> None:
         context.wrap_socket(device, server_hostname="localhost").close()
         page.sendall(b"GET / HTTP/1.1\r\n\r\n")
         assert page.recv(5) == b"HTTP/"
+
+
+@pytest.mark.parametrize("case", ["expired list", "intermediate", "expired CA", "future CA"])
+def test_neither_a_change_nor_an_upload_causes_a_lockout(tmp_path: Path, case: str) -> None:
+    _, ca, crl, setting, words, _ = LOCKOUTS[case]
+    files = server_files(tmp_path) | {"data_dir": tmp_path}
+    (tmp_path / "forebay.toml").write_text("".join(f'{name} = "{path}"\n' for name, path in files.items()))
+    gateway = Gateway(Sources(tmp_path / "forebay.toml"), Caller("the local user root", "admin"), print)
+
+    def uploaded(name: str, content: bytes) -> str:
+        return operations.upload.function(gateway, name, io.BytesIO(content))["path"]
+
+    def change(values: dict[str, str]) -> None:
+        save(gateway, planned(gateway.settings_file, values))
+
+    change({"tls.client_ca": uploaded("tls.client_ca", ROOT.pem), "tls.crl": uploaded("tls.crl", ROOT.crl(-1, 99))})
+    with pytest.raises(RefusedError, match=f"{setting}: .*{words}"):
+        change({setting: uploaded("new", crl or ca)})
+    with pytest.raises(RefusedError, match=f"in use as {setting}: .*{words}"):
+        uploaded(setting, crl or ca)
+    uploaded("tls.crl", ROOT.crl(-1, 200))

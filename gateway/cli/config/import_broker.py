@@ -1,7 +1,9 @@
 """``forebay config import``: convert another broker's configuration."""
 
+import contextlib
 import enum
 import re
+import tempfile
 from pathlib import Path
 from typing import Annotated
 
@@ -12,6 +14,7 @@ from gateway.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.imports.convert import Imported, convert
 from gateway.imports.table import ImportFileError
 from gateway.settings.file import create
+from gateway.settings.table import SettingsError, Sources, load
 from gateway.util.text import TextError, decode, require_utf8
 
 
@@ -45,6 +48,8 @@ def import_settings(
         typer.echo(text, nl=False)
         return
     try:
+        if force or not out.exists():
+            _validate(text, out)
         create(out, text, force, any(taken.secret for taken in imported.taken.values()))
     except FileExistsError:
         typer.echo(f"forebay: {out}: already exists; use --force to overwrite", err=True)
@@ -53,6 +58,31 @@ def import_settings(
         typer.echo(f"forebay: {out}: cannot be written: {error.strerror}", err=True)
         raise typer.Exit(1) from None
     typer.echo(f"{out}: written")
+
+
+def _validate(text: str, out: Path) -> None:
+    """Raise UsageError for invalid settings, and for a new problem in a file that a gateway may be using.
+
+    A new file may be meant for another machine, so its problems are warnings. The other broker still has the ports.
+    """
+    from gateway.doctor import start_check
+
+    with tempfile.TemporaryDirectory() as folder:
+        copy = Path(folder) / "forebay.toml"
+        copy.write_text(text, encoding="utf-8")
+        try:
+            new = load(Sources(copy), {})
+        except SettingsError as error:
+            raise UsageError(f"{str(error).replace(str(copy), str(out))}; nothing was written") from None
+    old = None
+    with contextlib.suppress(SettingsError):
+        old = load(Sources(out), {}) if out.is_file() else None
+    for problem in start_check.added(old, new, None):
+        if problem.key == "data_dir":  # not imported
+            continue
+        if old is not None and not problem.can_pass and "cannot " not in problem.text:
+            raise UsageError(f"{out}: {problem}; nothing was written")
+        typer.echo(f"forebay: {out}: warning: {problem}", err=True)
 
 
 def _read(broker: Broker, file: Path) -> Imported:

@@ -5,12 +5,14 @@ import ssl
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, Final
 
+from gateway.auth import trust
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import UPLOADS, files_of
+from gateway.settings.table import SettingsError
 from gateway.system.clock import read_clocks
 from gateway.util.files import locked, replace
 from gateway.util.fingerprint import fingerprint
@@ -102,6 +104,7 @@ def upload(gateway: Gateway, name: str, upload: BinaryIO) -> dict[str, Any]:
         text = normalized(data)
     except PemError as error:
         raise UsageError(f"{name}: {error}") from None
+    _require_usable(gateway, path, text)
     with locked(path):
         if not path.exists() and len(list(path.parent.iterdir())) >= FILES_MAX:
             raise RefusedError(f"{path.parent}: has {FILES_MAX} files; delete one first")
@@ -125,6 +128,17 @@ def delete_upload(gateway: Gateway, name: str) -> dict[str, Any]:
         raise RefusedError(f"{path}: the settings use this file")
     path.unlink()
     return {"name": name, "deleted": True}
+
+
+def _require_usable(gateway: Gateway, path: Path, text: str) -> None:
+    """Keep a trust file that the listeners use from being replaced by one that admits nobody."""
+    try:
+        used = {"tls.client_ca": gateway.settings.tls_client_ca, "tls.crl": gateway.settings.tls_crl}
+    except SettingsError:
+        return
+    for key in (key for key, one in used.items() if one is not None and one.absolute() == path and path.exists()):
+        if why := trust.lockout_by(key, text.encode(), read_clocks().wall_ms // 1000, trusts_clock=True):
+            raise RefusedError(f"{path.name} is in use as {key}: {why}; nothing was changed")
 
 
 def _upload_path(gateway: Gateway, name: str) -> Path:

@@ -8,10 +8,15 @@ import sys
 import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
+from gateway.appliance.health import wait_for_health
+from gateway.appliance.slots import TRIAL
+from gateway.server import last_good
 from gateway.settings.file import edited
+from gateway.settings.table import Sources, load
 from tests.harness import answers, free_port
 from tests.supervised import PASSWORD, Supervised, supervised
 
@@ -57,6 +62,8 @@ def test_the_broker_starts_once_the_cause_has_passed(unit: Supervised) -> None:
     lock.mkdir()
     unit.restart()
     assert "cannot write to the data directory" in unit.status(503)
+    unhealthy = wait_for_health(load(Sources(unit.config), {}).control_socket, 0)
+    assert "cannot write to the data directory" in unhealthy, "or an update would be confirmed"
     lock.rmdir()
     unit.service.process.send_signal(signal.SIGHUP)  # systemctl reload
     unit.status(200)
@@ -130,3 +137,16 @@ def test_twenty_concurrent_changes_are_saved_if_and_only_if_they_succeed(unit: S
         succeeded = {f"change{number}/#" for number, done in enumerate(pool.map(add, range(20))) if done}
     assert {row["rules"][0]["filter"] for row in tomllib.loads(unit.config.read_text())["uplink"]} == succeeded
     assert len(succeeded) == len(unit.call("GET", "/uplinks")[1]) == 17
+
+
+def test_an_update_on_trial_leaves_the_settings_to_the_other_version(tmp_path: Path) -> None:
+    config, trial = tmp_path / "forebay.toml", tmp_path / TRIAL
+    listen = f'listen = ["127.0.0.1:{free_port()}"]'
+    config.write_text(f'{listen}\ndata_dir = "{tmp_path}/earlier"\n')
+    last_good.keep(load(Sources(config), {}))  # by an earlier trial, before a rollback
+    config.write_text(text := f'{listen}\ndata_dir = "{tmp_path}/now"\n')
+    trial.parent.mkdir()
+    trial.touch()
+    assert last_good.fall_back(Sources(config), "a defect", [], tmp_path) == "" and config.read_text() == text
+    trial.unlink()
+    assert "data_dir was undone" in last_good.fall_back(Sources(config), "a defect", [], tmp_path)

@@ -100,6 +100,16 @@ def test_an_unhealthy_one_comes_back_by_itself(forebay: Forebay, root: Path, tmp
     assert "1.3.0: rolled back: the broker is not running" in out
 
 
+def test_a_version_that_rejects_the_settings_rolls_back(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+    update(forebay, root, "install", str(bundle(tmp_path / "forebay-1.3.0-test.raucb", tmp_path / "keys", NEW)))
+    (root / "boot/loader/entries/b+3.conf").rename(root / "boot/loader/entries/b+2-1.conf")
+    boots(root, "b", "second")
+    (config := tmp_path / "other.toml").write_text("of_the_other_version = 1\n")
+    result = forebay("update", "confirm", "--root", str(root), "--config", str(config))
+    assert result.code == 1 and result.err.startswith("leave: the broker cannot start") and "unknown key" in result.err
+    assert (root / "systemctl").read_text() == "reboot\n"
+
+
 def test_what_is_refused_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     make = partial(bundle, keys=tmp_path / "keys", version=NEW)
     alien = bundle(tmp_path / "alien.raucb", authority(tmp_path / "theirs"), NEW)

@@ -16,6 +16,7 @@ from gateway.provisioning.effects import Places
 from gateway.provisioning.firewall import Listener, ruleset
 from gateway.provisioning.network import MANAGEMENT, MQTT, SSH, Network
 from gateway.settings.table import Sources
+from tests.system.test_tls_lockouts import EARLY, MIDDLE, OLD, ROOT, Party
 
 ADMIN = '[[user]]\nname = "admin"\nrole = "admin"\npassword = "{}"\n'
 
@@ -99,3 +100,43 @@ def test_a_misspelt_section_is_recognised_as_a_card(tmp_path: Path, text: str, e
 def test_the_key_of_the_ca_is_refused_for_the_listeners(places: Places) -> None:
     (error,) = boot(places, f'[settings]\ntls.key = "{places.data}/ca/ca.key"\n')
     assert "this is the CA's key" in error and "ca.key" not in places.settings.read_text()
+
+
+def test_the_key_of_any_ca_in_the_chain_is_refused(places: Places) -> None:
+    (places.fat / "chain.pem").write_bytes(Party("gateway", MIDDLE, ca=False).pem + MIDDLE.pem + ROOT.pem)
+    for party in (MIDDLE, ROOT):
+        (places.fat / "key.pem").write_bytes(party.with_key().removeprefix(party.pem))
+        (error,) = boot(places, '[settings]\ntls.cert = "chain.pem"\ntls.key = "key.pem"\n')
+        assert "this is the CA's key" in error and "chain.pem" not in places.settings.read_text()
+
+
+UNUSABLE = {
+    "no root": ("ca.pem", MIDDLE.pem), "expired CA": ("ca.pem", OLD.pem),
+    "expired list": ("crl.pem", ROOT.crl(-9, -2)), "no list": ("crl.pem", ROOT.pem),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("on_card", [True, False])
+@pytest.mark.parametrize("case", UNUSABLE)
+def test_a_trust_file_that_admits_nobody_is_refused(places: Places, tmp_path: Path, case: str, on_card: bool) -> None:
+    folder, prefix = (places.fat, "") if on_card else (tmp_path, f"{tmp_path}/")
+    good = {"ca.pem": ROOT.pem, "crl.pem": ROOT.crl(-1, 99)}
+
+    def boot_with(files: dict[str, bytes]) -> list[str]:
+        for name, data in files.items():
+            (folder / name).write_bytes(data)
+        card = f'# {len(files)}\n[settings]\ntls.client_ca = "{prefix}ca.pem"\ntls.crl = "{prefix}crl.pem"\n'
+        return boot(places, card)
+
+    assert boot_with(good | dict([UNUSABLE[case]]) | {"other": b""})
+    assert "client_ca" not in places.settings.read_text(), "without its list, the CA admits revoked clients"
+    assert boot_with(good) == []
+    if on_card:  # a new file of the same name
+        assert boot_with(dict([UNUSABLE[case]]))
+        assert {name: (places.data / f"certs/card-{name}").read_bytes() for name in good} == good
+
+
+def test_a_new_ca_is_accepted_while_the_clock_is_behind(places: Places) -> None:
+    (places.fat / "ca.pem").write_bytes(EARLY.pem)
+    (places.fat / "crl.pem").write_bytes(EARLY.crl(2, 9))
+    assert boot(places, '[settings]\ntls.client_ca = "ca.pem"\ntls.crl = "crl.pem"\n') == []

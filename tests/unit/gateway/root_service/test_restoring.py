@@ -5,6 +5,7 @@ import io
 import json
 import os
 import shutil
+import socket
 import tarfile
 from collections.abc import Callable
 from pathlib import Path
@@ -21,9 +22,11 @@ from gateway.provisioning.applying import apply
 from gateway.provisioning.effects import give, valid_setup_code
 from gateway.provisioning.host import read_host
 from gateway.root_service.call import System
+from gateway.settings.file import edited
 from gateway.settings.table import Sources, load
 from gateway.store.db.migrations import COMPRESSED, create
 from gateway.system.clock import read_clocks
+from tests.command import Forebay
 from tests.root_service import commands, system_in, wait_for
 
 OLD_CARD = """hostname = "old-unit"
@@ -162,3 +165,43 @@ def test_root_does_not_write_through_the_gateway_users_settings(service: System,
     assert result["state"] == "failed" and "Permission denied" in result["error"]
     wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
     assert protected.read_text() == "unchanged" and before.items() <= files(service).items()
+
+
+def backup_with(system: System, file: Path, changes: dict[str, object]) -> Path:
+    """Back up the gateway with settings that were changed by hand."""
+    if not (system.data_dir / "forebay.db").exists():
+        create(system.data_dir / "forebay.db")
+    good, settings = system.config.read_text(), load(Sources(system.config), {})
+    system.config.write_text(edited(good, changes))
+    backups.create(settings, file, lambda done, total: None, pytest.fail)
+    system.config.write_text(good)
+    return file
+
+
+def test_settings_that_cannot_work_here_are_refused(service: System, top: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        for changes, error in (
+            ({"from_a_later_version": 1}, "unknown key"),
+            ({"listeners.ws": ["0.0.0.0:1883"]}, "also used by listen"),
+            ({"listeners.unix": str(top / "missing/mqtt.sock")}, "no such folder"),
+            ({"http.listen_tls": ["192.0.2.5:8443"]}, "does not have that address"),  # only bound
+            ({"http.listen_tls": [f"127.0.0.1:{busy.getsockname()[1]}"]}, "already in use"),
+        ):
+            file = backup_with(service, top / "backup", changes)
+            before = files(service)
+            with pytest.raises(PrivilegedError, match=f"{error}.*nothing was restored"):
+                restored(file)
+            assert files(service) == before and commands(service) == []
+
+
+def test_management_may_use_the_address_from_the_backup(service: System, top: Path) -> None:
+    changes = {"http.listen_tls": ["192.0.2.5:8443"], "tls.client_ca": str(top / "gone.crt")}
+    machine = {"network": {"address": "192.0.2.5/24"}}
+    result = restored(rewritten(backup_with(service, top / "backup", changes), lambda m: m.update(machine=machine)))
+    assert result["state"] == "done"
+    assert result["actions"][-1] == f"warning: tls.client_ca: {top}/gone.crt: there is no such file"
+
+
+def test_a_local_restore_warns_of_invalid_settings(system: System, top: Path, forebay: Forebay) -> None:
+    result = forebay("restore", str(backup_with(system, top / "backup", {"alow_anonymous": False})), "--replace")
+    assert result.code == 0 and "warning: " in result.err and "alow_anonymous" in result.err

@@ -183,3 +183,14 @@ def test_files_that_cannot_be_read_or_written(forebay: Forebay, tmp_path: Path) 
     assert "mqtt.max_inflight = 64" in (tmp_path / "f.toml").read_text()
     assert forebay("config", "import", "emqx", "e.conf", "-o", "no/f.toml").code == 1
     assert forebay("config", "import", "hivemq", "e.conf").code == 2
+
+
+def test_an_unusable_result_does_not_replace_valid_settings(forebay: Forebay, tmp_path: Path) -> None:
+    conf, new, used = tmp_path / "mosquitto.conf", tmp_path / "new.toml", tmp_path / "used.toml"
+    (tmp_path / "notes.txt").write_text("not a certificate\n")
+    conf.write_text(f"listener 8883\ncertfile {tmp_path}/notes.txt\nkeyfile {tmp_path}/notes.txt\n")
+    result = forebay("config", "import", "mosquitto", str(conf), "--out", str(new))
+    assert result.code == 0 and f"{new}: warning: tls: " in result.err and new.exists()
+    used.write_text("# in use\n")
+    result = forebay("config", "import", "mosquitto", str(conf), "--out", str(used), "--force")
+    assert result.code == 2 and "nothing was written" in result.err and used.read_text() == "# in use\n"
