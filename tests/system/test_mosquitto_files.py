@@ -318,7 +318,7 @@ CASES: Final = {
         "listener P 127.0.0.1\nallow_anonymous true\nmax_inflight_messages 2\nmax_queued_messages 0\n"
         "max_packet_size 4096\npersistent_client_expiration 2m\nqueue_qos0_messages true\nsys_interval 0\n"
         "max_keepalive 60\n",
-        ("max_queued_messages",), limits,
+        ("max_queued_messages", "max_keepalive"), limits,
     ),
     "rules": Case(
         "listener P 127.0.0.1\nallow_anonymous true\npassword_file users\nacl_file acl\n", ("password_file",),
@@ -409,7 +409,7 @@ def test_a_file_is_imported_starts_and_behaves(name: str, authority: Authority, 
     file.write_text(text.replace("FOLDER", str(tmp_path)))
     _, said = run("config", "import", "mosquitto", str(file), "--out", str(site.gateway.config))
     assert re.findall(r"line \d+: (\w+): ", said) == list(case.said), said
-    assert len(said.splitlines()) == len(case.said), said
+    assert sum(": stricter: " not in line for line in said.splitlines()) == len(case.said), said
     with remote(authority, tmp_path, site.far) if case.remote else open(os.devnull):
         try:
             with site.gateway:
