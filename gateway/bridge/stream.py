@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.core.base.ingest_properties import is_late, split_origin
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.message import Message
 from gateway.net.connection import Turn
@@ -82,7 +81,7 @@ class Stream:
         if len(self._rows) > 8:
             self._rows.clear()
         self._rows[read.upto] = read.row
-        return Batch([_record(m) for m in read.messages], after, read.upto, read.more)
+        return Batch([_record(m, read.origins.get(m.seq)) for m in read.messages], after, read.upto, read.more)
 
     def release(self, offset: int) -> None:
         """Acknowledge the messages up to an offset. Some may be read again, also after a restart."""
@@ -100,8 +99,8 @@ class Stream:
         return copies
 
 
-def _record(m: Message) -> Record:
-    if not is_late(m.tail):
+def _record(m: Message, late: tuple[int, int] | None) -> Record:
+    if late is None:
         return Record(m.seq, m.topic.decode(), m.payload, m.received, m.single)
-    _, origin, since = split_origin(m.props)
+    origin, since = late
     return Record(m.seq, m.topic.decode(), m.payload, m.received, True, Origin(origin), since)

@@ -31,6 +31,12 @@ class HostPort:
         """Return the topic and payload of each STATE that was published since the host connected."""
         return list(self._core.nodes.host_states.items())
 
+    def take_stray_state(self) -> bytes:
+        """Return the last STATE, once, if it was published while no host was connected."""
+        payload = self._core.nodes.stray_state
+        self._core.nodes.stray_state = b""
+        return payload
+
     def take_requests(self) -> list[tuple[str, bytes]]:
         """Return the topic and payload of the host's node commands. They were also routed as usual."""
         requests = self._core.nodes.host_requests

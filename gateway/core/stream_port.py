@@ -9,9 +9,10 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import REFUSED
+from gateway.core.base.ingest_properties import is_late
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.log.durable_queue import release_segment
-from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment
+from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
 from gateway.core.model.message import Message, Segment
@@ -21,6 +22,7 @@ from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
+from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.mqtt.packets import Filter
 
@@ -40,6 +42,7 @@ class Read:
         self.row = row
         self.reading = reading
         self.messages: list[Message] = []
+        self.origins: dict[int, tuple[int, int]] = {}  # of the late ones, by offset
         self.more: bool = False  # further messages were committed already
         self.failed: bool = False  # repeat it, without a row
 
@@ -162,6 +165,8 @@ class StreamPort:
                     seq: int = e.message.seq
                     if seq > read.after and seq > b.loaded and seq not in b.ahead:
                         read.messages.append(e.message)
+                        if is_late(e.message.tail):
+                            read.origins[seq] = stored_origin(target_of(e.targets, b.sid))
             damaged = any(part.damaged for part in parts.values())
             if has_unreadable(parts) or (damaged and (segment.id not in parts or segment.upto not in parts)):
                 read.failed = True
@@ -197,9 +202,9 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         return {} if s is None else report.session_row(self._core, s, now)
 
-    def hurry(self) -> None:
-        """Request a commit at once."""
-        self._core.commit.urgent = True
+    def hurry(self, now: int) -> None:
+        """Request a commit at once. Unlike an urgent one, it is made even if it has only rows of the bridge."""
+        self._core.commit_by(now)
 
     def is_stored(self, key: str) -> bool:
         """Tell whether the last change of a row of the bridge's table is on disk."""

@@ -48,7 +48,7 @@ def _delivery(row: Mapping[str, Any], name: str, table: str) -> Iterator[Finding
         again = f", or forebay uplink pause {row['uplink']} and resume to accept it" if row["uplink"] else ""
         yield Finding(
             "replay_state_ignored", WARNING, f"{name} {row['ignored_state']}", kept,
-            f"the host's clock or STATE payload; then restart the host{again}", GATEWAY, HERE,
+            f"the host's clock, will or STATE payload; then restart the host{again}", GATEWAY, HERE,
         )  # fmt: skip
     elif row["state"] in ("disconnected", "waiting_for_host"):
         unreachable = row["uplink"] and row["state"] == "disconnected"

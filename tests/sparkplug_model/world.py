@@ -114,7 +114,7 @@ class World:
 
     def commit(self):
         """Close the crash window of QoS 0, which the store's own tests cover."""
-        self.broker.router.streams.hurry()
+        self.broker.router.core.commit.urgent = True
         self.broker.pump()
 
     def step(self):

@@ -61,7 +61,8 @@ class Checkpoints:
         """Take a node's next bdSeq. It is on disk once ``stored`` says so."""
         bd_seq = self._bd_seqs[id] = (self._bd_seqs.get(id, -1) + 1) % SEQ_COUNT
         self._keep(f"bdSeq {id}", b"%d" % bd_seq)
-        self._turn.router.streams.hurry()
+        self._turn.router.streams.hurry(self._turn.now())
+        self._turn.touch()
         return bd_seq
 
     def stored(self, id: NodeId) -> bool:

@@ -16,6 +16,7 @@ BUFFER_BYTES_MAX: Final = 65_536  # unsent; no history is added beyond it
 RETRY_MS: Final = 5000  # after an internal error in a node's session
 SUBSCRIBE_MS: Final = 5000  # after its STATE; then the host counts as not wanting the nodes that it cannot receive
 WINDOW_MARGIN_MS: Final = 2000  # beyond the time in which the gateway notices a silent host
+NO_WILL: Final = "ignored an online STATE: no connected client has its will on the STATE topic"
 _PACKET_MARGIN: Final = 32  # for MQTT 5 properties
 
 
@@ -56,6 +57,8 @@ class Direct:
         client = self._port.client()
         if client is not self._connection:
             self._connection, self._host, self._states = client, HostView(NAMESPACE), {}
+        if (stray := self._port.take_stray_state()) and client is None:
+            self._on_stray_state(stray)
         ended = False
         for topic, payload in self._port.states() if client is not None else ():
             ended |= self._on_state(topic, payload)
@@ -158,9 +161,18 @@ class Direct:
         if not topic.startswith(NAMESPACE) and self.state is not None and self.state.timestamp is not None:
             return False  # a host that publishes both forms
         ended = self._host.update(payload)
+        self._report_ignored()
+        return ended
+
+    def _on_stray_state(self, payload: bytes) -> None:
+        said = HostView(NAMESPACE)
+        said.update(payload)
+        self._host.ignored = NO_WILL if said.online else said.ignored
+        self._report_ignored()
+
+    def _report_ignored(self) -> None:
         if self._host.ignored:
             self._site.log.noise("state host", f"primary host {self.host_id}: {self._host.ignored}", "warning")
-        return ended
 
     def _on_request(self, topic: str, payload: bytes) -> None:
         found = parse(topic)

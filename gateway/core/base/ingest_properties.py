@@ -8,14 +8,12 @@ from gateway.mqtt.user_properties import encode_pair
 
 PREFIX: Final = b"forebay-"
 
-# The origin of a late message, as in sparkplug.record.Origin. It is stored as its last property, and never sent.
+# The origin of a late message, as in sparkplug.record.Origin. See gateway.core.sparkplug.origin.
 UNKNOWN: Final = 0
 CURRENT: Final = 1
 EARLIER: Final = 2
 UNSURE: Final = 3
 UNSEEN: Final = 4
-_ORIGIN: Final = b"\x26\x00\x0eforebay-origin\x00\x11"
-_ORIGIN_BYTES: Final = 36
 
 
 def _tails() -> list[bytes]:
@@ -41,17 +39,6 @@ def tail_of(qos: i64, late: i64, exact: bool) -> i64:
 
 def is_late(tail: i64) -> bool:
     return tail & 2 != 0
-
-
-def origin_property(origin: i64, since: i64) -> bytes:
-    return _ORIGIN + f"{origin}{max(since, 0):016x}".encode()
-
-
-def split_origin(props: bytes) -> tuple[bytes, int, int]:
-    """Return the other properties of an ingested message, its origin, and the log offset that this refers to."""
-    if not props[-_ORIGIN_BYTES:].startswith(_ORIGIN):
-        return props, UNKNOWN, 0
-    return props[:-_ORIGIN_BYTES], props[-17] - 48, int(props[-16:].decode(), 16)
 
 
 def envelope(id: i64, received: i64, tail: i64) -> bytes:

@@ -27,13 +27,15 @@ from gateway.core.routing.fanout import (
     deliver_unlogged,
     forget_retained,
     lose,
+    note_state,
     retain,
     retain_at_interval,
 )
 from gateway.core.routing.route_cache import local_route, resolve
 from gateway.core.sparkplug.births import store_birth
 from gateway.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
-from gateway.core.sparkplug.order import LIVE
+from gateway.core.sparkplug.order import LATE, LIVE
+from gateway.core.sparkplug.origin import with_origin
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import PUBCOMP, V5, Ack, Publish
@@ -166,6 +168,8 @@ def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, no
         elif not retain_at_interval(core, route, m, now):
             retain(core, route, m)
             core.commit_lazily(now)
+    if source is None:
+        note_state(core, route, m)
     if source is not None and ingested:
         ingest(core, c, s, route, source, p, m, now)
     elif _forwards_frame(core, route, p):
@@ -197,6 +201,8 @@ def ingest(
 ) -> None:
     """Publish a Sparkplug node's message of any QoS. ``c`` and ``p`` are None for a will."""
     late = classify(core, c, source, m.payload, m.qos, p is not None and p.dup, now)
+    if late == LATE:
+        route = with_origin(core, route)
     if c is None or s is None or p is None:
         # A will may have the same bytes as the last one, but another connection has ended.
         _log_upgraded(core, s, route, m, LIVE if late == REPEATED else late, now)
@@ -422,6 +428,7 @@ def publish_acknowledged(core: Core, c: Client, s: Session, route: Route, p: Pub
     elif s.is_host and source is not None and not admits_command(core, source, m.payload):
         acknowledge(core, c, s, p, False, 0)
     else:
+        note_state(core, route, m)
         _route_acknowledged(core, c, s, route, p, m, m, now)
 
 

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
-from gateway.core.base.ingest_properties import envelope, is_late, split_origin
+from gateway.core.base.ingest_properties import envelope
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
 
@@ -116,6 +116,5 @@ class Message(PendingAck):
     def forwarded(self) -> bytes:
         """Return the publisher's properties and the ingest properties."""
         if self.received:
-            props = split_origin(self.props)[0] if self.props and is_late(self.tail) else self.props
-            return props + envelope(self.seq, self.received, self.tail)
+            return self.props + envelope(self.seq, self.received, self.tail)
         return self.props

@@ -306,6 +306,7 @@ class Nodes:
         self.host_bypass: bool = False  # it gets the nodes' messages as they are published
         self.host_commands_dropped: int = 0
         self.host_states: dict[str, bytes] = {}
+        self.stray_state: bytes = b""  # the last STATE, if no host was connected then
         self.host_requests: list[tuple[str, bytes]] = []
         # ingest ids, which are log offsets
         self.ids_end: i64 = 0  # ids below it are never reused

@@ -171,13 +171,20 @@ def qos0_blocked(s: Session) -> bool:
 
 def retain(core: Core, route: Route, m: Message) -> None:
     """Retain a published message. The primary host's STATE is noted, and not retained while the gateway stands in."""
+    if not (note_state(core, route, m) and core.limits.stands_in):
+        store_retained(core, route, m)
+
+
+def note_state(core: Core, route: Route, m: Message) -> bool:
+    """Show the replay a message if it is the primary host's STATE, retained or not; return whether it is."""
     topics = core.limits.host_topics
-    if topics and route.name in topics:
-        core.nodes.host_states[route.name] = m.payload
-        core.nodes.news = True
-        if core.limits.stands_in:
-            return
-    store_retained(core, route, m)
+    if len(topics) == 0 or route.name not in topics:
+        return False
+    host = core.nodes.host
+    core.nodes.host_states[route.name] = m.payload
+    core.nodes.stray_state = m.payload if host is None or host.closing else b""
+    core.nodes.news = True
+    return True
 
 
 def retain_at_interval(core: Core, route: Route, m: Message, now: i64) -> bool:

@@ -200,6 +200,7 @@ def find_targets(core: Core, route: Route) -> None:
         if core.nodes.take_full():
             core.alarms.append("too many Sparkplug nodes or topics: new ones are not tracked or upgraded to QoS 1")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
+    route.special = route.special or name in core.limits.host_topics
 
 
 def intern_targets(core: Core, route: Route) -> None:

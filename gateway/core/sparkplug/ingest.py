@@ -8,7 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.counters import EXPIRED
-from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, origin_property, tail_of
+from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Route
@@ -50,8 +50,6 @@ def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
     core.nodes.ingested = True
     qos: int = m.qos
     props = without_prefix(m.props, PREFIX)
-    if late == LATE and core.nodes.origin != UNKNOWN:
-        props += origin_property(core.nodes.origin, core.nodes.since)
     made = Message(m.topic, m.payload, qos if qos else 1, m.retain, props, m.deadline)
     made.received = now + core.nodes.utc_offset_ms
     made.tail = tail_of(m.qos, late, core.nodes.utc_exact)

@@ -1,0 +1,48 @@
+"""Store a late message's origin for the streams, without changing the message that collectors share with them.
+
+It takes the place of the streams' subscription identifiers in the log. A stream never connects, so no version sends it.
+"""
+
+from typing import Final
+
+from gateway.core.base.ingest_properties import UNKNOWN
+from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.log.group_commit import pack_targets
+from gateway.core.model.broker_state import Core
+from gateway.core.model.record_format import StoredTarget
+from gateway.core.model.session import Route, Target
+
+_IDENTIFIERS: Final = 268_435_456  # one holds 28 bits, so an offset needs two
+
+
+def with_origin(core: Core, route: Route) -> Route:
+    """Return the route for the late message that was just classified."""
+    if not core.nodes.streams or core.nodes.origin == UNKNOWN:
+        return route
+    origin: int = core.nodes.origin
+    since: int = max(core.nodes.since, 0)
+    identifiers = [origin, since // _IDENTIFIERS, since % _IDENTIFIERS]
+    made = Route(route.topic, route.name, route.generation)
+    made.share_targets(route)
+    made.source = route.source
+    made.renamed = route.renamed
+    made.durable = [_marked(t, identifiers) for t in route.durable]
+    made.key = pack_targets(made.durable)
+    return made
+
+
+def _marked(t: Target, identifiers: list[int]) -> Target:
+    if t.owner is None or not t.owner.client_id.startswith(STREAM_PREFIX):
+        return t
+    made = Target(t.owner, None, t.qos, t.no_local, t.retain_as_published, identifiers)
+    made.kept = t.kept
+    made.backlog = t.backlog
+    return made
+
+
+def stored_origin(t: StoredTarget | None) -> tuple[int, int]:
+    """Return the origin in a stream's stored target, and the offset that it refers to."""
+    found = None if t is None else t.identifiers
+    if found is None or len(found) != 3:
+        return UNKNOWN, 0
+    return found[0], found[1] * _IDENTIFIERS + found[2]
