@@ -28,12 +28,16 @@ Told = Action | ToSource
 @final
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A birth to write down. ``current``: in force, and then whether its source is ``alive``."""
+    """A birth to write down. ``current``: in force, and then whether its source is ``alive``.
+
+    ``span``: the first four fields of its ``epochs.Span``.
+    """
 
     topic: str
     data: bytes
     current: bool
     alive: bool
+    span: tuple[int, int, int | None, int] | None = None
 
 
 class Kind(Enum):

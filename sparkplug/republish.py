@@ -13,13 +13,17 @@ from sparkplug.actions import Command, Connect, Publish
 from sparkplug.cache import Budget
 from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
+from sparkplug.epochs import Span
+from sparkplug.intake import BIRTHS
 from sparkplug.latest import Latest
+from sparkplug.lineage import AMBIGUOUS
 from sparkplug.mapping import is_definition, own_device, to_own, to_source
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.origin import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
 from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
+from sparkplug.scan import Scan
 from sparkplug.sequence import due
 from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
@@ -72,6 +76,7 @@ class Republisher:
         self._nodes: dict[NodeId, Node] = {}
         self._definitions: dict[str, Metric] = {}
         self._defined_at: int | None = None  # the last NBIRTH for new definitions
+        self._scan = Scan()
         self._backlog_at = 0
         self._behind = False  # the last message was backlog, so newer values may wait at the gateway
 
@@ -98,21 +103,28 @@ class Republisher:
     # The sources
 
     def take(
-        self, key: Hashable, topic: str, data: bytes, now: int, *, late: bool = False, received: int | None = None
-    ) -> list[Told]:
+        self, key: Hashable, topic: str, data: bytes, now: int, *, late: bool = False, received: int | None = None,
+        repeated: bool = False,
+    ) -> list[Told]:  # fmt: skip
         """Accept a source message. ``key`` identifies it permanently; duplicates are ignored.
 
-        ``late``: not part of the live stream. ``received``: its arrival time at the gateway.
+        ``late``: not part of the live stream. ``received``: its arrival time at the gateway. ``repeated``: a late
+        birth that the gateway sends again because it defines the messages that follow.
         """
-        if not self._out.begin(key):
-            return []
+        new = self._out.begin(key)
+        actions: list[Told] = []
         try:
             kept = topic.startswith(CERTIFICATES)
             found = parse(topic.removeprefix(CERTIFICATES))
-            actions = [] if not isinstance(found, Topic) else self._take(key, found, data, now, late, received, kept)
+            if isinstance(found, Topic):
+                if new:
+                    actions = self._take(key, found, data, now, late, received, kept)
+                if found.type in BIRTHS and (repeated or not (late or kept)) and found.id in self._nodes:
+                    self._follow(found, uncompressed(data), now, new)
         except (TopicError, PayloadError) as error:
-            actions = [self._out.refuse(topic, str(error))]
-        self._out.done(key)
+            actions = [self._out.refuse(topic, str(error))] if new else []
+        if new:
+            self._out.done(key)
         return actions
 
     def settled(self) -> list[Hashable]:
@@ -194,9 +206,9 @@ class Republisher:
             for birth in node.epochs:
                 target = self._target(node, birth.source.device)
                 current = birth is node.epochs.current(birth.source.device)
-                kept.append(
-                    Kept(birth.topic, birth.data, current, target is not None and (target.alive or target.unheard))
-                )
+                alive, span = target is not None and (target.alive or target.unheard), birth.span
+                times = None if span is None else (span.low, span.high, span.skew, span.broken_at)
+                kept.append(Kept(birth.topic, birth.data, current, alive, times))
         return kept
 
     def restore(self, births: Iterable[Kept], now: int) -> None:
@@ -205,7 +217,7 @@ class Republisher:
             topic = parse(kept.topic)
             if not isinstance(topic, Topic):
                 raise TopicError(f"{kept.topic!r} is not the topic of a birth")
-            self._birth(None, topic, kept.data, now, None, kept.current)
+            self._birth(None, topic, kept.data, now, None, kept.current, kept.span and Span(*kept.span))
             target = self._target(self._nodes[topic.id], topic.device)
             if kept.current and target is not None and not kept.alive:
                 self._die(target, None)
@@ -228,23 +240,38 @@ class Republisher:
         if not kept and topic.type in (MessageType.NDATA, MessageType.DDATA):
             self._behind = received is not None and now - received > self._live_ms
             self._out.earned *= self._behind
+        node, scan = self._nodes.get(topic.id), self._scan
+        read = not kept and topic.type not in COMMANDS and scan.read(data, False)
+        stored = read and late and scan.historical  # it may be late only because the node calls it historical
+        in_order = not late or (stored and node is not None and node.epochs.continues(scan.seq))
+        if read and not in_order and node is not None and topic.type is not MessageType.NBIRTH:
+            self.births_changed |= node.epochs.heard_late(scan.seq, scan.timestamp)
         match topic.type:
             case MessageType.NBIRTH | MessageType.DBIRTH:
-                node = self._nodes.get(topic.id)
                 if kept and node is not None and node.epochs.current(topic.device) is not None:
                     return []
                 actions = self._birth(key, topic, data, now, received, not (late or kept))
             case MessageType.NDATA | MessageType.DDATA:
-                actions = self._data(key, topic, data, now, late, received)
+                actions = self._data(key, topic, data, now, late, received, in_order)
             case MessageType.NDEATH | MessageType.DDEATH:
                 actions = [] if late else self._death(key, topic, data)
             case _:
                 return []
+        if read and in_order and topic.id in self._nodes and topic.type is not MessageType.NDEATH:
+            self._nodes[topic.id].epochs.heard(topic.device, scan.seq, scan.timestamp, not late)
         return [*actions, *self._out.advance(now)]
 
+    def _follow(self, topic: Topic, data: bytes, now: int, new: bool) -> None:
+        """Name the following data by this birth. After a reconnect, the stream may go back to before later ones."""
+        epochs = self._nodes[topic.id].epochs
+        if not new and all(birth.data != data for birth in epochs):
+            self._birth(None, topic, data, now, None, False)
+        epochs.follow(topic.device, data)
+
     def _birth(
-        self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool
-    ) -> list[Told]:
+        self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool,
+        span: Span | None = None,
+    ) -> list[Told]:  # fmt: skip
         """Handle a birth. One that is not ``current`` only supplies metric names for late data."""
         payload = decode(data)
         at = payload.timestamp or received or now
@@ -256,7 +283,9 @@ class Republisher:
             return []
         for metric in payload.metrics:
             metric.timestamp = metric.timestamp or at
-        source = node.epochs.add(topic.device, at, str(topic), data, payload.metrics, current=current)
+        if current and span is None:
+            span = Span(at, at, None if received is None else at - received)
+        source = node.epochs.add(topic.device, at, str(topic), data, payload.metrics, current=current, span=span)
         self.births_changed = True
         if not current:
             return []
@@ -275,7 +304,8 @@ class Republisher:
         target.doubt_since, target.unheard = None, False
         if target.alive and shape((latest := target.latest.metrics()).values()) == shape(metrics.values()):
             new = [metric for name, metric in metrics.items() if _differs(metric, latest[name])]
-            return actions + (self._values(key, target, new, now, False, received) if new else [])
+            if all((metric.timestamp or 0) >= (latest[metric.name or ""].timestamp or 0) for metric in new):
+                return actions + (self._values(key, target, new, now, False, received) if new else [])
         target.latest, target.alive, target.restate = Latest(metrics.values(), self._budget), True, False
         self._out.queue(Entry(Kind.BIRTH, target, key, []))
         return actions
@@ -321,9 +351,20 @@ class Republisher:
                 target.announced.outdated.update(target.announced.datatypes)
             target.restate = target.announced is not None
 
-    def _data(self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None) -> list[Told]:
+    def _data(
+        self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, in_order: bool
+    ) -> list[Told]:
+        """``in_order``: it belongs to the last birth in the stream. Otherwise, all births that may apply must agree."""
         node = self._nodes.setdefault(topic.id, Node(topic.id))
-        source = node.epochs.then(topic.device, decode(data).timestamp if late else None)
+        rivals: list[Source] = []
+        if in_order:
+            earlier = node.epochs.earlier(topic.device)
+            source = earlier or node.epochs.then(topic.device, None)
+            late |= earlier is not None and node.epochs.current(topic.device) is not None
+        else:
+            made = decode(data).timestamp
+            source = node.epochs.then(topic.device, made)
+            rivals = node.epochs.rivals(topic.device, made, self._scan.historical)
         if source is None:
             return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
         payload = decode(node.epochs.completed(source, data), types=source.types)
@@ -349,6 +390,9 @@ class Republisher:
                 label = metric.alias if metric.name is None else repr(metric.name)
                 actions += [self._out.refuse(str(topic), f"the birth had no metric {label}"), *self._ask(node, now)]
                 continue
+            if metric.name != known.name and any((one.find(metric) or known).name != known.name for one in rivals):
+                actions.append(self._out.refuse(str(topic), AMBIGUOUS))
+                continue
             if known.name in (BD_SEQ, REBIRTH) and topic.device is None:
                 continue
             at = metric.timestamp or payload.timestamp or received or now
@@ -361,14 +405,17 @@ class Republisher:
     def _values(
         self, key: Hashable | None, target: Target, metrics: list[Metric], now: int, late: bool, received: int | None
     ) -> list[Told]:
-        """Publish live values at once and queue historical ones."""
+        """Publish live values at once and queue historical ones.
+
+        Timestamps decide the order only for a source broker that does not tell which messages are late.
+        """
         aged = received is not None and now - received > self._live_ms
         direct = not (late or aged) and self._out.online(target) and not target.barriers
         live, latest = [], target.latest
         for metric in metrics:
             name, at = metric.name or "", metric.timestamp or now
             new = metric.datatype == latest.datatypes.get(name) and not late and not metric.is_historical
-            if new and not at < latest.times[name] <= now + _AHEAD_MS:
+            if new and (received is not None or not at < latest.times[name] <= now + _AHEAD_MS):
                 latest.times[name] = at
                 live.append(metric)
             else:
@@ -442,7 +489,5 @@ class Republisher:
 
 
 def _differs(metric: Metric, latest: Metric) -> bool:
-    """Return whether a birth changes the value; an older birth never does."""
-    if (metric.timestamp or 0) < (latest.timestamp or 0):
-        return False
-    return metric.timestamp != latest.timestamp or metric.value != latest.value
+    """Return whether a birth has another value, or the same one at a later time."""
+    return (metric.timestamp or 0) > (latest.timestamp or 0) or metric.value != latest.value

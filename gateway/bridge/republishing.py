@@ -209,7 +209,7 @@ class Republishing:
         try:
             actions = self._machine.take(
                 key, topic, payload, _now(), late=said.get("forebay-late") == "1",
-                received=int(received) if received.isdecimal() else None,
+                received=int(received) if received.isdecimal() else None, repeated=said.get("forebay-repeated") == "1",
             )  # fmt: skip
             self._do(actions)
             self._acknowledge()

@@ -430,3 +430,81 @@ def test_a_clock_that_was_ahead_does_not_make_later_values_historical() -> None:
     rig.take(nbirth())
     rig.take(data(T0 + 3_600_000, 1, 11))
     assert rig.take(data(T0 + 1, 2, 12)) == [("DDATA/g:e", {"speed": 12}, False)]
+
+
+def swapped(at: int) -> Message:
+    return nbirth(at, metrics=[metric("load", 1, 5, at), metric("speed", 2, 10, at)])
+
+
+@pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.parametrize("made", [30_000, 50_000])
+def test_late_data_is_refused_if_a_clock_step_gives_its_alias_two_meanings(restart: bool, made: int) -> None:
+    rig = Rig()
+    rig.take(nbirth(T0 - 100_000, metrics=[metric("old", 1)]), age=100_000)
+    rig.take(nbirth(T0))
+    rig.now += 60_000
+    rig.take(swapped(T0 + 20_000))
+    if restart:
+        kept, rig = rig.machine.snapshot(), Rig(born=False)
+        rig.machine.restore(kept, T0)
+        rig.connect()
+    assert rig.take(data(T0 + made, 9, 42), late=True) == []
+    assert rig.take(data(T0 - made + 20_000, 10, 43), late=True) == []
+    assert rig.machine.refused == 2
+    assert rig.take(data(T0 + 70_000, 11, 44), late=True) == [("DDATA/g:e", {"load": 44}, True)]
+
+
+def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0))
+    rig.now += 60_000
+    rig.take(nbirth(T0 + 20_000))
+    assert rig.take(data(T0 + 30_000, 9, 42), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
+
+
+def test_a_backlog_whose_seq_starts_again_may_belong_to_the_next_birth() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0))
+    rig.take(swapped(T0 + 1000))
+    assert rig.take(data(T0 + 100, 9, 42), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
+    assert rig.take(data(T0 + 200, 1, 43), late=True) == rig.take(data(T0 + 300, 2, 44), late=True) == []
+    assert rig.machine.refused == 2
+
+
+def test_a_node_s_own_history_has_the_aliases_of_the_sequence_that_it_continues() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0))
+    rig.take(swapped(T0 + 1000))
+    for seq in (1, 2):
+        assert rig.take(data(T0 + 500, seq, seq, historical=True), late=True) == [("DDATA/g:e", {"load": seq}, True)]
+    assert (rig.take(data(T0 + 500, 77, 3, historical=True), late=True), rig.machine.refused) == ([], 1)
+
+
+def test_values_follow_arrival_order_after_a_clock_was_set_back() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0))
+    back = T0 - 3_600_000
+    assert rig.take(data(back, 1, 11)) == [("DDATA/g:e", {"speed": 11}, False)]
+    again = nbirth(back - 5, metrics=[metric("speed", 1, 12, back - 5)])
+    assert rig.take(again) == [("DBIRTH/g:e", {"speed": 12}, False)]
+
+
+def test_data_that_comes_again_after_a_restart_is_named_by_the_repeated_birth() -> None:
+    rig, again = Rig(), Rig(born=False)
+    for message in (nbirth(T0), data(T0 + 1, 1, 11), swapped(T0 + 1000)):
+        rig.take(message)
+    again.machine.restore(rig.machine.snapshot(), T0)
+    again.connect()
+    assert again.machine.take("repeat", *nbirth(T0), T0, late=True, repeated=True) == []
+    assert again.take(data(T0 + 1, 1, 11)) == [("DDATA/g:e", {"speed": 11}, True)]
+    assert again.take(swapped(T0 + 1000)) == []
+    assert again.take(data(T0 + 1001, 1, 6)) == [("DDATA/g:e", {"load": 6}, False)]
+
+
+def test_a_duplicate_birth_ends_the_use_of_a_repeated_one() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0))
+    rig.take(swapped(T0 + 1000))
+    rig.machine.take("repeat", *nbirth(T0), T0, late=True, repeated=True)
+    assert rig.machine.take(rig.key, *swapped(T0 + 1000), T0) == []
+    assert rig.take(data(T0 + 1001, 1, 6)) == [("DDATA/g:e", {"load": 6}, False)]
