@@ -85,7 +85,8 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
     if not then and (forgets or record.origin is Origin.EARLIER):
         return []
     by_time = [dated[-1], max(dated, key=_at)] if dated else known  # these two differ if the clock was set back
-    return then + since + (by_time if at else [])
+    set_back = [birth for birth, following in pairwise(known) if max(following.at, at) < birth.at]  # in its time
+    return then + since + (by_time + set_back if at else [])
 
 
 def _offset(birth: Birth) -> int:

@@ -7,7 +7,7 @@ from tests.page import wait_for
 from tests.replay_rig import Source, StrictHost, control
 from tests.sparkplug_relay import utc_ms
 from tests.wire import Wire
-from tests.wire_format import PUBLISH, Will
+from tests.wire_format import PUBLISH, SESSION_EXPIRY, USER_PROPERTY, Will
 
 
 def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_path: Path) -> None:
@@ -30,3 +30,20 @@ def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_p
         while host.got != set(source.made):
             packet = wire.expect(PUBLISH)
             host.take(packet["topic"], packet["payload"])
+
+
+def test_a_collector_gets_a_late_message_unchanged_after_a_rollback(released: Path, tmp_path: Path) -> None:
+    current = Broker(tmp_path / "data", {"primary_host.id": "scada", "store.format": "compatible"})
+    expiry = [(SESSION_EXPIRY, 3600)]
+    with current:
+        with Wire.connect(current.port, "collector", 5, False, props=expiry) as collector:
+            collector.subscribe("spBv1.0/g/DDATA/#", qos=1)
+        with Wire.connect(current.port, "n") as node:
+            source = Source("n", node.publish, utc_ms)
+            source.data()  # late, since it has no birth
+            node.ping()
+        assert current.sigterm() == 0
+    with Broker(tmp_path / "data", root=released) as old, Wire.connect(old.port, "collector", 5, False) as collector:
+        properties = dict(value for id, value in collector.expect(PUBLISH).props if id == USER_PROPERTY)
+    assert properties.pop("forebay-late") == "1"
+    assert properties.keys() == {"forebay-id", "forebay-received", "forebay-clock", "forebay-qos"}

@@ -27,3 +27,7 @@ def test_receivers_record_the_true_history(first):
         arrived += len(world.arrived)
         refused += len(world.refused["uplink"])
     assert refused <= max(arrived // 5, 300), "dead letters are the exception"
+
+
+def test_a_retransmission_from_before_a_restart_an_alias_change_and_several_clock_steps():
+    World(516).run()
