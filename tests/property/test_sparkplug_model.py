@@ -31,3 +31,7 @@ def test_receivers_record_the_true_history(first):
 
 def test_a_retransmission_from_before_a_restart_an_alias_change_and_several_clock_steps():
     World(516).run()
+
+
+def test_a_loss_window_lasts_through_a_second_restart():
+    World(1995).run()

@@ -89,6 +89,7 @@ class World:
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
         self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0))
         self.bridge.configure(self.settings, broker.now)
+        self.bridge.run(broker.now)  # as after the gateway's first turn
         site = Site(turn, Log(), self.bridge.want_birth)
         self.pumps = {}
         for name, live_first in self.live_first.items():
