@@ -82,7 +82,7 @@ def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
     login = Login(row.name, f"{remote.host}:{remote.port}", client_id)
     login.version = row.version
     login.keep_alive_s = row.keep_alive_s
-    login.session_expiry_s = row.session_expiry_s if row.version == V5 and not row.clean_session else 0
+    login.session_expiry_s = 0 if row.clean_session else row.session_expiry_s
     login.clean = row.clean_session
     login.connack_timeout_ms = row.connack_timeout_ms
     login.announces = row.origin_property

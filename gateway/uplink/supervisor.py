@@ -297,7 +297,9 @@ class Supervisor:
         self._cancel(now)
         self._isolating = event.blamed
         named = event.code == SESSION_TAKEN_OVER
-        if named or (event.unprovoked and not event.unanswered):
+        if not named and (event.code or isinstance(link.held.error, TimeoutError)):
+            self._takeovers.unstable()
+        elif named or (event.unprovoked and not event.unanswered):
             before = self._takeovers.warning(self.client_id, now)
             self._takeovers.note(named, now)
             if (warning := self._takeovers.warning(self.client_id, now)) != before:
@@ -486,7 +488,7 @@ class Supervisor:
 
     def _attach(self, attempt: Link) -> None:
         login, old = attempt.login, self._link
-        login.replaces = old is not None
+        login.ip, login.replaces = _ip(attempt), old is not None
         if old is not None and not login.visits:
             here, there = ((link.login.client_id, link.login.remote, _ip(link)) for link in (old, attempt))
             login.ends_filters = sorted(self._asked(old.login.remote)) if here != there else []
@@ -522,6 +524,7 @@ class Supervisor:
         if link is not None:  # it has the previous settings, or carries no outgoing messages
             self._disconnect(now)
             self._course.dialling(self.row.addresses.index(remote), now)
+        self._takeovers.unstable()
         text = f"{remote}: {error}"
         self._log_once(text, lasting)
         self._course.failed(text, now, random.random(), lasting, again)

@@ -1,6 +1,7 @@
 """Notice that another client uses an uplink's client id. Times are gateway ms.
 
-Only some MQTT 5 brokers say so. With the others, the sign is that working connections keep being closed.
+Only some MQTT 5 brokers say so. With the others, the sign is that working connections keep being closed while
+every reconnect succeeds.
 """
 
 from typing import Final, final
@@ -18,6 +19,7 @@ class Takeovers:
     def __init__(self) -> None:
         self._named = 0
         self._unexplained = 0
+        self._in_a_row = 0  # those of them since the last sign of a bad link
         self._last = 0
 
     def note(self, named: bool, now: int) -> None:
@@ -25,10 +27,15 @@ class Takeovers:
         self._last = now
         self._named += named
         self._unexplained += not named
+        self._in_a_row += not named
 
     def explained(self) -> None:
         """Forget the closes, whose cause was found."""
-        self._unexplained = 0
+        self._unexplained = self._in_a_row = 0
+
+    def unstable(self) -> None:
+        """Note a failure that no other client can cause. It holds the alarm back, but not the precautions."""
+        self._in_a_row = 0
 
     def contested(self, now: int) -> bool:
         """Tell whether another client may have used the session lately."""
@@ -46,7 +53,7 @@ class Takeovers:
         advice = "give each gateway its own client_id"
         if self._named >= NAMED_MIN:
             return f"another client uses the client id {client_id}: the session was taken over repeatedly; {advice}"
-        if self._unexplained >= UNEXPLAINED_MIN:
+        if self._in_a_row >= UNEXPLAINED_MIN:
             return (
                 f"working connections keep being closed: either the link is unstable, or another client uses the "
                 f"client id {client_id}; if so, {advice}"
@@ -55,4 +62,4 @@ class Takeovers:
 
     def _expire(self, now: int) -> None:
         if now - self._last >= CALM_MS:
-            self._named = self._unexplained = 0
+            self._named = self._unexplained = self._in_a_row = 0

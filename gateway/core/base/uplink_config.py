@@ -125,12 +125,13 @@ class Login:
     def __init__(self, uplink: str, remote: str, client_id: str) -> None:
         self.uplink = uplink  # name
         self.remote = remote
+        self.ip: str = ""  # that the connection leads to, "" = unknown
         self.client_id = client_id
         self.version: int = 5  # or 4 = 3.1.1
         self.username: str | None = None
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
-        self.session_expiry_s: int = NEVER  # 5.0: how long the remote queues messages for "in" rules
+        self.session_expiry_s: int = NEVER  # how long the remote keeps the session; requested on 5.0, assumed on 3.1.1
         self.clean: bool = False  # the remote session starts and ends with the connection
         self.connack_timeout_ms: int = 10_000
         self.replaces: bool = False  # the current connection stays until this one has its CONNACK

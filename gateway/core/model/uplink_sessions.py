@@ -12,14 +12,21 @@ class RemoteSessions:
 
     def __init__(self) -> None:
         self.last: str = ""  # the address of the last CONNACK
+        self.last_ip: str = ""  # its IP address, "" = unknown
         self.doubted: bool = False  # since then there was a takeover, or a CONNECT without an answer
+        self.unanswered: list[str] = []  # addresses whose last CONNECT has no CONNACK yet
         self.open_ids: dict[str, list[int]] = {}  # by each address used: QoS 2 packet ids that it may still hold
-        self.ambiguous: list[str] = []  # addresses that have had several sessions, as a load balancer's may
+        self.ambiguous: list[str] = []  # addresses that may have several sessions, as a load balancer's may
         self.duplicates: int = 0  # QoS 2 messages that were repeated although they may have arrived
 
     def continues(self, address: str) -> bool:
         """Tell whether Session Present 1 from this address means the session of the last connection."""
         return address == self.last and not self.doubted and address not in self.ambiguous
+
+    def suspect(self, address: str) -> None:
+        self.leave_open(address, [])
+        if address not in self.ambiguous:
+            self.ambiguous.append(address)
 
     def leave_open(self, address: str, packet_ids: list[int]) -> None:
         self.open_ids[address] = list(dict.fromkeys(self.open_ids.pop(address, []) + packet_ids))[-OPEN_IDS_MAX:]

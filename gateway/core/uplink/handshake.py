@@ -135,6 +135,8 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
     assert isinstance(p, Connack)
     name = remote.login.uplink
     s = core.sessions.get(SESSION_PREFIX + name)
+    if s is not None:
+        remote_session.note_connack(core, s, remote.login, now)
     if p.reason:
         if s is not None:
             remote_session.doubt(core, s, remote.doubted_before)
@@ -315,7 +317,7 @@ def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
         side_traffic.connection_ended(core, remote)
         event = Event(remote.login, LOST, remote.code, text)
         event.blamed = remote.blamed
-        event.unprovoked = remote.unprovoked
+        event.unprovoked = remote.unprovoked and not remote.is_gateway  # which names a takeover
         event.replaced = successor is not None
         taken = remote.code == SESSION_TAKEN_OVER or not remote.close_reason
         event.vacated = taken or (remote.leaving is not None and remote.leaving.done)

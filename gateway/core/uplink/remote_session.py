@@ -1,8 +1,9 @@
 """Decide after a CONNACK whether the remote session is the one that holds an uplink's open QoS 2 handshakes.
 
 Session Present 0 proves that it is not. 1 proves that it is only if nothing suggests another session: a new address, a
-takeover, an unanswered CONNECT (which may have created one), or an address that has had several. In doubt, the old
-handshakes are finished and their messages are repeated under new packet ids.
+takeover, or an address that may have several: it has lost one, has led to another IP address, or has left a CONNECT
+unanswered, which may have created one. In doubt, the old handshakes are finished and their messages are repeated under
+new packet ids.
 """
 
 import json
@@ -18,7 +19,7 @@ from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import Progress
-from gateway.core.model.uplink_sessions import RemoteSessions
+from gateway.core.model.uplink_sessions import ADDRESSES_MAX, RemoteSessions
 
 META_KEY: Final = "uplink.sessions"  # older versions ignore this row
 
@@ -41,10 +42,38 @@ def known(core: Core, s: Session, login: Login) -> RemoteSessions:
 def connecting(core: Core, s: Session, remote: Remote) -> bool:
     """Doubt the session until the CONNACK. Return True if that must be on disk before the CONNECT is sent."""
     sessions = known(core, s, remote.login)
-    remote.trusted = sessions.continues(address_of(remote.login)) and not remote.login.contested
+    login = remote.login
+    address = address_of(login)
+    moved = address == sessions.last and sessions.last_ip not in ("", login.ip) and login.ip != ""
+    repeated = address in sessions.unanswered
+    news = not login.clean and address not in sessions.ambiguous
+    if news and (moved or repeated):
+        sessions.suspect(address)
+    elif news:
+        sessions.unanswered = [*sessions.unanswered, address][-ADDRESSES_MAX:]
+    remote.trusted = sessions.continues(address) and not login.contested
     remote.doubted_before = sessions.doubted
     doubt(core, s, True)
+    if news:
+        save(core)
+        if uses_qos2(s):
+            core.commit.urgent = True
     return not remote.doubted_before and holds_released(s) and not core.health.error_since
+
+
+def uses_qos2(s: Session) -> bool:
+    uplink = s.uplink
+    return uplink is not None and uplink.max_qos == 2 and any(rule.qos == 2 for rule in uplink.out_rules())
+
+
+def note_connack(core: Core, s: Session, login: Login, now: i64) -> None:
+    """Record that the CONNECT has its answer, whether that accepts or refuses it."""
+    sessions = core.uplinks.sessions.get(s.sid)
+    if sessions is not None and address_of(login) in sessions.unanswered:
+        sessions.unanswered.remove(address_of(login))
+        save(core)
+        if uses_qos2(s):
+            core.commit_lazily(now)
 
 
 def holds_released(s: Session) -> bool:
@@ -64,8 +93,8 @@ def answered(core: Core, s: Session, login: Login, present: bool) -> None:
     """Record a successful CONNACK."""
     sessions = known(core, s, login)
     address = address_of(login)
-    if not present and address in sessions.open_ids and address not in sessions.ambiguous and not login.clean:
-        sessions.ambiguous.append(address)
+    if not present and address in sessions.open_ids and not login.clean:
+        sessions.suspect(address)
     sessions.leave_open(address, [])
     save(core)
 
@@ -94,6 +123,7 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
             core.commit.urgent = True
     sessions.leave_open(address, [])
     sessions.last = address
+    sessions.last_ip = login.ip
     sessions.doubted = False
     save(core)
 
@@ -134,7 +164,7 @@ def check(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
 def save(core: Core) -> None:
     """Add the state to the open commit, which precedes any PUBREL that depends on it."""
     rows = [
-        [sid, one.last, one.doubted, one.open_ids, one.ambiguous, one.duplicates]
+        [sid, one.last, one.doubted, one.open_ids, one.ambiguous, one.duplicates, one.last_ip, one.unanswered]
         for sid, one in core.uplinks.sessions.items()
         if sid in core.by_sid
     ]
@@ -150,6 +180,8 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
             one.open_ids = {str(at): [int(n) for n in ids if 0 < int(n) < 65_536] for at, ids in row[3].items()}
             one.ambiguous = [str(at) for at in row[4]]
             one.duplicates = int(row[5])
+            one.last_ip = str(row[6])
+            one.unanswered = [str(at) for at in row[7]]
             if int(row[0]) in core.by_sid:
                 core.uplinks.sessions[int(row[0])] = one
     except (ValueError, TypeError, LookupError, AttributeError):

@@ -22,8 +22,6 @@ class Record:
         self.completed: list[float] = []  # the same for any PUBACK or PUBCOMP
         self.published: list[float] = []
         self.answered: list[float] = []  # any packet but a CONNACK
-        self.introduced: set[int] = set()  # brokers whose Session Present 0 the gateway has seen
-        self.unnoticed = False  # the balancer has resumed a session whose creation the gateway missed
         self.delay_s = 0.0  # the longest that a command to the broker spent on the path
 
 
@@ -150,9 +148,6 @@ class Pipe:
         if self.near.transport.is_closing():
             return False
         if kind == mqtt.CONNACK:
-            if not frame[2]:
-                record.introduced.add(self.broker)
-            record.unnoticed |= len(self.route.brokers) > 1 and self.broker not in record.introduced
             return True
         record.answered.append(now())
         if kind == mqtt.PUBLISH:

@@ -162,8 +162,6 @@ class Run:
         exempt = scenario.clean or scenario.has("lost session") or scenario.topology == "balancer"
         ways = (b"out",) if exempt else (b"out", b"in")
         missing = {payload for payload in due if payload.startswith(ways) and not self.got.get(payload)}
-        if self.record.unnoticed and scenario.qos == 2 and not self.row["queue_messages"] + self.row["inflight"]:
-            return set()  # a broker has sent PUBCOMP for a message that it never had
         return (
             missing - self.gateway.dead_letters()
             if missing and self.row["dead_letters"] | len(self.poison)

@@ -57,3 +57,13 @@ def test_repeated_takeovers_name_the_client_id_and_slow_the_reconnects(named: bo
     assert "client id gw" in takeovers.warning("gw", count)
     assert takeovers.contested(count) and takeovers.pause_ms(1.0) >= 3000
     assert not takeovers.warning("gw", count + CALM_MS) and not takeovers.contested(count + CALM_MS)
+
+
+def test_closes_on_a_link_that_also_fails_otherwise_raise_no_alarm() -> None:
+    takeovers = Takeovers()
+    for at in range(30):
+        takeovers.note(False, at)
+        if at % 5 == 0:
+            takeovers.unstable()
+        assert not takeovers.warning("gw", at)
+    assert takeovers.contested(30)

@@ -4,9 +4,9 @@ import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule
 from gateway.core.uplink.remote_session import META_KEY
-from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Disconnect, Publish
+from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Connack, Connect, Disconnect, Publish
 from tests.core_rig import connect, fill, session_of
-from tests.uplink_rig import configure, dial, gateway, uplink
+from tests.uplink_rig import Peer, configure, dial, gateway, login, uplink
 
 UP = uplink(Rule(OUT, "t", qos=2))
 
@@ -66,6 +66,57 @@ def test_session_present_is_trusted_only_without_a_doubt(doubt: str, crash: bool
     ids, payloads = finish(b, peer)
     assert (ids[0], payloads) == (packet_id, [] if doubt == "none" else [b"0"])
     assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == len(payloads)
+
+
+def reconnect(b, ip="10.0.0.1", version=5, expiry_s=60):
+    made = login(version=version)
+    made.ip, made.session_expiry_s = ip, expiry_s
+    return Peer(b.dial(made))
+
+
+def repeats_after_a_cut(b, peer, **how):
+    """Cut the connection between PUBREL and PUBCOMP, and tell whether the message is sent again."""
+    fill(b, "t", 1, qos=2)
+    peer.send(Ack(PUBREC, peer.expect(Publish).packet_id))
+    peer.link.close()
+    peer = reconnect(b, **how)
+    peer.accept(True)
+    return bool(finish(b, peer)[1])
+
+
+@pytest.mark.parametrize("crash", [False, True])
+@pytest.mark.parametrize("earlier", ["cut", "refusal", "no CONNACK", "other IP address"])
+def test_a_session_that_was_never_announced_is_not_trusted_later(earlier: str, crash: bool) -> None:
+    b = gateway(UP)
+    peer = reconnect(b)
+    peer.accept(False)
+    peer.link.close()
+    peer = reconnect(b, "10.0.0.2" if earlier == "other IP address" else "10.0.0.1")
+    if earlier == "refusal":
+        peer.expect(Connect)
+        peer.send(Connack(False, 0x88, None))
+    elif earlier != "no CONNACK":
+        peer.accept(True)
+    if earlier != "no CONNACK":
+        b.advance(10_000)
+    if crash:
+        restart(b)
+    else:
+        peer.link.close()
+    peer = reconnect(b)
+    peer.accept(True)
+    assert repeats_after_a_cut(b, peer) == (earlier not in ("cut", "refusal"))
+
+
+@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize("lasts_s", [50, 70])
+def test_the_doubt_ends_when_a_connection_outlasts_the_other_sessions(version: int, lasts_s: int) -> None:
+    b = gateway(UP)
+    reconnect(b, version=version).accept(False)
+    peer = reconnect(b, version=version)
+    peer.accept(False)
+    b.advance(1000 * lasts_s)
+    assert repeats_after_a_cut(b, peer, version=version) == (lasts_s < 60)
 
 
 def test_ids_left_at_another_broker_are_released_on_return() -> None:
