@@ -60,6 +60,10 @@ class SavedState:
         """The filters that this uplink's session at that broker may have."""
         return set(self._asked.get(f"{name} {remote}", ()))
 
+    def remotes(self, name: str) -> list[str]:
+        """The brokers at which this uplink may have subscriptions."""
+        return [key.removeprefix(f"{name} ") for key in self._asked if key.startswith(f"{name} ")]
+
     def ask(self, name: str, remote: str, filters: set[str]) -> None:
         """Record the filters that the remote session may have."""
         if self.asked(name, remote) != filters:

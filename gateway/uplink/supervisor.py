@@ -13,7 +13,6 @@ from gateway.core.base.uplink_config import (
     DENIED,
     FORGOTTEN,
     LOST,
-    OUT,
     REFUSED,
     STATUS,
     UNWELCOME,
@@ -29,6 +28,7 @@ from gateway.uplink.course import UplinkStateMachine
 from gateway.uplink.dial import DialError, OpenConnection, dial, why
 from gateway.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.uplink.files import Files
+from gateway.uplink.former import FormerAddresses, Target, incoming, place_of
 from gateway.uplink.health import Health
 from gateway.uplink.link import attach
 from gateway.uplink.login import client_id_of, login_of, refusal, rule_problem, status_topic_of
@@ -108,7 +108,11 @@ class Supervisor:
         self._last_logged = ""  # the last error logged since it was connected
         self._shown = ("", "")  # the topic and state last published locally
         self._rate = (now, 0, 0.0)  # time, acknowledged by then, messages/s up to then
+        self._former = FormerAddresses(self._asked)
         self._use(row, 0, now)
+        for remote in set(site.remembered.remotes(row.name)) - {place_of(one) for one in row.addresses}:
+            if self._asked(remote) & self._incoming:
+                self._warn(f"the session at the removed address {remote} may still queue messages: delete it there")
         if paused or held:
             self._course.pause(now)
 
@@ -119,7 +123,7 @@ class Supervisor:
         self._files = Files((row.ca, row.cert, row.key))
         self._fallbacks = Fallbacks()
         self._takeovers = Takeovers()
-        self._incoming = {rule.there for rule in row.rules if rule.direction != OUT}
+        self._incoming = incoming(row)
 
     def start(self) -> None:
         if problem := rule_problem(self.row):
@@ -134,6 +138,7 @@ class Supervisor:
             self.row.status_topics, self.row.status_topic, self.row.client_id,
         ):  # fmt: skip
             self._show("0")
+        self._former.replace(self.row, self.client_id, row)
         stays = link is not None and link.remote in row.addresses and row.addresses[0] == self.row.addresses[0]
         self._use(row, row.addresses.index(link.remote) if link is not None and stays else 0, now)
         if paused:
@@ -193,7 +198,7 @@ class Supervisor:
             "addresses": [str(remote) for remote in self.row.addresses],
             "error": error or None,
             "last_error": self._last_error or None,
-            "warnings": self._fallbacks.notes(),
+            "warnings": self._fallbacks.notes() + self._former.notes(),
             "takeovers": takeovers or None,
             "remote_session_expiry_s": self._expiry_s if self._expiry_s >= 0 else None,
             "remote_client_id": self.client_id,
@@ -222,7 +227,9 @@ class Supervisor:
         elif event.kind in (REFUSED, LOST):
             self._attempt = None
             login, refused = attempt.login, event.kind == REFUSED
-            if login.bridge and (not refused or event.code in UNKNOWN_LEVEL_CODES):
+            if attempt.remote not in self.row.addresses:
+                self._failed(attempt.remote, _cause(attempt, event), now, False)
+            elif login.bridge and (not refused or event.code in UNKNOWN_LEVEL_CODES):
                 self._fallbacks.drop_bridge_bit(login, refused, now)
                 self._again(attempt, now)
             elif refused and login.status_topic and event.code in WILL_CODES:
@@ -350,10 +357,15 @@ class Supervisor:
             self._site.log.info(f"uplink {self.row.name}: no longer subscribed to {', '.join(sorted(gone))}")
 
     def _unvisited(self) -> int:
-        """Return a fallback address whose session was left subscribed and so queues incoming messages, or 0."""
-        first, *others = (f"{remote.host}:{remote.port}" for remote in self.row.addresses)
+        """Return an address whose session was left subscribed and so queues incoming messages, or 0.
+
+        The former addresses are numbered after the configured ones.
+        """
+        first, *others = map(place_of, self.row.addresses)
         found = [at for at, remote in enumerate(others, 1) if remote != first and self._asked(remote) & self._incoming]
-        return random.choice(found) if found and not self.row.clean_session else 0
+        found = [] if self.row.clean_session else found
+        found += [len(self.row.addresses) + at for at in range(len(self._former.subscribed()))]
+        return random.choice(found) if found else 0
 
     # timers
 
@@ -454,14 +466,19 @@ class Supervisor:
 
     def _dial(self, address: int, visits: bool = False) -> None:
         """Connect in a task. A current connection stays until the new one has its CONNACK."""
-        self._dialling = self._loop.create_task(self._run(address, visits))
+        row = self.row
+        if address < len(row.addresses):
+            target = Target(row, row.addresses[address], self.client_id)
+        else:  # whatever becomes of the visit, the first address is next
+            target, address = self._former.subscribed()[address - len(row.addresses)], 0
+        self._dialling = self._loop.create_task(self._run(target, address, visits))
 
-    async def _run(self, address: int, visits: bool) -> None:
-        remote = self.row.addresses[address]
+    async def _run(self, target: Target, address: int, visits: bool) -> None:
+        remote = target.remote
         try:
-            login = await self._login(remote, visits)
+            login = await self._login(target, visits)
             self._files.changed()  # record the files that this connection uses
-            held = await dial(self.row, remote)
+            held = await dial(target.row, remote)
             if self._isolating:  # a large message may take long; the core's keep alive allows for its size
                 held.without_send_timeout()
             self._attach(Link(held, login, remote, address))
@@ -474,10 +491,10 @@ class Supervisor:
             self._dialling = None
         self._settle(self._site.turn.now())
 
-    async def _login(self, remote: Remote, visits: bool) -> Login:
+    async def _login(self, target: Target, visits: bool) -> Login:
         """Raises DialError."""
         now = self._site.turn.now()
-        login = login_of(self.row, remote, self.client_id)
+        login = login_of(*target)
         self._fallbacks.apply(login, now)
         login.contested, login.id_offset, login.visits = self._takeovers.contested(now), self._id_offset, visits
         if visits:

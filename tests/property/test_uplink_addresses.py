@@ -1,0 +1,55 @@
+"""An address that leaves the settings keeps no subscription, and what it had queued arrives."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from tests.property.uplinks.memory import MemoryWorld, VirtualLoop
+from tests.property.uplinks.run import Run
+from tests.property.uplinks.scenario import CLIENT_ID, Scenario
+
+
+async def replace_address(folder: Path, topology: str, version: str, how: str) -> None:
+    scenario = Scenario(0, (topology,))
+    scenario.version, scenario.qos, scenario.clean, scenario.out, scenario.into = version, 2, False, True, True
+    async with MemoryWorld(folder) as world:
+        run = Run(scenario, world)
+        await run._set_up()
+        old, new = run.uplink["addresses"]
+        await run.gateway.edit(run.uplink | {"addresses": [old]})
+        await asyncio.sleep(2)
+        if how != "rule change":
+            run.routes[0].faults.append("down")
+            run.routes[0].cut()
+            await asyncio.sleep(1)
+            run.centres[0].publish("order/a", b"queued", 1)
+        rules = run.uplink["rules"] + [{"direction": "out", "filter": "more/#"}] * (how == "rule change")
+        await run.gateway.edit(run.uplink | {"addresses": [new], "rules": rules})
+        for step in range(240):
+            if step == 40 and how == "restart":
+                await run.gateway.restart()
+                assert "removed address 127.0.0.1:1 may still queue" in run.gateway.log()
+                return
+            if step == 40 and how == "unreachable":
+                assert "still subscribed" in run.row["warnings"][-1]
+                run.routes[0].faults.clear()
+            await run._step(step)
+        await asyncio.sleep(2)
+        assert not {one for one in run.acknowledged if not one.startswith(b"command") and not run.got.get(one)}
+        assert (run.row["address"], run.row["warnings"], run.row["takeovers"]) == (new, [], None)
+        assert "Traceback" not in run.gateway.log()
+        if topology == "two brokers":
+            run.centres[0].publish("order/a", b"left behind", 1)
+            await asyncio.sleep(1)
+            await run._client(run.brokers[0], CLIENT_ID, clean=False)
+            await asyncio.sleep(1)
+            assert not run.got.get(b"left behind")
+
+
+@pytest.mark.parametrize("how", ["unreachable", "rule change", "restart"])
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+@pytest.mark.parametrize("topology", ["two brokers", "two routes"])
+def test_a_removed_address_is_unsubscribed(tmp_path: Path, topology: str, version: str, how: str) -> None:
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(replace_address(tmp_path, topology, version, how))
