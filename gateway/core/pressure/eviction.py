@@ -26,41 +26,62 @@ from gateway.core.log.durable_queue import (
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
-from gateway.core.model.session import Backlog, Delivery, Gap, Session
+from gateway.core.model.session import Backlog, Delivery, Gap, Group, Session
 from gateway.core.outbound.client_policy import is_internal, of_session
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
 TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
 SAMPLE: Final = 16  # segments at each end of a queue, from which its compression ratio is taken
+SAMPLED_MAX: Final = 250  # holders that get such a sample; of more, only the largest do
 ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledged
 
 
 @final
 class Holder:
-    """A session or shared group with messages in the log."""
+    """A session or shared group with messages in the log. There may be thousands, so it keeps no lists."""
 
-    def __init__(self, core: Core, name: str, queues: list[Backlog], members: list[Session]) -> None:
+    def __init__(self, core: Core, name: str, backlog: Backlog, s: Session | None, g: Group | None) -> None:
         self.name = name
-        self.queues = queues
-        self.members = members
         self.declared: bool = False
+        self._backlog = backlog
+        self._session = s
+        self._group = g
         self.bytes: i64 = 0  # on disk
-        for b in queues:
-            self.bytes += _queue_bytes(core, b)
-            for gap in gaps.of(b):
-                self.bytes += _gap_bytes(gap)
+        if s is None or s.ranks is None:
+            self.bytes = _bytes(core, backlog, 0)
+        else:
+            self.bytes = sum([_bytes(core, b, 0) for b in s.backlogs()])
+
+    @property
+    def queues(self) -> list[Backlog]:
+        return [self._backlog] if self._session is None else self._session.backlogs()
+
+    @property
+    def members(self) -> list[Session]:
+        if self._session is not None:
+            return [self._session]
+        return [] if self._group is None else self._group.members
 
 
-def _queue_bytes(core: Core, b: Backlog) -> int:
-    """Estimate the disk space of a queue's messages."""
+def _bytes(core: Core, b: Backlog, sample: i64) -> int:
+    size = _queue_bytes(core, b, sample)
+    return size + sum([_gap_bytes(gap) for gap in gaps.of(b)]) if b.gaps else size
+
+
+def _queue_bytes(core: Core, b: Backlog, sample: i64) -> int:
+    """Estimate the disk space of a queue's messages from ``sample`` segments at each end; 0 = recent commits."""
     size: int = b.bytes + b.count * MESSAGE_BYTES
     plain = 0
     stored = 0
-    for id in [*islice(b.owed, SAMPLE), *islice(reversed(b.owed), SAMPLE)]:
-        segment = core.log.segments.get(id)
-        if segment is not None and segment.committed:
-            plain += segment.bytes * b.owed[id] // max(segment.messages, 1)
-            stored += segment.stored * b.owed[id] // max(segment.messages, 1)
+    if sample:
+        for id in [*islice(b.owed, sample), *islice(reversed(b.owed), sample)]:
+            segment = core.log.segments.get(id)
+            if segment is not None and segment.committed:
+                plain += segment.bytes * b.owed[id] // max(segment.messages, 1)
+                stored += segment.stored * b.owed[id] // max(segment.messages, 1)
+    else:
+        plain = core.quota.recent_bytes
+        stored = core.quota.recent_stored
     return max(1, size * stored // plain) if size and stored < plain else size
 
 
@@ -90,9 +111,7 @@ def is_declared(core: Core, s: Session) -> bool:
 
 def victims(core: Core) -> list[Holder]:
     """Return the holders above their fair share, in the order in which they lose messages."""
-    holders = [Holder(core, s.client_id, s.backlogs(), [s]) for s in core.by_sid.values() if _holds_any(s)]
-    holders += [Holder(core, g.share, [g.backlog], g.members) for g in core.groups.values() if g.backlog is not None]
-    holders = [h for h in holders if h.bytes > 0]
+    holders = _holders(core)
     if not holders:
         return []
     room = core.quota.log_bytes
@@ -111,16 +130,29 @@ def victims(core: Core) -> list[Holder]:
         for s in h.members:
             if (ids.match(s.client_id) or users.match(s.user)) and is_declared(core, s):
                 h.declared = True
-    return sorted(above, key=_order)
+    above.sort(key=_size, reverse=True)
+    return [h for h in above if not h.declared] + [h for h in above if h.declared]
 
 
-def _holds_any(s: Session) -> bool:
-    b = s.backlog
-    return b is not None and (b.count > 0 or len(b.gaps) > 0 or s.ranks is not None)
+def _holders(core: Core) -> list[Holder]:
+    holders: list[Holder] = []
+    for s in core.by_sid.values():
+        b = s.backlog
+        if b is not None and (b.count > 0 or len(b.gaps) > 0 or s.ranks is not None):
+            holders.append(Holder(core, s.client_id, b, s, None))
+    holders += [Holder(core, g.share, g.backlog, None, g) for g in core.groups.values() if g.backlog is not None]
+    holders = [h for h in holders if h.bytes > 0]
+    largest = sorted(holders, key=_size, reverse=True)
+    # Equal queues must stay equal, since one read serves them all.
+    limit: i64 = largest[SAMPLED_MAX].bytes if len(largest) > SAMPLED_MAX else 0
+    for h in largest[:SAMPLED_MAX]:
+        if h.bytes > limit:
+            h.bytes = sum([_bytes(core, queue, SAMPLE) for queue in h.queues])
+    return holders
 
 
-def _order(h: Holder) -> tuple[bool, int]:
-    return h.declared, -int(h.bytes)
+def _size(h: Holder) -> int:
+    return h.bytes
 
 
 def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
