@@ -115,7 +115,7 @@ class FakeRemote:
         self._server: asyncio.Server | None = None
 
     def _accept(self) -> asyncio.Protocol:
-        return ServerWebSocket(Told(self), (), lambda why: None) if self._websocket else Told(self)
+        return ServerWebSocket(Told(self), (), lambda why: None, lambda: None) if self._websocket else Told(self)
 
     def forward(self, packet: Publish) -> None:
         """To whoever has subscribed to just that topic, at QoS 0."""
