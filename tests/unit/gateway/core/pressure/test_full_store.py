@@ -148,7 +148,7 @@ def test_compaction_keeps_the_log_size_accurate():
 
 
 def test_a_compaction_whose_commit_failed_is_repeated():
-    b = small()
+    b = small(row_bytes_max=MIB)  # both messages share a row
     offline(b, "alarms", "alarm")
     offline(b, "historian", "plant")
     publisher = connect(b, "p", clean=True, expiry=0)

@@ -157,10 +157,13 @@ def test_damaged_state_is_a_doubt() -> None:
     assert finish(b, peer)[1] == [b"0"]
 
 
-@pytest.mark.parametrize("crash", [False, True])
-def test_a_device_that_reuses_an_open_id_gets_its_new_message_through(crash: bool) -> None:
+@pytest.mark.parametrize(
+    ("crash", "second", "delivered"),
+    [(False, b"after", [b"before", b"after"]), (False, b"before", [b"before"]), (True, b"before", [b"before"])],
+)
+def test_an_open_id_without_dup_delivers_only_new_content(crash: bool, second: bytes, delivered: list[bytes]) -> None:
     b = gateway(UP)
-    for payload in (b"before", b"after"):
+    for payload in (b"before", second):
         device = connect(b, "esp")
         device.link.send(bytes([0x34, 6 + len(payload), 0, 1, ord("t"), 0, 1, 0]) + payload)
         device.expect("PUBREC")
@@ -168,4 +171,4 @@ def test_a_device_that_reuses_an_open_id_gets_its_new_message_through(crash: boo
             restart(b)
     peer = dial(b)
     peer.accept(False)
-    assert finish(b, peer)[1] == [b"before", b"after"]
+    assert finish(b, peer)[1] == delivered
