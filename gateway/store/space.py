@@ -22,7 +22,12 @@ _log: Final = logging.getLogger("forebay.store")
 DOWNLOAD_PREFIX: Final = "backup-download-"
 _LOGS_BYTES: Final = 8 * 1024 * 1024  # that the write-ahead log may grow by meanwhile
 _SALVAGE_EXTRA_BYTES: Final = 1024 * 1024
-_OLD_COPIES: Final = ("damaged-*", "before-restore*", "[0-9]*T[0-9]*Z*")  # of a salvage, a remote and a local restore
+# of a salvage, a remote restore and a local one; never an owner's file such as forebay.db.20260101T1200Z.tar
+_OLD_COPIES: Final = (
+    "damaged-*",
+    "before-restore*",
+    *(f"[0-9]*T[0-9]*Z{end}" for end in ("", "-wal", "-shm", ".journal")),
+)
 _SCRATCH: Final = (f"{DATABASE}.readable*", f"{DATABASE}.patched*", "*.restoring", "*/*.restoring")
 
 

@@ -57,6 +57,7 @@ class Startup:
         Raises sqlite3.Error, OSError or StoreError.
         """
         self._keep_pending = keep_pending
+        self._postponed = False
         failing_since, waited = 0.0, 0.0
         while True:
             try:
@@ -73,7 +74,8 @@ class Startup:
                     _log.warning("%s: %s; trying again", self._path, one_line(error))
             time.sleep(min(1.0, PAUSE_S + waited / 10))
             waited = time.monotonic() - failing_since
-        self._suspect.unlink(missing_ok=True)
+        if not self._postponed:
+            self._suspect.unlink(missing_ok=True)
         opened.snapshot.damage[:0] = self._damage
         return opened
 
@@ -103,6 +105,9 @@ class Startup:
             with suppress(sqlite3.Error):
                 opened = self._open_file(False, skip_unreadable)
                 opened.snapshot.damage.append(f"{self._path.name}: {reason}; there is no room for a salvage")
+                self._postponed = True  # so that the next start checks the file again
+                with suppress(OSError):
+                    self._suspect.touch()
                 return opened
         with reading():
             self._damage += rebuild.salvage(self._path, reason, self._bad, self._log_frames)

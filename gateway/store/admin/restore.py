@@ -26,7 +26,7 @@ from gateway.store.db.connection import DATABASE, beside, is_damage
 from gateway.store.db.journal import ENDING as JOURNAL
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import READ_CODES, ReadError
-from gateway.store.salvage.rebuild import set_aside_damaged_log
+from gateway.store.salvage.rebuild import set_aside_damaged_log, undo_patches
 from gateway.store.space import Room
 from gateway.util.files import copy_owner, sync_folder
 
@@ -182,6 +182,7 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
 
     The log of a damaged database is moved aside first. Returns messages about an unusable log.
     """
+    undo_patches(database)  # or the next start would write them over the new database
     done, damaged = set_aside_damaged_log(database)[0], False
     if database.exists():
         try:

@@ -32,7 +32,7 @@ _UNDO_PAGES: Final = 32  # the first page and the roots of all tables
 
 def finish_interrupted(path: Path) -> list[str]:
     """Complete a salvage that crashed between its renames, or discard an incomplete one."""
-    _undo(path)
+    undo_patches(path)
     fresh = beside(path, ".new")
     if not fresh.exists():
         return []
@@ -192,10 +192,11 @@ def _patchable(path: Path) -> Iterator[Path]:
     try:
         yield path
     finally:
-        _undo(path)
+        undo_patches(path)
 
 
-def _undo(path: Path) -> None:
+def undo_patches(path: Path) -> None:
+    """Put back the pages that a salvage changed in place."""
     saved = beside(path, _UNDO)
     if not saved.exists():
         return

@@ -96,3 +96,10 @@ def test_a_start_deletes_what_killed_operations_left(opened: Callable[..., Opene
 def test_a_running_backup_keeps_its_files(data: Path) -> None:
     take(data, {}, data / "b", "", "", lambda *_: space.remove_unfinished(data))
     assert [one.name for one in data.glob("b*")] == ["b"]
+
+
+def test_an_owners_backup_beside_the_database_is_no_old_copy(tmp_path: Path) -> None:
+    ours = {f"forebay.db.20260101T120000Z{end}" for end in ("", "-wal", ".journal")}
+    for name in (*ours, "forebay.db.20260101T120000Z.tar"):
+        (tmp_path / name).touch()
+    assert {path.name for path in space.old_copies(tmp_path)} == ours

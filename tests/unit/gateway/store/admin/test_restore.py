@@ -261,3 +261,13 @@ def test_elsewhere_only_the_database_while_a_gateway_serves_where_it_came_from(d
     assert (data / "passwd").read_text() == "later"
     restore(tmp_path / "backup", tmp_path / "new", "old", True, files=False)
     lock.release()
+
+
+def test_the_undo_file_of_a_killed_salvage_stays_with_the_old_database(data: Path, tmp_path: Path) -> None:
+    take(data, {}, tmp_path / "backup", "", "", quiet)
+    original = (data / DATABASE).read_bytes()
+    (data / f"{DATABASE}.undo").write_bytes(original[:8192])
+    (data / DATABASE).write_bytes(bytes(8192) + original[8192:])
+    restore(tmp_path / "backup", None, "old", True)
+    assert not (data / f"{DATABASE}.undo").exists()
+    assert (data / f"{DATABASE}.old").read_bytes()[:16] == original[:16]
