@@ -3,6 +3,7 @@
 import errno
 import os
 import socket
+import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -15,7 +16,6 @@ from gateway.net.tls import Files, TlsError
 from gateway.settings.kinds import KEYS
 from gateway.settings.ports import Port, ports_of
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
-from gateway.system.clock import read_clocks
 
 IMPORT: Final = "import.mosquitto_db"
 _NOT_FILES: Final = ("data_dir", "listeners.unix")
@@ -166,7 +166,7 @@ def _users(settings: Settings) -> Iterator[Problem]:
 def lockouts(settings: Settings, trusts_clock: bool = True) -> list[Problem]:
     """List the listeners' trust files that admit nobody. That never stops a start, since time alone can cause it."""
     files = {"tls.client_ca": settings.tls_client_ca, "tls.crl": settings.tls_crl}
-    now_s = read_clocks().wall_ms // 1000
+    now_s = time.time_ns() // 1_000_000_000
     texts = {key: trust.lockout(key, path, now_s, trusts_clock=trusts_clock) for key, path in files.items() if path}
     return [Problem(key, text) for key, text in texts.items() if text]
 

@@ -149,6 +149,7 @@ def test_dictionaries_and_the_retained_log_survive_an_update_and_its_rollback(re
         assert_receives(reader, list(latest.values()), ordered=False)
 
 
+@pytest.mark.parametrize("version", ["0.2.0"])  # 0.1.0 cannot be told to update
 def test_the_updater_of_the_release_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
     check = f"""
 from pathlib import Path

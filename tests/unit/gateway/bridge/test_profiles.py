@@ -107,11 +107,11 @@ def test_a_date_may_be_a_date(tmp_path: Path) -> None:
     ("values", "key", "expected"),
     [
         (changed(evidence={"verdict": "qos3"}), "evidence.verdict", "expected one of qos1_persistent, qos1_ram"),
-        (changed(evidence={"date": "yesterday"}), "evidence.date", "expected text like"),
+        (changed(evidence={"date": "yesterday"}), "evidence.date", "expected text such as"),
         (changed(transport={"qos": {"NDATA": 3}}), "transport.qos.NDATA", "expected a whole number from 0 to 2"),
         (changed(retry={"resend": True}), "retry.resend", "expected one of resends"),
         (changed(match={"make": "acme"}), "match.make", "expected a list"),
-        (changed(match={"topic": ["a/b/c"]}), "match.topic[0]", "expected text like"),
+        (changed(match={"topic": ["a/b/c"]}), "match.topic[0]", "expected text such as"),
         ({**MINIMAL, "name": "other"}, "name", 'expected "acme-press", to match the file name'),
         ({name: value for name, value in MINIMAL.items() if name != "upgrade"}, "upgrade", "expected a table"),
     ],
