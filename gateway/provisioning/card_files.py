@@ -1,6 +1,7 @@
 """Certificates, keys and other files that the card names. They are copied, since the broker cannot read the card."""
 
 import tempfile
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any, Final, NamedTuple
@@ -15,7 +16,6 @@ from gateway.provisioning.network import CardError
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
-from gateway.system.clock import read_clocks
 from gateway.util.files import locked, replace
 from gateway.util.pem import PemError, normalized
 from gateway.util.text import TextError, decode
@@ -143,7 +143,7 @@ def _check_imports(values: Mapping[str, Any], contents: Mapping[str, bytes]) -> 
 def _check_tls(contents: Mapping[str, bytes]) -> None:
     """Load CAs, and certificates with their keys, so that a wrong file never replaces a working one."""
     for key in sorted(contents.keys() & {"tls.client_ca", "tls.crl"}):
-        if why := trust.lockout_by(key, contents[key], read_clocks().wall_ms // 1000, trusts_clock=False):
+        if why := trust.lockout_by(key, contents[key], time.time_ns() // 1_000_000_000, trusts_clock=False):
             raise CardError(f"{key}: {why}")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
