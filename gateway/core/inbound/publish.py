@@ -324,12 +324,12 @@ def crc_of(route: Route, p: Publish) -> int:
 
 
 def is_retransmission(s: Session, route: Route, p: Publish) -> bool:
-    """Compare a QoS 2 PUBLISH with the one that holds its packet id.
+    """Only a QoS 2 PUBLISH without DUP and with other content replaces the one that holds its packet id.
 
     After a restart only the id is known, and it decides [MQTT-4.3.3-10]: gmqtt retransmits without the DUP flag.
     """
     known = s.awaiting_crcs.get(p.packet_id) if s.awaiting_crcs is not None else None
-    return known is None or known == crc_of(route, p)
+    return p.dup or known is None or known == crc_of(route, p)
 
 
 def note_content(s: Session, route: Route, p: Publish) -> None:
