@@ -476,9 +476,9 @@ class Walk(Witness):
                     self.release_all(link)
                     busy = True
             self.pump()
-            paused = [c for c in self.router.core.uplinks.calls.values() if c.remote and c.remote.progress.isolating]
+            retrying = any(one.isolating or one.suspects for one in self.router.core.uplinks.progress.values())
             self._pass(1200)
-            if not busy and not paused:
+            if not busy and not retrying:
                 break
         for uplink in self.uplinks:
             self.router.remove_session(f"$dead/{uplink.name}", self.now)
