@@ -58,7 +58,7 @@ def random_batch(number: int, chance: random.Random, model: DictStore) -> Batch:
     if chance.random() < 0.2:
         batch.subscriptions, batch.unsubscribed = [(sid, f"t/{number % 3}", 1, number)], [(sid, f"t/{number % 4}")]
     if chance.random() < 0.5:
-        batch.cursors, batch.counters = {sid: chance.randbytes(9)}, [(sid, "matched", number)]
+        batch.cursors, batch.counters = {sid: b"\0" + chance.randbytes(8)}, [(sid, "matched", number)]
         batch.meta = {"text": f"line\n{number}", "number": 2**60 + number}
     for changes in (batch.retained, batch.wills, batch.bridge):
         if chance.random() < 0.3:
