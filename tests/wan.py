@@ -15,8 +15,10 @@ class Wan(Relay):
         self.up = True
         self.silent = False  # no data and no close passes
 
+    has_failed = False
+
     def fail(self, silently: bool = False) -> None:
-        self.up, self.silent = False, silently
+        self.up, self.silent, self.has_failed = False, silently, True
         for connection in self.connections.values():
             connection.end(None) if silently else connection.abort()
 

@@ -87,7 +87,7 @@ class Plant:
                 await self.do("count 1")
                 await asyncio.sleep(0.2)
 
-    async def recovers(self, unverifiable: tuple[str, ...] = ()) -> None:
+    async def recovers(self) -> None:
         """Check that the host gets every value, none of the old ones as live, without a storm or a violation."""
         await self.is_live()
         published = {event[1:5] for event in self.edges.of("published") if event.name == "Counter"}
@@ -104,6 +104,8 @@ class Plant:
         requests = Counter(event.source for event in self.host.of("command") if event.name == "Node Control/Rebirth")
         assert max(requests.values(), default=0) <= 1
         failed = [one for one in self.checker.findings() if one.outcome is Outcome.FAIL and one.id not in OF_THE_SOURCE]
+        # each CONNECT that a failed link swallowed has used a bdSeq, so the checker sees a jump
+        unverifiable = ("will-message-payload-bdSeq", "nbirth-bdseq-increment") if self.wan.has_failed else ()
         assert [one for one in failed if not one.id.endswith(unverifiable)] == []
         status = self.replay()
         assert (status["refused"], status["dropped"]) == (0, 0)
@@ -211,8 +213,7 @@ async def test_silent_wan_loss(tmp_path: Path, history: str) -> None:
         await offline
         await plant.reaches("disconnected")
         plant.wan.mend()
-        # each CONNECT that the link swallowed has used a bdSeq, so the checker sees a jump
-        await plant.recovers(unverifiable=("will-message-payload-bdSeq", "nbirth-bdseq-increment"))
+        await plant.recovers()
 
 
 @MODES
