@@ -167,7 +167,8 @@ def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qo
     numbers = [int(payload) for payload in remote.payloads]
     assert list(dict.fromkeys(numbers)) == [number for number in range(COUNT) if number not in bad]
     if qos == 2 and (name not in SERVICES or SERVICES[name].qos == 2):
-        assert len(numbers) == COUNT - BAD
+        # a cut between CONNECT and CONNACK puts the session in doubt; every repeat must then be counted
+        assert len(numbers) - (COUNT - BAD) <= command(gateway, "uplinks")[0]["possible_duplicates"]
     dead = [one.message for one in waiting(gateway.data_dir / "forebay.db", "$dead/up")]
     assert sorted((m.topic.decode(), m.payload) for m in dead) == sorted(messages[number] for number in bad)
 
