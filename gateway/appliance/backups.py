@@ -36,7 +36,7 @@ def create(
     except privileged.PrivilegedError as error:
         raise BackupError(f"the host name and network cannot be read: {error}") from None
     files, room = _files(settings, warn), room_of(settings)
-    return take(settings.data_dir, files, target, __version__, utc_now(), progress, machine, room, keeps)
+    return take(settings.data_dir, files, target, __version__, utc_now(), progress, machine, room, keeps, warn)
 
 
 def verify_upload(file: Path | int, settings: Settings, data_only: bool = False) -> Manifest:

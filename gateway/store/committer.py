@@ -48,7 +48,7 @@ class Committer:
         """Commit a batch to the journal. False: it must go to SQLite. Raises OSError, with the same meaning."""
         if self.journal.is_full or batch.compacted:
             return False
-        size, values = len(batch.records), 0
+        size = len(batch.records)
         for row in batch.more_rows:
             size += len(row[3])
         for changes in (batch.retained.values(), batch.delayed.values(), batch.bridge.values()):
@@ -58,11 +58,8 @@ class Committer:
                 size += len(data or b"")
         if size > BLOCK_LOSS_BYTES or (size and self.flush_due()):
             return False
-        if batch.retained or batch.delayed:
-            values = sum(data is not None for data in (*batch.retained.values(), *batch.delayed.values()))
         rows = self._rows(batch)
-        messages = values + sum([deliveries(row.targets) for row in rows])
-        if not self.journal.append(*journal_record.encode(batch, rows, self._plain), messages):
+        if not self.journal.append(*journal_record.encode(batch, rows, self._plain), _messages(batch, rows)):
             return False
         self.pending.add(batch, rows)
         self._stored(batch, rows)
@@ -85,11 +82,13 @@ class Committer:
         if self.format < JOURNALED:
             write_batch.write(connection, batch, rows, compacted, deletes)
         else:
+            position, messages = self.journal.position(), _messages(batch, rows)
             with transaction(connection):
                 pending.write(connection, deletes)
-                write_batch.write_counted(connection, batch, rows, compacted, deletes)
+                write_batch.write_counted(connection, batch, rows, compacted, deletes, journaled=True)
                 connection.execute(NOTE_OLDER_ROWS)
-                write_position(connection, self.journal.position())
+                write_position(connection, position._replace(messages=position.messages + messages))
+            self.journal.bypassed(messages)
             self.pending = Pending()
             self._written(pending.dead, pending.spans)
         self._stored(batch, rows)
@@ -158,6 +157,9 @@ class Committer:
             self._dictionaries.stop()  # the database may or may not have the new one
             raise
 
+    def stop_dictionary(self) -> None:
+        self._dictionaries.stop()
+
     def _checkpoint_retained(self, connection: sqlite3.Connection) -> None:
         """Apply the retained log that version 0.2.0 has left. Start-up has counted and deleted its corrupt rows."""
         batch = Batch(0)
@@ -169,3 +171,11 @@ class Committer:
             write_batch.write_state(connection, batch)
             connection.execute("DELETE FROM retained_log")
         self._retained_log = False
+
+
+def _messages(batch: Batch, rows: list[SegmentRow]) -> int:
+    """Count the retained and delayed messages of a commit, and the others once for each queue."""
+    count = sum([deliveries(row.targets) for row in rows])
+    if batch.retained or batch.delayed:
+        count += sum(data is not None for data in (*batch.retained.values(), *batch.delayed.values()))
+    return count

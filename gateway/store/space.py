@@ -22,12 +22,9 @@ _log: Final = logging.getLogger("forebay.store")
 DOWNLOAD_PREFIX: Final = "backup-download-"
 _LOGS_BYTES: Final = 8 * 1024 * 1024  # that the write-ahead log may grow by meanwhile
 _SALVAGE_EXTRA_BYTES: Final = 1024 * 1024
+_COMPANIONS: Final = ("-wal", "-shm", "-journal", ".journal")  # endings of the files that belong to a database
 # of a salvage, a remote restore and a local one; never an owner's file such as forebay.db.20260101T1200Z.tar
-_OLD_COPIES: Final = (
-    "damaged-*",
-    "before-restore*",
-    *(f"[0-9]*T[0-9]*Z{end}" for end in ("", "-wal", "-shm", ".journal")),
-)
+_OLD_COPIES: Final = ("damaged-*", "before-restore*", *(f"[0-9]*T[0-9]*Z{end}" for end in ("", *_COMPANIONS)))
 _SCRATCH: Final = (f"{DATABASE}.readable*", f"{DATABASE}.patched*", "*.restoring", "*/*.restoring")
 
 
@@ -88,11 +85,18 @@ def old_copies(data_dir: Path) -> list[Path]:
 
 def make_room(data_dir: Path, wanted: int, purpose: str) -> bool:
     """Delete old copies of the database until ``wanted`` bytes are free. Return whether any was deleted."""
-    deleted = False
+    copies: dict[str, list[Path]] = {}
     for path in old_copies(data_dir):
+        name = next((path.name.removesuffix(end) for end in _COMPANIONS if path.name.endswith(end)), path.name)
+        copies.setdefault(name, []).append(path)
+    deleted = False
+    for files in copies.values():
         if free_bytes(data_dir) >= wanted:
             break
-        deleted |= _delete(path, f"to make room for {purpose}")
+        for path in sorted(files):  # the database first: without its journal it would silently lack commits
+            if not _delete(path, f"to make room for {purpose}"):
+                break
+            deleted = True
     return deleted
 
 

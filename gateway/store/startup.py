@@ -49,6 +49,7 @@ class Startup:
         self._bad: BadSectors = {}
         self._bad_since = 0.0
         self._keep_pending = False
+        self._postponed = False  # a salvage, for lack of room
         self._skip_journal_sectors = False
 
     def open(self, keep_pending: bool) -> Opened:

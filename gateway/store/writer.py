@@ -22,6 +22,7 @@ from gateway.store.db.connection import (
     PAGE_BYTES,
     SUSPECT,
     Connect,
+    beside,
     checkpoint,
     file_bytes,
     is_corrupt,
@@ -80,8 +81,8 @@ class Writer:
         self._connection: sqlite3.Connection | None = connection
         self._connect = connect
         self._directory = str(path.parent)  # a Path is converted again in each system call
-        self._wal = path.with_name(path.name + "-wal")
-        self._suspect = path.with_name(path.name + SUSPECT)
+        self._wal = beside(path, "-wal")
+        self._suspect = beside(path, SUSPECT)
         self._min_free_bytes = min_free_bytes
         self._spare = spare
         self._on_done = on_done
@@ -220,6 +221,8 @@ class Writer:
         self._journal_at = time.monotonic() + _JOURNAL_RETRY_S
         needed = self._journal.missing_bytes()
         if self._last_error or (needed and self._free_bytes < self._min_free_bytes + 4 * needed):
+            return
+        if self._lost() is not None:  # a journal at that path is another database's
             return
         if self._committer.pending.commits and not self._flush():
             return
@@ -428,13 +431,15 @@ class Writer:
         grown = self._meter.last - self._gauged_bytes
         if grown >= _GAUGE_BYTES or time.monotonic() - self._gauged_at >= _GAUGE_S:
             self._gauge()
-        self._replace_deleted_journal()
+        self._leave_lost_journal()
         self._open_journal()
         self._shrink_under_load()
 
-    def _replace_deleted_journal(self) -> None:
+    def _leave_lost_journal(self) -> None:
+        """Save the commits of a journal that is gone, which only RAM has now."""
         with contextlib.suppress(OSError):
-            if self._journal.is_deleted():
+            if self._journal.is_gone():
+                _log.warning("the journal was deleted, moved or truncated while in use; a new one will be created")
                 self._journal.close()
                 self._journal_at = 0.0
                 self._flush()
@@ -455,6 +460,8 @@ class Writer:
                 self._committer.maintain(self._connection, idle)
             if self._journal.is_open:
                 self._checkpoint()
+                if self._wal_held or self._upkeep_error:  # a new one would be lost with any block of the log
+                    self._committer.stop_dictionary()
         except Exception as error:  # the thread must go on committing
             self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
             self._upkeep_failed("maintenance", error)
@@ -510,6 +517,7 @@ class Writer:
     def _vacuum_when_idle(self) -> float | None:
         """Vacuum while idle. Return the seconds until the next step, or None when done."""
         self._delete_deferred()
+        self._leave_lost_journal()
         if self._committer.flush_due():
             self._flush()
         if self._idle_work_due():
@@ -526,7 +534,7 @@ class Writer:
             return _VACUUM_PAUSE_S
         if self._idle_work_due() and not self._last_error:
             return max(_VACUUM_PAUSE_S, self._maintain_at - time.monotonic())
-        return _IDLE_S if self._deferred.count or self._gauge_error else None
+        return _IDLE_S if self._deferred.count or self._gauge_error or self._committer.pending.commits else None
 
     def _idle_work_due(self) -> bool:
         """Work that can wait is not worth a flush."""

@@ -70,7 +70,8 @@ def populate(broker: Broker) -> Sent:
                 queue("plant/a", chance.randbytes(30_000))
             queue("plant/a", reading(turn))
             queue("plant/alarm", *map(reading, range(turn % 3 + 1)))
-            sent.retained.add(value := b"retained %d " % turn + chance.randbytes(200))
+            size = 40_000 if turn % 13 == 5 else 200
+            sent.retained.add(value := b"retained %d " % turn + chance.randbytes(size))
             plc.expect(mqtt.PUBACK, pid=plc.publish(f"state/{turn}", value, 1, retain=True))
             plc.publish_done("$delayed/86400/later", chance.randbytes(200))
             sent.queues["host"].append(spb_bytes.data(turn + 1, turn))

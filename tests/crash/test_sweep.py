@@ -65,7 +65,9 @@ def check(broker: Broker, sent: Sent, risk: Risk, bounded: bool) -> None:
     if bounded:
         assert set(lost) <= risk.payloads, "messages with intact rows are lost"
         assert len(set(lost)) <= 1 or sum(map(len, set(lost))) <= BLOCK_LOSS_BYTES
-        assert not retained or risk.table == "retained" or len(retained) == 1 == len(risk.payloads & retained)
+        assert (
+            not retained or risk.table in ("retained", "large") or len(retained) == 1 == len(risk.payloads & retained)
+        )
         assert not delayed or risk.table == "delayed"
         assert counted == missing or risk.is_last
     else:  # the older formats estimate, in messages instead of deliveries

@@ -62,7 +62,10 @@ class Reader:
         return (self.u8() << 8) | self.u8()
 
     def u64(self) -> i64:
-        return int.from_bytes(self.take(8), "big")
+        data = self.take(8)
+        if data[0] > 127:
+            raise Corrupt("number too large")
+        return int.from_bytes(data, "big")
 
     def take(self, n: i64) -> bytes:
         if n < 0 or self.at + n > self.end:

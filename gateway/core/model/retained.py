@@ -143,6 +143,7 @@ class Retained:
             return None
         message = entry.message
         entry.message = _GONE
+        self.unsaved.pop(topic, False)
         self.bytes -= message.size
         self.disk.used -= entry.disk
         self.ram.used -= message.size + 2 * len(topic) + ENTRY_BYTES

@@ -65,7 +65,8 @@ def finish_edit(gateway: Gateway, client_id: str, state: dict[str, Any]) -> int:
 
 
 def _rows(gateway: Gateway, client_id: str) -> Iterator[dict[str, Any]]:
-    for found in waiting(gateway.data_dir / "forebay.db", client_id, lambda percent: gateway.progress(percent, "")):
+    database = gateway.data_dir / "forebay.db"
+    for found in waiting(database, client_id, lambda percent: gateway.progress(percent, ""), gateway.warn):
         message, props = found.message, found.message.forwarded()
         properties = decode_properties(props, 0, len(props), PUBLISH)
         topic = message.topic.decode("utf-8", "replace")

@@ -6,10 +6,11 @@ The manifest's optional ``machine`` holds the host name and network of a flashed
 
 import hashlib
 import json
+import logging
 import os
 import sqlite3
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from io import BufferedReader, BytesIO
 from pathlib import Path
@@ -22,6 +23,8 @@ from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.read_errors import reading, retrying
 from gateway.store.space import NoRoomError, Room
 from gateway.util.files import lock_now, sync_folder
+
+_log: Final = logging.getLogger("forebay.store")
 
 _MANIFEST: Final = "manifest.json"
 _FORMAT: Final = 2
@@ -83,11 +86,12 @@ def take(
     machine: dict[str, Any] | None = None,
     room: Room | None = None,
     keeps: bool = True,
+    warn: Callable[[str], None] = _log.warning,
 ) -> Manifest:
     """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
-    Includes everything acknowledged before the call. ``keeps`` is False if the caller deletes it soon.
-    Raises BackupError and leaves ``target`` unchanged.
+    Includes everything acknowledged before the call, or tells ``warn`` what damage has destroyed.
+    ``keeps`` is False if the caller deletes it soon. Raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
     if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
@@ -101,7 +105,7 @@ def take(
             lock_now(out.fileno())  # tells a starting gateway that these files are in use
             copy.unlink(missing_ok=True)
             _require_room(room or Room(data_dir), source, target, keeps)
-            schema, min_reader = _copy(source, copy, progress)
+            schema, min_reader = _copy(source, copy, progress, warn)
             with copy.open("rb") as database:
                 sources = {DATABASE: _Source(database, 0o600, source.absolute())}
                 sources |= {
@@ -153,7 +157,7 @@ def is_backup(file: Path) -> bool:
         return False
 
 
-def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
+def _copy(source: Path, copy: Path, progress: Progress, warn: Callable[[str], None]) -> tuple[int, int]:
     """Copy a consistent snapshot, and return its schema and minimum reader versions."""
     try:
         with closing(retrying(lambda: connect_read_only(source))) as origin:
@@ -162,20 +166,23 @@ def _copy(source: Path, copy: Path, progress: Progress) -> tuple[int, int]:
         journal = retrying(lambda: JournalContent(source))
         copy_database(source, copy, progress)
         verify(source, copy)
-        schema, min_reader = retrying(lambda: _complete(copy, journal))
+        schema, min_reader, damage = retrying(lambda: _complete(copy, journal))
     except sqlite3.Error as error:
         raise BackupError(f"{source}: {one_line(error)}") from error
+    for line in damage:
+        warn(f"{line}; the backup has everything else")
     return schema, min_reader
 
 
-def _complete(copy: Path, journal: JournalContent) -> tuple[int, int]:
-    """Give the copy what it lacks of the journal, and return its versions: the format may have changed meanwhile."""
+def _complete(copy: Path, journal: JournalContent) -> tuple[int, int, list[str]]:
+    """Give the copy what it lacks of the journal. Return its versions, which may have changed, and the damage."""
     with closing(sqlite3.connect(copy, isolation_level=None)) as connection, reading():
         connection.execute("PRAGMA synchronous = OFF")
         position = read_position(connection)
+        replay = journal.replay(position)
         if position.id:  # the copy has no journal, and must never take the original's
-            apply_replay(connection, journal.replay(position)._replace(position=Position()))
-        return versions(connection)
+            apply_replay(connection, replay._replace(position=Position()))
+        return *versions(connection), replay.damage
 
 
 def _check_version(file: Archive, schema: int, min_reader: int) -> None:

@@ -9,6 +9,7 @@ import logging
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
@@ -23,12 +24,13 @@ from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.pending import Pending
 from gateway.store.db.read_errors import reading, retrying
 from gateway.store.db.records import intact, read_records
-from gateway.store.db.segment_row import SegmentRow
 
 GROUP: Final = 1
 _STEP_SEGMENTS: Final = 256
 
 _log: Final = logging.getLogger("forebay.store")
+
+Warn = Callable[[str], None]
 
 
 @final
@@ -45,10 +47,12 @@ class Waiting(NamedTuple):
     expires: int
 
 
-def waiting(database: Path, client_id: str, show: Callable[[int], None] = lambda _: None) -> Iterator[Waiting]:
+def waiting(
+    database: Path, client_id: str, show: Callable[[int], None] = lambda _: None, warn: Warn = _log.warning
+) -> Iterator[Waiting]:
     """Yield the messages of a session or of "$share/GROUP/FILTER", oldest first. Raises QueueError.
 
-    ``show`` receives the progress in percent.
+    ``show`` receives the progress in percent, and ``warn`` a line for each damage that hides messages.
     """
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
@@ -56,10 +60,12 @@ def waiting(database: Path, client_id: str, show: Callable[[int], None] = lambda
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
             state, pending = retrying(lambda: _read_state(db, journal))
+            for line in state.damage:
+                warn(line)
             own = next((row[0] for row in state.sessions if row[1] == client_id), None)
             if own is None:
                 raise QueueError(f"{client_id}: no session or group of this name in {database}")
-            yield from _waiting(db, state, pending, own, show)
+            yield from _waiting(db, state, pending, own, show, warn)
     except (sqlite3.Error, OSError) as error:
         raise QueueError(f"{database}: {one_line(error)}") from error
 
@@ -75,11 +81,12 @@ def _read_state(db: sqlite3.Connection, journal: JournalContent) -> tuple[Snapsh
         state.meta = dict(db.execute("SELECT key, value FROM meta"))
         replay = journal.replay(read_position(db))
     replay.pending.overlay(state)
+    state.damage = replay.damage
     return state, replay.pending
 
 
 def _waiting(
-    db: sqlite3.Connection, state: Snapshot, pending: Pending, own: int, show: Callable[[int], None]
+    db: sqlite3.Connection, state: Snapshot, pending: Pending, own: int, show: Callable[[int], None], warn: Warn
 ) -> Iterator[Waiting]:
     [stored] = _query(db, "SELECT (SELECT min(id) FROM segment), (SELECT max(id) FROM segment)")
     ends = [id for id in (*stored, *pending.rows) if id is not None]
@@ -98,9 +105,10 @@ def _waiting(
                 _, since, _, sets = unpack_segment_targets(targets)
                 wanted = any(target.sid % LANE == own for one in sets for target in one.targets)
         if wanted:
-            yield from _of_segment(
-                db, id, pending.rows.get(id), own, states | gaps[id] if id in gaps else states, since
-            )
+            row = retrying(partial(read_records, db, id, pending=pending.rows.get(id)))
+            if row.corrupt is not None:
+                warn(f"segment {id} of the message log is damaged: only its intact messages are shown")
+            yield from _of_segment(id, row.records, own, states | gaps[id] if id in gaps else states, since)
 
 
 def _target_lists(db: sqlite3.Connection, last: int, left_out: set[int]) -> Iterator[tuple[int, int, bytes]]:
@@ -129,17 +137,9 @@ def _query(db: sqlite3.Connection, sql: str, *values: object) -> list[Any]:
 
 
 def _of_segment(
-    db: sqlite3.Connection,
-    segment_id: int,
-    pending: SegmentRow | None,
-    own: int,
-    states: dict[int, SessionState],
-    since: int,
+    segment_id: int, records: bytes, own: int, states: dict[int, SessionState], since: int
 ) -> Iterator[Waiting]:
-    stored = retrying(lambda: read_records(db, segment_id, pending=pending))
-    if stored.corrupt is not None:
-        _log.warning("segment %d of the message log is damaged: only its intact messages are shown", segment_id)
-    for entry in Part(Segment(segment_id), stored.records.removeprefix(PARTIAL)).all() or ():
+    for entry in Part(Segment(segment_id), records.removeprefix(PARTIAL)).all() or ():
         target = _owed(entry.message.seq, entry.targets, own, states)
         if target is not None:
             message = entry.message

@@ -40,7 +40,7 @@ class Position(NamedTuple):
 
     id: bytes = b""  # random, so that no payload can pose as a record; empty until the database has had a journal
     number: int = 0
-    messages: int = 0  # in all records up to that one, which tells how many a destroyed one held
+    messages: int = 0  # in all commits so far, also those that bypass the journal: tells how many a lost one held
     in_use: bool = False  # the file must be there
 
 
@@ -75,7 +75,9 @@ class Journal:
         self._id = position.id or secrets.token_bytes(_ID_BYTES)
         self._number, self._messages = position.number, position.messages
         self._in_use = position.in_use
+        self._name = str(self._path)  # a Path is converted again in each system call
         self._descriptor = -1
+        self._inode = 0
         self._offset = FILE_BYTES  # nothing is appended before ``rewind``
         self._outline = b""  # of the previous record
 
@@ -108,15 +110,18 @@ class Journal:
             if not self._in_use:
                 self._path.unlink(missing_ok=True)
             raise
-        self._descriptor, self._in_use = descriptor, True
+        self._use(descriptor)
 
     def resume(self, offset: int) -> None:
         """Go on behind the records of the previous run, which a full disk keeps from the database."""
-        self._descriptor = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
-        self._offset, self._in_use = offset, True
+        self._use(os.open(self._path, os.O_RDWR | os.O_CLOEXEC))
+        self._offset = offset
+
+    def _use(self, descriptor: int) -> None:
+        self._descriptor, self._inode, self._in_use = descriptor, os.fstat(descriptor).st_ino, True
 
     def append(self, outline: bytes, content: bytes, messages: int) -> bool:
-        """Write and sync a record; False if it does not fit. After a failure none fits until ``rewind``."""
+        """Write and sync a record; False if it does not fit or the file is gone. Then none fits until ``rewind``."""
         parts = self._outline, outline, content
         size = _CHECK.size + _HEAD.size + len(self._outline) + len(outline) + len(content)
         offset, self._offset = self._offset, FILE_BYTES
@@ -129,8 +134,14 @@ class Journal:
         self._write(self._descriptor, record, offset)
         if self._syncs:
             os.fdatasync(self._descriptor)
+        if self.is_gone():
+            return False
         self._offset, self._outline = offset + len(record), outline
         return True
+
+    def bypassed(self, messages: int) -> None:
+        """Add the messages of a commit that went to SQLite, so that the next record shows if it is lost there."""
+        self._messages += messages
 
     def _write(self, descriptor: int, data: bytes, offset: int) -> None:
         self.written += len(data)
@@ -150,8 +161,15 @@ class Journal:
         """Return the room that ``open`` takes."""
         return max(0, FILE_BYTES - file_bytes(self._path))
 
-    def is_deleted(self) -> bool:
-        return self.is_open and os.fstat(self._descriptor).st_nlink == 0
+    def is_gone(self) -> bool:
+        """Tell whether the open file was deleted, renamed, replaced or truncated, so that no start would read it."""
+        if not self.is_open:
+            return False
+        try:
+            found = os.stat(self._name)
+        except FileNotFoundError:
+            return True
+        return found.st_ino != self._inode or found.st_size != FILE_BYTES
 
     def close(self) -> None:
         """Stop appending. The file is no longer needed once the database has the next ``position``."""
@@ -198,11 +216,12 @@ class JournalContent:
         """Raises ReadError and OSError."""
         self._path = beside(database, ENDING)
         self._unreadable = 0
+        self._absent = False
         try:
             with self._path.open("rb", buffering=0) as file:
                 self._data = self._read(file.fileno(), skip_unreadable)
         except FileNotFoundError:
-            self._data = b""
+            self._data, self._absent = b"", True
 
     def _read(self, descriptor: int, skip_unreadable: bool) -> bytes:
         """Read backwards: a running gateway writes forwards, so no record that precedes one that was seen is missed."""
@@ -220,22 +239,27 @@ class JournalContent:
 
     def replay(self, position: Position) -> Replay:
         """Merge the records after ``position``, and count the messages of those that are missing among them."""
-        pending, missing = Pending(), 0
+        pending, missing, bypassed = Pending(), 0, 0
         number, total = position.number, position.messages
         records = sorted(self._records(position.id))
         for record in records:
             if record.number <= number:
                 continue
-            if record.number > number + 1:
+            lost = max(0, record.total - record.messages - total)
+            if record.number == number + 1:
+                bypassed += lost
+            else:
                 missing += record.number - number - 1
-                pending.lost += record.total - record.messages - total
                 if record.previous:
                     batch, rows = journal_record.decode(record.previous, None)
                     pending.add(batch, rows)
-                    pending.lost -= sum(deliveries(row.targets) for row in rows)  # counted when they are read
+                    lost -= sum(deliveries(row.targets) for row in rows)  # counted when they are read
+            pending.lost += max(0, lost)
             pending.add(*journal_record.decode(record.outline, record.content))
             number, total = record.number, record.total
         faults = [f"{missing} commit(s) in it are damaged, and their messages are lost"] if missing else []
+        if bypassed:
+            faults.append(f"it shows that {bypassed} message(s) were lost with a damaged write-ahead log")
         if fault := self._fault(position, bool(records)):
             faults.append(fault)
         damage = [f"{self._path.name}: {fault}" for fault in faults]
@@ -247,7 +271,7 @@ class JournalContent:
         owner = self._data[len(_MAGIC) : len(_MAGIC) + _ID_BYTES] if self._data.startswith(_MAGIC) else b""
         if owner != position.id and any(self._records(owner)):
             return "it belongs to another database, and the commits in it are not applied"
-        if not position.in_use:
+        if not position.in_use or (self._absent and self._path.exists()):  # a gateway has created it meanwhile
             return ""
         if len(self._data) < FILE_BYTES or self._unreadable or (owner != position.id and not has_records):
             return "it is damaged or missing, and the latest commits may be lost"

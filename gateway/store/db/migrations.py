@@ -13,7 +13,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.store.db.connection import StoreError, connect, connect_read_only
+from gateway.store.db.connection import StoreError, beside, connect, connect_read_only
 from gateway.store.db.lock import DirectoryLock
 from gateway.store.db.read_errors import retrying
 
@@ -78,6 +78,7 @@ def _journal(db: "Database") -> None:
     db.execute("ALTER TABLE segment ADD COLUMN padding BLOB")
     db.execute("CREATE TABLE dictionary_copy (id INTEGER PRIMARY KEY, crc INTEGER, data BLOB, parity BLOB)")
     db.execute("CREATE TABLE meta_copy (key TEXT, value BLOB)")
+    db.execute("CREATE TABLE large (key BLOB UNIQUE, crc INTEGER, data BLOB, padding BLOB)")
 
 
 # migration N is MIGRATIONS[N - 1]; each with the oldest version that can still read and write what it leaves
@@ -154,7 +155,7 @@ def create(path: Path) -> None:
     Errors are ignored, because the next open reports them better.
     """
     # opening it could hide damage from start-up, or an interrupted salvage may be pending
-    if path.exists() or path.with_name(path.name + ".new").exists():
+    if path.exists() or beside(path, ".new").exists():
         return
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

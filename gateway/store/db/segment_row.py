@@ -1,5 +1,6 @@
 """A row of the message log as it is stored."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -64,18 +65,23 @@ _cached_deliveries: Final = lru_cache(maxsize=1024)(_deliveries)  # small commit
 
 
 def _padded(row: SegmentRow, uncompressed: int) -> SegmentRow:
-    """Make the row take its share of a leaf page, since a destroyed leaf costs every row that begins in it."""
-    wanted = min(-(-uncompressed * PAGE_BYTES // BLOCK_LOSS_BYTES), _LOCAL_MAX)
-    if wanted <= min(len(row.targets) + len(row.records), _LOCAL_MIN):
+    if _share(uncompressed) <= min(len(row.targets) + len(row.records), _LOCAL_MIN):
         return row
-    numbers = (row.last, row.targets_crc, row.records_crc)
-    blobs = (row.targets, row.records, row.checksums or b"")
-    rest = 5 + sum(map(_integer_bytes, numbers)) + sum(_blob_bytes(len(blob)) for blob in blobs)
-    padding = 0
+    values = (0, row.last, row.targets_crc, row.records_crc, row.targets, row.records, row.checksums or b"")
+    return row._replace(padding=padding_for(values, uncompressed))  # the id, stored as NULL, is as long as a 0
+
+
+def _share(uncompressed: int) -> int:
+    return min(-(-uncompressed * PAGE_BYTES // BLOCK_LOSS_BYTES), _LOCAL_MAX)
+
+
+def padding_for(values: Iterable[int | str | bytes], uncompressed: int) -> int:
+    """Size a last column so that the row takes its share of a leaf, which is lost with every row that begins in it."""
+    wanted, rest, padding = _share(uncompressed), 1 + sum(map(_value_bytes, values)), 0
     while (local := _local_bytes(rest + _blob_bytes(padding))) < wanted:
         # Just above a multiple of the overflow size only the minimum stays in the leaf, so approach it from below.
         padding += max(1, (wanted - local) // 2 if local > _LOCAL_MIN else 16)
-    return row._replace(padding=padding)
+    return padding
 
 
 def _local_bytes(payload: int) -> int:
@@ -85,8 +91,11 @@ def _local_bytes(payload: int) -> int:
     return local if local <= _LOCAL_MAX else _LOCAL_MIN
 
 
-def _integer_bytes(value: int) -> int:
-    return 0 if value in (0, 1) else next(size for size in (1, 2, 3, 4, 6, 8) if value.bit_length() < 8 * size)
+def _value_bytes(value: int | str | bytes) -> int:
+    """Return the size of a column and its type."""
+    if not isinstance(value, int):
+        return _blob_bytes(len(value.encode() if isinstance(value, str) else value))
+    return 1 if value in (0, 1) else 1 + next(size for size in (1, 2, 3, 4, 6, 8) if value.bit_length() < 8 * size)
 
 
 def _blob_bytes(length: int) -> int:

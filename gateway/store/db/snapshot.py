@@ -31,6 +31,7 @@ _RETAINED: Final = _Blobs("retained", "topic", "data", "the retained message of"
 _WILLS: Final = _Blobs("will", "client_id", "data", "the will of", 1)
 _BRIDGE: Final = _Blobs("bridge", "key", "data", "the Sparkplug record of", 0)
 _DELAYED: Final = _Blobs("delayed", "id", "data", "delayed message", 1)
+_LARGE: Final = _Blobs("large", "key", "data", "the retained or delayed message", 1)
 
 
 def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool = False) -> Snapshot:
@@ -44,7 +45,8 @@ def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool
         for key, crc, data in connection.execute(
             f"SELECT {blobs.key}, crc, CAST({blobs.column} AS BLOB) FROM {blobs.table} ORDER BY {blobs.key}"
         ):
-            if intact(crc, data) and not (blobs is _RETAINED and _wrong_topic(key, data)):
+            is_retained = blobs is _RETAINED or (blobs is _LARGE and not isinstance(key, int))
+            if intact(crc, data) and not (is_retained and _wrong_topic(key, data)):
                 yield key, data
                 continue
             snapshot.damage.append(f"{blobs.description} {key!r} was damaged and is lost")
@@ -69,7 +71,11 @@ def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool
             snapshot.bridge = BridgeRows(connection, bridge_keys)
             snapshot.delayed = list(rows(_DELAYED))
             load_targets(connection, snapshot, repairs, skip_unreadable)
-            _count_missing(snapshot, len(bridge_keys), repairs)
+            large = list(rows(_LARGE)) if has_format(snapshot.meta, JOURNALED) else []
+            _count_missing(snapshot, len(bridge_keys), len(large), repairs)
+            if large:
+                snapshot.retained = _merged(snapshot.retained, [row for row in large if isinstance(row[0], str)])
+                snapshot.delayed = _merged(snapshot.delayed, [row for row in large if isinstance(row[0], int)])
             if has_format(snapshot.meta, COMPRESSED):
                 _apply_retained_log(connection, snapshot, repairs)
     finally:
@@ -79,6 +85,10 @@ def load(connection: sqlite3.Connection, repairs: Repairs, skip_unreadable: bool
         counters[0, DROPPED + DAMAGED] = counters.get((0, DROPPED + DAMAGED), 0) + repairs.lost
         snapshot.counters = [(*key, value) for key, value in counters.items()]
     return snapshot
+
+
+def _merged(rows: list[tuple[Any, bytes]], more: list[tuple[Any, bytes]]) -> list[tuple[Any, bytes]]:
+    return sorted(dict(rows + more).items())
 
 
 def _apply_retained_log(connection: sqlite3.Connection, snapshot: Snapshot, repairs: Repairs) -> None:
@@ -96,7 +106,7 @@ def _apply_retained_log(connection: sqlite3.Connection, snapshot: Snapshot, repa
         snapshot.retained = sorted((topic, data) for topic, data in latest.items() if data is not None)
 
 
-def _count_missing(snapshot: Snapshot, bridge_rows: int, repairs: Repairs) -> None:
+def _count_missing(snapshot: Snapshot, bridge_rows: int, large_rows: int, repairs: Repairs) -> None:
     """Compare the rows that were found with the stored row counts, and take over the losses that were noted."""
     expected = {name: value for sid, name, value in snapshot.counters if sid == ROWS_SID}
     snapshot.counters = [row for row in snapshot.counters if row[0] != ROWS_SID]
@@ -104,6 +114,7 @@ def _count_missing(snapshot: Snapshot, bridge_rows: int, repairs: Repairs) -> No
         repairs.lost += expected[LOST]
         repairs.add(SET_COUNTER, ROWS_SID, LOST, 0)
     found = {"retained": len(snapshot.retained), "will": len(snapshot.wills), "delayed": len(snapshot.delayed)}
+    found["large"] = large_rows
     for table, rows in {**found, "bridge": bridge_rows}.items():
         missing = expected.get(table, 0) - rows - len(repairs.corrupt.get(table, ()))
         if missing > 0 and table in found and totals_valid(snapshot.meta):

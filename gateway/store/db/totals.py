@@ -23,6 +23,7 @@ _ADD: Final = (
     " ON CONFLICT (sid, name) DO UPDATE SET value = value + excluded.value"
 )
 ADD_TO_LOG_TOTAL: Final = _ADD.format(LOG_TOTAL)
+ADD_TO_LARGE_ROWS: Final = _ADD.format("large")
 NOTE_LOST: Final = _ADD.format(LOST)
 NOTE_OLDER_ROWS: Final = (
     f"INSERT OR REPLACE INTO counter (sid, name, value) VALUES ({ROWS_SID}, '{OLDER_ROWS}',"

@@ -12,8 +12,9 @@ from typing import Final
 from zlib import crc32
 
 from gateway.core.base.store_batch import Batch
+from gateway.store.db import large_messages
 from gateway.store.db.connection import transaction
-from gateway.store.db.segment_row import SegmentRow, deliveries, segment_row
+from gateway.store.db.segment_row import SegmentRow, deliveries
 from gateway.store.db.sessions import IDENTITY, SUBSCRIPTIONS, row_crc
 from gateway.store.db.totals import ADD_TO_LOG_TOTAL, KEY_LOG_END, KEY_STAMP, ROWS_SID
 from gateway.system.clock import KEY_WALL_MS
@@ -113,6 +114,7 @@ _COUNTED_TARGETS: Final = (
     "SELECT group_concat(targets_crc || ':' || hex(targets), ' ') FROM segment WHERE typeof(targets_crc) = 'integer'"
     " AND id IN (SELECT value FROM json_each(?)) AND typeof(padding) = 'blob'"
 )
+_DELETE_ROWS: Final = 256  # in one statement, whose target lists are in RAM together
 _NO_SEGMENT: Final = (0, 0, 0, 0, b"", b"", None)
 
 
@@ -125,15 +127,6 @@ def prepare(connection: sqlite3.Connection) -> None:
         connection.execute(
             f"CREATE TEMP TRIGGER IF NOT EXISTS on_{view} INSTEAD OF INSERT ON {view} BEGIN {'; '.join(steps)}; END"
         )
-
-
-def commit(connection: sqlite3.Connection, batch: Batch, deletes: bool = True) -> None:
-    """As ``write``, with plain rows."""
-    first = [(batch.segment_id, batch.segment_last, batch.targets, batch.records)] if batch.segment_id else []
-    rows, compacted = (
-        [segment_row(*row) for row in sorted(some)] for some in (first + batch.more_rows, batch.compacted)
-    )
-    write(connection, batch, rows, compacted, deletes)
 
 
 def write(
@@ -149,7 +142,7 @@ def write(
     segment = rows[0][:7] if rows else _NO_SEGMENT
     dead = _rows(batch.dead_segments) if deletes else None
     if batch.retained or batch.changes_state():
-        connection.execute(_APPLY, (*segment, dead, *_parameters(batch)))
+        connection.execute(_APPLY, (*segment, dead, *_parameters(batch, batch.retained, batch.delayed)))
     elif dead or not rows:
         connection.execute(_APPLY_LOG, (*segment, dead))
     else:
@@ -157,7 +150,12 @@ def write(
 
 
 def write_counted(
-    connection: sqlite3.Connection, batch: Batch, rows: list[SegmentRow], compacted: list[SegmentRow], deletes: bool
+    connection: sqlite3.Connection,
+    batch: Batch,
+    rows: list[SegmentRow],
+    compacted: list[SegmentRow],
+    deletes: bool,
+    journaled: bool = False,
 ) -> None:
     """As ``write``, in several statements, which also keep the total of the log."""
     with transaction(connection):
@@ -165,13 +163,16 @@ def write_counted(
         if batch.dead_segments and deletes:  # a segment may be both compacted and dead
             delete_segments(connection, batch.dead_segments)
         insert_segments(connection, rows)
-        write_state(connection, batch)
+        write_state(connection, batch, journaled)
 
 
-def write_state(connection: sqlite3.Connection, batch: Batch) -> None:
-    """Write everything but the log."""
+def write_state(connection: sqlite3.Connection, batch: Batch, journaled: bool = False) -> None:
+    """Write everything but the log, inside a transaction. ``journaled``: the database has that format."""
+    retained, delayed = batch.retained, batch.delayed
+    if journaled:
+        retained, delayed = large_messages.write(connection, retained), large_messages.write(connection, delayed)
     if batch.retained or batch.changes_state():
-        connection.execute(_APPLY, (*_NO_SEGMENT, None, *_parameters(batch)))
+        connection.execute(_APPLY, (*_NO_SEGMENT, None, *_parameters(batch, retained, delayed)))
 
 
 def insert_segments(connection: sqlite3.Connection, rows: Sequence[SegmentRow]) -> None:
@@ -194,24 +195,26 @@ def insert_segments(connection: sqlite3.Connection, rows: Sequence[SegmentRow]) 
 
 
 def delete_segments(connection: sqlite3.Connection, ids: list[int]) -> None:
-    listed, removed = _rows(ids), 0
+    removed = 0
     with transaction(connection):
-        for row in (connection.execute(_COUNTED_TARGETS, (listed,)).fetchall()[0][0] or "").split():
-            crc, _, digits = row.partition(":")
-            if crc32(targets := bytes.fromhex(digits)) == int(crc):
-                removed += deliveries(targets)
-        connection.execute(_DELETE_SEGMENTS, (listed,))
+        for start in range(0, len(ids), _DELETE_ROWS):
+            listed = _rows(ids[start : start + _DELETE_ROWS])
+            for row in (connection.execute(_COUNTED_TARGETS, (listed,)).fetchall()[0][0] or "").split():
+                crc, _, digits = row.partition(":")
+                if crc32(targets := bytes.fromhex(digits)) == int(crc):
+                    removed += deliveries(targets)
+            connection.execute(_DELETE_SEGMENTS, (listed,))
         if removed:
             connection.execute(ADD_TO_LOG_TOTAL, (-removed,))
 
 
-def _parameters(batch: Batch) -> Parameters:
+def _parameters(batch: Batch, topics: Mapping[str, bytes | None], timers: Mapping[int, bytes | None]) -> Parameters:
     packed: list[bytes] = []
     cursors, used = _pack(batch.cursors, packed, 0)
-    retained, used = _pack(batch.retained, packed, used)
+    retained, used = _pack(topics, packed, used)
     wills, used = _pack(batch.wills, packed, used)
     bridge, used = _pack(batch.bridge, packed, used)
-    delayed, used = _pack(batch.delayed, packed, used)
+    delayed, used = _pack(timers, packed, used)
     meta = list(batch.meta.items())
     if KEY_WALL_MS in batch.meta:
         meta.append((KEY_STAMP, batch.meta[KEY_WALL_MS]))
@@ -222,13 +225,13 @@ def _parameters(batch: Batch) -> Parameters:
         _rows(batch.unsubscribed),
         _rows([(*row, row_crc(row)) for row in batch.subscriptions]),
         _rows(list({row[0] for row in (*batch.subscriptions, *batch.unsubscribed)})),
-        _rows([topic for topic, data in batch.retained.items() if data is None]),
+        _rows([topic for topic, data in topics.items() if data is None]),
         _rows(retained),
         _rows([client_id for client_id, data in batch.wills.items() if data is None]),
         _rows(wills),
         _rows([key for key, data in batch.bridge.items() if data is None]),
         _rows(bridge),
-        _rows([id for id, data in batch.delayed.items() if data is None]),
+        _rows([id for id, data in timers.items() if data is None]),
         _rows(delayed),
         _rows(batch.counters),
         _rows(meta),

@@ -46,6 +46,7 @@ TABLES: Final = (
     Table("bridge", "key, crc, data", "tib", "key", "t"),
     Table("delayed", "id, crc, data", "iib", "id", "i"),
     Table("retained", "topic, crc, data", "tib", "topic", "t"),
+    Table("large", "key, crc, data, padding", "vibb", "rowid", "i"),
     Table("retained_log", "id, changes, crc, data, parity", "iiibb", "id", "i"),
     Table("dictionary", "id, crc, data, parity", "iibb", "id", "i"),
     Table("dictionary_copy", "id, crc, data, parity", "iibb", "id", "i"),
@@ -229,6 +230,8 @@ def _format_of(table: Table, row: Row) -> int:
     """Return the ``min_reader`` that a row shows the database to have; 0 if it fits every format."""
     if table.name == "segment":
         return JOURNALED if row[7] is not None else COMPRESSED * (isinstance(row[5], bytes) and is_compressed(row[5]))
+    if table.name == "large":
+        return JOURNALED
     if row in ((KEY_MIN_READER, JOURNALED), (KEY_MIN_READER, COMPRESSED)):
         return JOURNALED if row[1] == JOURNALED else COMPRESSED
     return COMPRESSED * (table.name in ("retained_log", "dictionary"))

@@ -12,6 +12,7 @@ from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, migrate
 from gateway.store.db.repairs import Repairs
 from gateway.store.db.targets import load_targets
 from tests.property.simulation.disk import Disk
+from tests.unit.gateway.store.segments import write_plain
 
 
 def compressed_size(id: int, records: bytes) -> int:
@@ -38,7 +39,7 @@ class CompressedDisk(Disk):
         log.segment_id, log.segment_last, log.targets = batch.segment_id, batch.segment_last, batch.targets
         log.records, log.dead_segments = _filler(batch.segment_id, batch.records), batch.dead_segments
         log.compacted = [(id, last, targets, _filler(id, records)) for id, last, targets, records in batch.compacted]
-        write_batch.commit(self.index, log)
+        write_plain(self.index, log)
         spans.write(self.index, batch.spans)
         return True
 

@@ -92,7 +92,8 @@ def query(path: Path, sql: str, *values: object) -> list[Any]:
 
 def downgrade(path: Path, schema: int) -> None:
     """Undo the migrations of a store that has kept the oldest format, and give it the format of that schema."""
-    undo = ["DROP TABLE meta_copy", "DROP TABLE dictionary_copy", "ALTER TABLE segment DROP padding"]
+    undo = [f"DROP TABLE {table}" for table in ("large", "meta_copy", "dictionary_copy")]
+    undo.append("ALTER TABLE segment DROP padding")
     if schema < COMPRESSED:
         undo += ["DROP TRIGGER end_span", "DROP TABLE span", "DROP TABLE retained_log", "DROP TABLE dictionary"]
     for statement in undo:

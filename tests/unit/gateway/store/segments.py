@@ -1,5 +1,7 @@
 """Builds batches with well-formed segments."""
 
+import sqlite3
+
 from gateway.core.base.store_batch import Batch
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import (
@@ -10,6 +12,8 @@ from gateway.core.model.record_format import (
     pack_segment_targets,
     pack_target,
 )
+from gateway.store.db import write_batch
+from gateway.store.db.segment_row import segment_row
 
 
 def segment(id: int, payloads: list[bytes], step: int = 1) -> Batch:
@@ -26,3 +30,12 @@ def segment(id: int, payloads: list[bytes], step: int = 1) -> Batch:
     batch.targets = pack_segment_targets([targets], first, 0, 0)
     batch.records = pack_segment_records([targets], first, records)
     return batch
+
+
+def write_plain(connection: sqlite3.Connection, batch: Batch) -> None:
+    """Write a batch with plain rows, on a prepared connection."""
+    first = [(batch.segment_id, batch.segment_last, batch.targets, batch.records)] if batch.segment_id else []
+    rows, compacted = (
+        [segment_row(*row) for row in sorted(some)] for some in (first + batch.more_rows, batch.compacted)
+    )
+    write_batch.write(connection, batch, rows, compacted, deletes=True)

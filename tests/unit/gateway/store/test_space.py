@@ -2,17 +2,20 @@
 
 import os
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from gateway.doctor.store import old_copies
-from gateway.store import space
+from gateway.store import space, startup
 from gateway.store.admin.backup import take
 from gateway.store.db.connection import DATABASE
 from gateway.store.space import NoRoomError, Room
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.plant import readings
+from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite, pages_of
+from tests.unit.gateway.store.segments import segment
 
 MIB = 1 << 20
 
@@ -103,3 +106,28 @@ def test_an_owners_backup_beside_the_database_is_no_old_copy(tmp_path: Path) -> 
     for name in (*ours, "forebay.db.20260101T120000Z.tar"):
         (tmp_path / name).touch()
     assert {path.name for path in space.old_copies(tmp_path)} == ours
+
+
+def test_a_kept_database_gives_way_together_with_its_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sparse(tmp_path / f"{DATABASE}.before-restore.journal", 4, age=2)
+    sparse(tmp_path / f"{DATABASE}.before-restore", 10, age=1)
+    newer = [sparse(tmp_path / f"{DATABASE}.damaged-1{end}", 1) for end in ("", "-wal")]
+    disk(monkeypatch, tmp_path, 16)
+    assert space.make_room(tmp_path, MIB, "a test")
+    assert sorted(tmp_path.iterdir()) == newer
+
+
+def test_a_salvage_without_room_is_made_at_the_next_start(
+    opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one = opened(durability="os")
+    assert one.commit(segment(1, [bytes(50_000)])) is None
+    one.close()
+    overwrite(path, pages_of(path, "dictionary_copy", "leaf")[0], bytes(PAGE))
+    with monkeypatch.context() as patch:
+        disk(patch, path.parent, 1)
+        with closing(opened(durability="os")) as one:
+            assert "no room for a salvage" in one.snapshot.damage[-1]
+    monkeypatch.setattr(startup, "_CHECK_BYTES", 0)  # a large file is checked only if it is suspect
+    one = opened(durability="os")
+    assert "set aside" in one.snapshot.damage[0] and len(one.snapshot.segments) == 1

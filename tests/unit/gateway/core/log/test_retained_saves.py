@@ -69,3 +69,11 @@ def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: 
     broker.router.shutdown(broker.now)
     broker.pump()
     assert "t/last" in broker.store.retained
+
+
+def test_a_deleted_topic_no_longer_waits_to_be_saved(broker: MemoryBroker, plc: Station) -> None:
+    plc.publish("t/kept", b"value", retain=True)
+    for number in range(20):
+        plc.publish(f"t/{number}", b"value", retain=True)
+        plc.publish(f"t/{number}", b"", retain=True)
+    assert list(broker.router.core.retained.unsaved) == ["t/kept"]

@@ -145,3 +145,10 @@ def test_a_target_set_cut_short_is_corrupt(key: bytes) -> None:
     for end in range(1, len(key)):
         with pytest.raises(Corrupt):
             unpack_targets(key[:end])
+
+
+def test_a_number_beyond_63_bits_is_corrupt() -> None:
+    rest = pack_state(SessionState())[8:]
+    assert unpack_state((2**63 - 1).to_bytes(8) + rest).cursor == 2**63 - 1
+    with pytest.raises(Corrupt):
+        unpack_state((2**63).to_bytes(8) + rest)

@@ -2,6 +2,7 @@
 
 import os
 import random
+import shutil
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -10,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import Batch, Snapshot
+from gateway.core.model.message import Message
+from gateway.core.model.record_format import pack_message
 from gateway.store import startup
 from gateway.store.admin.backup import take
 from gateway.store.admin.queue_reader import waiting
@@ -19,6 +22,7 @@ from gateway.store.db.connection import DATABASE, beside
 from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.store.read_only import ReadOnlyStore
 from tests.memory import DictStore
+from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.plant import content, crashed, journaled, query, reading, readings, retained, settle
 from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite, pages_of
@@ -58,14 +62,16 @@ def random_batch(number: int, chance: random.Random, model: DictStore) -> Batch:
     if chance.random() < 0.2:
         batch.subscriptions, batch.unsubscribed = [(sid, f"t/{number % 3}", 1, number)], [(sid, f"t/{number % 4}")]
     if chance.random() < 0.5:
-        batch.cursors, batch.counters = {sid: b"\0" + chance.randbytes(8)}, [(sid, "matched", number)]
+        batch.cursors, batch.counters = {sid: chance.randbytes(9)}, [(sid, "matched", number)]
         batch.meta = {"text": f"line\n{number}", "number": 2**60 + number}
     for changes in (batch.retained, batch.wills, batch.bridge):
         if chance.random() < 0.3:
             key = f"k{chance.randrange(4)}"
-            changes[key] = chance.choice([None, key.encode() + b"\n" * chance.randrange(3000)])
+            changes[key] = chance.choice(
+                [None, key.encode() + b"\n" * chance.randrange(chance.choice([3000, 3000, 60_000]))]
+            )
     if chance.random() < 0.2:
-        batch.delayed[chance.randrange(4)] = chance.choice([None, b"\xff%d" % number])
+        batch.delayed[chance.randrange(4)] = chance.choice([None, b"\xff%d" % number, b"%9d" % number * 4000])
     batch.dead_segments = [id for id in model.segments if chance.random() < 0.1]
     return batch
 
@@ -148,14 +154,50 @@ def test_a_missing_journal_is_reported(store: Opened, path: Path, harm: Callable
         assert "the latest commits may be lost" in after.snapshot.damage[0]
 
 
-def test_a_journal_that_is_deleted_while_it_is_in_use_is_replaced(store: Opened, path: Path) -> None:
+def replace_by_a_copy(file: Path) -> None:
+    shutil.copy(file.rename(file.with_name("moved")), file)
+
+
+@pytest.mark.parametrize(
+    "harm",
+    [
+        Path.unlink,
+        lambda file: file.rename(file.with_name("moved")),
+        lambda file: os.truncate(file, 0),
+        replace_by_a_copy,
+    ],
+)
+def test_no_commit_goes_to_a_journal_that_is_gone(store: Opened, path: Path, harm: Callable[[Path], object]) -> None:
     commit(store, readings(1))
-    journal_of(path).unlink()
-    last = 1
-    while not journal_of(path).exists():
+    store.store.call(lambda: harm(journal_of(path)))
+    commit(store, readings(2))
+    assert query(path, "SELECT id FROM segment") == [(1,), (2,)]
+    last = 2
+    while len(query(path, "SELECT id FROM segment")) == last:  # until the new journal is in use
         commit(store, readings(last := last + 1))
     with closing(Opened(crashed(path))) as after:
         assert len(after.snapshot.segments) == last and not after.snapshot.damage
+
+
+def test_an_idle_store_saves_the_commits_of_a_deleted_journal(store: Opened, path: Path) -> None:
+    commit(store, readings(1))
+    journal_of(path).unlink()
+    until(lambda: query(path, "SELECT id FROM segment") == [(1,)], "the database has the commit")
+
+
+@pytest.mark.parametrize(
+    ("harm", "said", "left"),
+    [(Path.unlink, "may be lost", 0), (lambda file: overwrite(file, 6, bytes(3 * PAGE)), "3 commit(s)", 7)],
+)
+def test_backups_and_exports_report_a_damaged_journal(
+    store: Opened, path: Path, harm: Callable[[Path], object], said: str, left: int
+) -> None:
+    commit(store, *map(readings, IDS))
+    copy, backup, export = crashed(path), [], []
+    harm(journal_of(copy))
+    take(copy.parent, {}, copy.with_name("backup"), "", "", lambda *_: None, warn=backup.append)
+    assert len(list(waiting(copy, "collector", warn=export.append))) == left
+    assert said in backup[0] and said in export[0]
 
 
 def test_a_restored_database_never_takes_the_journal_of_the_one_it_replaces(store: Opened, path: Path) -> None:
@@ -191,7 +233,7 @@ def test_records_stay_while_a_reader_blocks_the_checkpoint(store: Opened, path: 
         copy = crashed(path)
     beside(copy, "-wal").unlink()
     with closing(Opened(copy)) as after:
-        assert len(after.snapshot.segments) == 100 and after.read(*IDS) == ROWS
+        assert after.read(*range(1, 101)) == [(id, readings(id).records) for id in range(1, 101)]
 
 
 def test_it_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -236,3 +278,35 @@ def test_no_leaf_holds_more_than_its_share_and_its_loss_is_counted(store: Opened
             lost = sizes.keys() - {row[0] for row in after.snapshot.segments}
             assert len(lost) == damaged(after.snapshot) > 0
             assert len(lost) == 1 or sum(sizes[id] for id in lost) <= BLOCK_LOSS_BYTES
+
+
+def test_a_page_costs_only_its_share_of_large_retained_and_delayed_messages(store: Opened, path: Path) -> None:
+    chance, sizes = random.Random(1), {}
+    for number in range(1, 25):
+        batch, size = Batch(number), chance.choice([20_000, 33_000, 70_000, 140_000, 300_000])
+        batch.retained[f"t/{number}"] = pack_message(Message(b"t/%d" % number, bytes(size), 1, True))
+        batch.delayed[number] = bytes(size)
+        sizes[number] = sizes[f"t/{number}"] = size
+        commit(store, batch)
+    store.close()
+    leaves = [page for table in ("retained", "delayed") for page in pages_of(path, table, "leaf")]
+    for page in (*leaves, *chance.sample(pages_of(path, "large", "leaf"), 6)):
+        copy = crashed(path, f"copy {page}")
+        overwrite(copy, page, bytes(PAGE))
+        with closing(Opened(copy, durability="os")) as after:
+            lost = sizes.keys() - dict(after.snapshot.retained + after.snapshot.delayed).keys()
+            assert len(lost) == damaged(after.snapshot) > 0
+            assert len(lost) == 1 or sum(sizes[key] for key in lost) <= BLOCK_LOSS_BYTES
+
+
+def test_a_large_commit_that_only_the_write_ahead_log_had_is_counted(store: Opened, path: Path) -> None:
+    with closing(sqlite3.connect(path, isolation_level=None)) as reader:  # such as a backup
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM meta").fetchall()
+        commit(store, readings(1), segment(2, [os.urandom(100_000)] * 3), readings(3))
+        whole, copy = crashed(path, "whole"), crashed(path)
+    overwrite(beside(copy, "-wal"), 30, bytes(PAGE))
+    for database, ids, lost in ((whole, [1, 2, 3], 0), (copy, [1, 3], 3)):
+        with closing(Opened(database)) as after:
+            assert [row[0] for row in after.snapshot.segments] == ids
+            assert damaged(after.snapshot) == lost and bool(after.snapshot.damage) == bool(lost)

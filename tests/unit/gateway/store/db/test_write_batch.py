@@ -1,6 +1,7 @@
 """A commit is one statement, whatever it carries."""
 
 import sqlite3
+import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,8 +9,10 @@ import pytest
 
 from gateway.core.base.store_batch import Batch
 from gateway.store.db import write_batch
-from gateway.store.db.connection import connect
+from gateway.store.db.connection import connect, transaction
 from gateway.store.db.migrations import migrate
+from gateway.store.db.segment_row import segment_row
+from tests.unit.gateway.store.segments import write_plain
 
 
 @pytest.fixture
@@ -44,7 +47,7 @@ def test_the_statements_of_a_commit_do_not_grow_with_its_rows(connection: sqlite
     for rows in (1, 10, 500):
         traced: list[str] = []
         connection.set_trace_callback(traced.append)
-        write_batch.commit(connection, batch_of(rows))
+        write_plain(connection, batch_of(rows))
         connection.set_trace_callback(None)
         # the statements of the trigger repeat the outer one's text
         assert {text.split("(")[0].lstrip("- ") for text in traced} == {"INSERT INTO apply "}
@@ -70,7 +73,7 @@ def test_every_change_of_a_table_is_looked_up_by_its_key(connection: sqlite3.Con
 def test_a_statement_that_fails_half_way_leaves_nothing(connection: sqlite3.Connection) -> None:
     connection.execute("CREATE TRIGGER stop BEFORE INSERT ON meta BEGIN SELECT raise(ABORT, 'stop'); END")
     with pytest.raises(sqlite3.IntegrityError):
-        write_batch.commit(connection, batch_of(5))
+        write_plain(connection, batch_of(5))
     assert not connection.in_transaction
     for table in ("segment", "session", "cursor", "subscription", "retained", "will", "bridge", "delayed", "counter"):
         assert connection.execute(f"SELECT count(*) FROM {table}").fetchone() == (0,)
@@ -85,31 +88,31 @@ def test_any_one_kind_of_row_goes_along_with_the_log(connection: sqlite3.Connect
     batch = Batch(1)
     batch.segment_id = 1
     setattr(batch, field, getattr(batch_of(6), field))
-    write_batch.commit(connection, batch)
+    write_plain(connection, batch)
     assert connection.execute(f"SELECT count(*) FROM segment, {table}").fetchone()[0] > 0
 
 
 def test_a_session_may_end_in_a_commit_of_its_own(connection: sqlite3.Connection) -> None:
-    write_batch.commit(connection, batch_of(2))
+    write_plain(connection, batch_of(2))
     batch = Batch(2)
     batch.gone = [1]
-    write_batch.commit(connection, batch)
+    write_plain(connection, batch)
     assert connection.execute("SELECT sid FROM session").fetchall() == [(2,)]
 
 
 def test_a_commit_of_the_log_alone_takes_the_short_way(connection: sqlite3.Connection) -> None:
-    write_batch.commit(connection, batch_of(1))
+    write_plain(connection, batch_of(1))
     batch = Batch(2)
     batch.segment_id, batch.records, batch.dead_segments = 2, b"new", [1]
     traced: list[str] = []
     connection.set_trace_callback(traced.append)
-    write_batch.commit(connection, batch)
+    write_plain(connection, batch)
     assert len(traced) <= 6
     assert connection.execute("SELECT id, records FROM segment").fetchall() == [(2, b"new")]
 
 
 def test_an_empty_batch_is_a_commit_too(connection: sqlite3.Connection) -> None:
-    write_batch.commit(connection, Batch(1))
+    write_plain(connection, Batch(1))
     assert connection.execute("SELECT count(*) FROM segment").fetchone() == (0,)
 
 
@@ -120,7 +123,7 @@ def test_blobs_are_cut_out_of_the_packed_one_exactly(connection: sqlite3.Connect
     batch.wills = {"w": b"6"}
     batch.bridge = {"birth 3 t": b"78", "birth 1 t": None}
     batch.delayed = {2: b"9", 3: None}
-    write_batch.commit(connection, batch)
+    write_plain(connection, batch)
     assert connection.execute("SELECT state FROM cursor ORDER BY sid").fetchall() == [
         (b"",), (b"\x00",), (b"\xff" * 3,), (b"",),
     ]  # fmt: skip
@@ -128,3 +131,16 @@ def test_blobs_are_cut_out_of_the_packed_one_exactly(connection: sqlite3.Connect
     assert connection.execute("SELECT data FROM will").fetchall() == [(b"6",)]
     assert connection.execute("SELECT key, data FROM bridge").fetchall() == [("birth 3 t", b"78")]
     assert connection.execute("SELECT id, data FROM delayed").fetchall() == [(2, b"9")]
+
+
+def test_deleting_many_rows_holds_few_of_their_target_lists(connection: sqlite3.Connection) -> None:
+    ids = list(range(1, 5001))
+    with transaction(connection):
+        write_batch.insert_segments(connection, [segment_row(id, id, bytes(1000), b"", padded=True) for id in ids])
+    tracemalloc.start()
+    try:
+        write_batch.delete_segments(connection, ids)
+        assert tracemalloc.get_traced_memory()[1] < 2_000_000
+    finally:
+        tracemalloc.stop()
+    assert not connection.execute("SELECT id FROM segment").fetchall()
