@@ -56,3 +56,8 @@ def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) 
 @pytest.mark.parametrize("seed", [6240, 6854, 8754])
 def test_seeds_that_found_faults_in_log_gaps(seed: int) -> None:
     Simulation(seed).run()
+
+
+@pytest.mark.parametrize("seed", [499, 568])
+def test_seeds_with_dead_letters_that_nobody_reads(seed: int) -> None:
+    Simulation(seed).run()

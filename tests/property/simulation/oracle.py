@@ -33,11 +33,12 @@ class Oracle:
         for name, row in self.sessions().items():
             _check_not_negative(name, row)
             for reason in row["drops"]:
-                assert self._may_drop(self.roles[name], reason), f"dropped: {reason} is not allowed for {name}"
+                role = Role(name, 4, {"dead/#": 1}) if name == DEAD_LETTERS else self.roles[name]  # maybe unread
+                assert self._may_drop(role, reason), f"dropped: {reason} is not allowed for {name}"
         quota, peak = self.scenario.quota, self.broker.peak_bytes
         limit = quota + quota // 8 + self.broker.largest_commit_bytes
-        if DEAD_LETTERS in self.roles:  # a full store takes them, even while another session holds the original
-            limit += sum([len(m.payload) + RECORD_BYTES for m in self.history.messages if m.refused])
+        # a full store takes dead letters, even while another session holds the original
+        limit += sum([len(m.payload) + RECORD_BYTES for m in self.history.messages if m.refused])
         assert not quota or peak <= limit, f"quota: the store grew to {peak} bytes of {quota}"
 
     def _may_drop(self, role: Role, reason: str) -> bool:
