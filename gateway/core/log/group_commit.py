@@ -5,7 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
-from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.log.outage import in_outage
 from gateway.core.model.broker_state import Commit, Core
 from gateway.core.model.inflight import RELEASING, SENT
 from gateway.core.model.message import Message, Segment
@@ -222,6 +222,19 @@ def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -
     m.key = pack_targets(m.targets) if alike is m else alike.key
 
 
+def add_record(sets: dict[bytes, TargetSet], records: list[bytes], m: Message, last: i64, data: bytes) -> None:
+    """Add a packed message to a row whose latest offset is ``last``."""
+    packed = sets.get(m.key)
+    if packed is None:
+        packed = TargetSet(len(sets), m.key, m.targets)
+        sets[m.key] = packed
+    packed.messages += 1
+    packed.bytes += m.size
+    records.append(number(m.seq - last))
+    records.append(packed.index)
+    records.append(data)
+
+
 def close(core: Core, open: Commit, now: i64) -> None:
     """Build the commit's segment from the messages that a queue still needs."""
     if core.log.deferred and open.messages:
@@ -251,15 +264,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
     for m in messages:
         if m.gone is not None or m.missing == 0:
             narrow(m, narrowed)
-        packed = open.sets.get(m.key)
-        if packed is None:
-            packed = TargetSet(len(open.sets), m.key, m.targets)
-            open.sets[m.key] = packed
-        packed.messages += 1
-        packed.bytes += m.size
-        open.records.append(number(m.seq - last))
-        open.records.append(packed.index)
-        open.records.append(pack_message(m))
+        add_record(open.sets, open.records, m, last, pack_message(m))
         last = m.seq
         m.segment = segment
         if m.deadline == 0:
@@ -301,13 +306,7 @@ def pack_row(open: Commit, segment: Segment, start: int, end: int) -> tuple[byte
     last = first
     for at in range(start, end):
         m = open.messages[at]
-        packed = by_key.get(m.key)
-        if packed is None:
-            packed = TargetSet(len(by_key), m.key, m.targets)
-            by_key[m.key] = packed
-        packed.messages += 1
-        packed.bytes += m.size
-        records += [number(m.seq - last), packed.index, open.records[3 * at + 2]]
+        add_record(by_key, records, m, last, open.records[3 * at + 2])
         last = m.seq
     sets = list(by_key.values())
     return pack_segment_targets(sets, first, segment.time, segment.expires), pack_segment_records(sets, first, records)
@@ -411,16 +410,7 @@ def stored(core: Core, sid: int) -> bool:
     return g is not None and g.backlog is not None
 
 
-def is_offline(t: Target) -> bool:
-    """Tell whether a queue's subscriber is offline. The gateway's own stream readers never connect."""
-    s = t.owner
-    if s is not None:
-        return s.client is None and not s.client_id.startswith(STREAM_PREFIX)
-    g = t.group
-    return g is not None and all(member.client is None for member in g.members)
-
-
-def pack(open: Commit) -> Batch:
+def pack(core: Core, open: Commit, now: i64) -> Batch:
     batch = Batch(open.number)
     segment = open.segment
     if segment is not None:
@@ -433,7 +423,7 @@ def pack(open: Commit) -> Batch:
             batch.targets = pack_segment_targets(sets, segment.first, segment.time, segment.expires)
             batch.records = pack_segment_records(sets, segment.first, open.records)
             segment.bytes = len(batch.records) + len(batch.targets)
-        batch.outage = any(is_offline(t) for one in sets for t in one.targets)
+        batch.outage = any(in_outage(core, t, now) for one in sets for t in one.targets)
     batch.awaited = len(open.acks) > 0
     batch.dead_segments = open.dead
     if open.compacted:

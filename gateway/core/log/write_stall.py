@@ -57,7 +57,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
             return None
         open.submitted = True
         open.since = now
-        return pack(open)
+        return pack(core, open, now)
     if core.retained.unsaved or core.retained.saving:
         save_due(core, now)
     open = core.commit
@@ -84,7 +84,7 @@ def take_batch(core: Core, now: i64) -> Batch | None:
     mark_incomplete_rows(core)
     open.submitted = True
     open.since = now
-    return pack(open)
+    return pack(core, open, now)
 
 
 def postpone_messages(core: Core, open: Commit, now: i64) -> None:

@@ -262,6 +262,7 @@ class Session:
         self.expiry_s: int = 0
         self.min_expiry_s: int = 0
         self.deadline: i64 = 0  # monotonic ms at which it ends, 0 while connected or never
+        self.left_at: i64 = 0  # when its last connection ended, 0 = unknown
         self.subscriptions: dict[str, Subscription] = {}  # by the filter as the client wrote it
         self.groups: list[Group] = []
         self.backlog: Backlog | None = None  # a durable session has one

@@ -417,6 +417,7 @@ def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = 
     if s.client is not c:
         return
     s.client = None
+    s.left_at = now
     core.memory.progress.pop(s, 0)
     log_disconnect(core, c, s, why)
     if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):

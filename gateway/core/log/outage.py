@@ -1,0 +1,34 @@
+"""Decide which queues may spend the flash wear reserve for outages."""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Session, Target
+
+OUTAGE_MS: Final = 259_200_000  # a long weekend; a client that is away for longer may have been forgotten
+
+
+def in_outage(core: Core, t: Target, now: i64) -> bool:
+    s = t.owner
+    if s is not None:
+        return s.client is None and is_expected(core, s, now)
+    g = t.group
+    if g is None or any(member.client is not None for member in g.members):
+        return False
+    return any(is_expected(core, member, now) for member in g.members)
+
+
+def is_expected(core: Core, s: Session, now: i64) -> bool:
+    """Tell whether an offline subscriber should return. The gateway's own stream readers never connect."""
+    if s.uplink is not None or s is core.engine.writer:
+        return True
+    if s.left_at == 0:  # before the start: its oldest message tells when
+        s.left_at = now
+        for b in s.backlogs():
+            segment = core.log.segments.get(next(iter(b.owed), 0))
+            if segment is not None:
+                s.left_at = min(s.left_at, segment.since)
+    return now - s.left_at < OUTAGE_MS and not s.client_id.startswith(STREAM_PREFIX)

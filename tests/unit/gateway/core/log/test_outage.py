@@ -1,0 +1,35 @@
+"""Which commits the wear reserve pays for."""
+
+import pytest
+
+from gateway.core.log.outage import OUTAGE_MS
+from tests.memory import MemoryBroker
+from tests.station import Station
+
+
+def is_outage(broker: MemoryBroker) -> bool:
+    plc = Station(broker, "plc", 5, persistent=False)
+    broker.advance(2000)
+    broker.hold()
+    plc.publish("t/a", b"value")
+    batch = broker.submitted
+    broker.release()
+    plc.disconnect()
+    assert batch.segment_id
+    return batch.outage
+
+
+@pytest.mark.parametrize("topic_filter", ["t/#", "$share/g/t/#"])
+def test_a_forgotten_session_is_no_outage(topic_filter: str) -> None:
+    broker = MemoryBroker({"mqtt.session_expiry_interval": "30d"})
+    collector = Station(broker, "collector", 4)
+    collector.subscribe(topic_filter)
+    collector.drop()
+    assert is_outage(broker)
+    broker.advance(OUTAGE_MS)
+    assert not is_outage(broker)
+    if topic_filter == "t/#":
+        broker.crash()
+        assert not is_outage(broker)
+    Station(broker, "collector", 4).drop()
+    assert is_outage(broker)
