@@ -144,6 +144,7 @@ class Router:
                 self._on_other(c, s, p, now)
             elif c.remote is not None:
                 handshake.on_connack(core, c, c.remote, p, now)
+                self._on_early(c, now)
             else:
                 raise PacketError(PROTOCOL_ERROR, "CONNECT must come first")  # [MQTT-3.1.0-1]
         except PacketError as e:
@@ -239,9 +240,13 @@ class Router:
             probe.closed(c, now)
         if c.remote is not None:
             successor = handshake.closed(core, c, c.remote, now)
-            if successor is not None and successor.remote is not None:
-                while successor.remote.early:
-                    self.on_packet(successor, successor.remote.early.pop(0), now)
+            if successor is not None:
+                self._on_early(successor, now)
+
+    def _on_early(self, c: Client, now: i64) -> None:
+        """Handle the packets that an uplink connection received before it carried the session."""
+        while c.connected and c.remote is not None and c.remote.early:
+            self.on_packet(c, c.remote.early.pop(0), now)
 
     def on_unread(self, c: Client, data: bytes) -> None:
         """Bytes that arrive after a connection has ended under backpressure."""

@@ -170,8 +170,7 @@ FIELDS: Final[dict[str, Field]] = {
         "session_expiry_s",
         Duration(0, words={"never": NEVER}),
         "7d",
-        "Session expiry interval requested from the remote broker, for incoming messages. "
-        "On 3.1.1, the time that it is assumed to keep a session.",
+        "Session expiry interval requested from the remote broker, for incoming messages. MQTT 5 only.",
     ),
     "clean_session": Field(
         "clean_session",

@@ -84,6 +84,7 @@ def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
     login.keep_alive_s = row.keep_alive_s
     login.session_expiry_s = 0 if row.clean_session else row.session_expiry_s
     login.clean = row.clean_session
+    login.records_first = not row.clean_session
     login.connack_timeout_ms = row.connack_timeout_ms
     login.announces = row.origin_property
     login.bridge = row.try_private and row.version != V5 and any(rule.direction != OUT for rule in row.rules)

@@ -149,7 +149,8 @@ def test_qos_2_comes_once_whatever_is_killed(stack: ExitStack, tmp_path: Path, n
     gateway = near(far, rule, max_inflight=7)
     sent = 0
     for victim in (gateway, far):
-        linked(gateway)
+        # The heartbeat subscription identifies the remote session if a CONNECT meets the dying broker.
+        until(lambda: row_of(gateway)["state"] == "forwarding", "no heartbeat", PATIENCE_S)
         with Wire.connect(gateway.port, "publisher", 4) as publisher:
             pids = [publisher.publish("line/a", b"%d" % number, 2) for number in range(sent, sent + 100)]
             for pid in pids:

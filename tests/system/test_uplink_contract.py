@@ -137,6 +137,17 @@ def test_contract(tmp_path: Path, name: str) -> None:
             future.result()
 
 
+def cut_a_connect(relay: Relay) -> None:
+    """Cut the connection, and the next one before its CONNACK."""
+    relay.freeze(True)
+    relay.passed()  # returns once the relay is frozen
+    dials = relay.dials
+    relay.cut()
+    until(lambda: relay.dials > dials, "no reconnect", PATIENCE_S)
+    relay.cut()
+    relay.freeze(False)
+
+
 def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qos: int) -> None:
     rng = random.Random(f"{name} {version} {qos}")
     remote = start_remote(stack, tmp_path / "remote", name, version)
@@ -152,11 +163,14 @@ def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qo
     publish_all(gateway, messages, qos)
 
     command(gateway, "uplink_resume")
-    for arrived in sorted(rng.sample(range(COUNT - 500), CUTS)):
+    for cut, arrived in enumerate(sorted(rng.sample(range(1, COUNT - 500), CUTS))):
         deadline = time.monotonic() + PATIENCE_S
         while len(remote.payloads) < arrived and time.monotonic() < deadline:
             time.sleep(0.002)
-        relay.cut()
+        if cut == CUTS // 2:
+            cut_a_connect(relay)
+        else:
+            relay.cut()
         assert len(remote.payloads) >= arrived, command(gateway, "uplinks")
 
     def drained() -> bool:
@@ -167,8 +181,7 @@ def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qo
     numbers = [int(payload) for payload in remote.payloads]
     assert list(dict.fromkeys(numbers)) == [number for number in range(COUNT) if number not in bad]
     if qos == 2 and (name not in SERVICES or SERVICES[name].qos == 2):
-        # a cut between CONNECT and CONNACK puts the session in doubt; every repeat must then be counted
-        assert len(numbers) - (COUNT - BAD) <= command(gateway, "uplinks")[0]["possible_duplicates"]
+        assert (len(numbers), command(gateway, "uplinks")[0]["possible_duplicates"]) == (COUNT - BAD, 0)
     dead = [one.message for one in waiting(gateway.data_dir / "forebay.db", "$dead/up")]
     assert sorted((m.topic.decode(), m.payload) for m in dead) == sorted(messages[number] for number in bad)
 

@@ -131,9 +131,10 @@ class Login:
         self.username: str | None = None
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
-        self.session_expiry_s: int = NEVER  # how long the remote keeps the session; requested on 5.0, assumed on 3.1.1
+        self.session_expiry_s: int = NEVER  # how long the remote keeps the session; only on 5.0
         self.clean: bool = False  # the remote session starts and ends with the connection
         self.connack_timeout_ms: int = 10_000
+        self.records_first: bool = False  # with QoS 2 rules, the CONNECT is sent once the attempt is on disk
         self.replaces: bool = False  # the current connection stays until this one has its CONNACK
         self.ends_filters: list[str] = []  # subscriptions that the current connection then removes
         self.visits: bool = False  # it only collects what the remote session has queued

@@ -45,6 +45,7 @@ class Remote:
         self.present: bool = False  # Session Present, at the address of the last connection
         self.trusted: bool = False  # Session Present 1 will mean the session of the last connection
         self.doubted_before: bool = False  # ``RemoteSessions.doubted`` before the CONNECT
+        self.probed: Connack | None = None  # it waits for the result of session_probe.py
         self.knows_qos2: bool = True
         self.is_gateway: bool = False  # another Forebay: its silence and its 0x97 are backpressure
         self.accepted_last: i64 = 0  # send number of the last accepted message

@@ -24,7 +24,7 @@ def on_early(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None
     """Keep a packet that follows the replacement's CONNACK, and begin once that connection has proved to work."""
     remote.early.append(p)
     old = core.uplinks.calls.get(remote.login.uplink)
-    if p.type == PINGRESP or len(remote.early) >= EARLY_MAX:
+    if sum(one.type == PINGRESP for one in remote.early) >= remote.pings or len(remote.early) >= EARLY_MAX:
         c.gate.close(CONNECTING)
         if old is not None and old.session is not None and old.remote is not None:
             begin(core, old, old.session, old.remote, remote, now)

@@ -34,7 +34,7 @@ from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import detach, disconnect, resume_session
-from gateway.core.uplink import ack_timeout, handover, remote_session, side_traffic, subscriptions
+from gateway.core.uplink import ack_timeout, handover, remote_session, session_probe, side_traffic, subscriptions
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
@@ -100,7 +100,7 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     core.clients[c] = True
     (uplinks.standby if stands_by else uplinks.calls)[uplink.name] = c
     data = encode(c.connect, login.version)
-    if remote_session.connecting(core, s, c.remote):
+    if remote_session.connecting(core, s, c.remote, now):
         core.send_after_commit(c, data)
     else:
         core.send(c, data)
@@ -130,16 +130,19 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
     if remote.connack is not None:
         handover.on_early(core, c, remote, p, now)
         return
+    s = core.sessions.get(SESSION_PREFIX + remote.login.uplink)
+    if remote.probed is not None and s is not None:
+        remote.early.append(p)
+        if session_probe.is_over(remote):
+            accept(core, c, s, remote, remote.probed, session_probe.is_proven(remote), now)
+        return
     if p.type != CONNACK:
         raise ProtocolError("the first packet from the server is not CONNACK")
     assert isinstance(p, Connack)
-    name = remote.login.uplink
-    s = core.sessions.get(SESSION_PREFIX + name)
-    if s is not None:
-        remote_session.note_connack(core, s, remote.login, now)
     if p.reason:
         if s is not None:
-            remote_session.doubt(core, s, remote.doubted_before)
+            remote_session.note_outcome(core, s, remote.login, now)
+            remote_session.doubt(core, s, remote.doubted_before, now)
         text = reason_name(p.reason) if c.version == V5 else RETURN_CODES[p.reason]
         refuse(core, c, p.reason, text)
         return
@@ -150,7 +153,16 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
         refuse(core, c, QOS_NOT_SUPPORTED, "the remote supports only QoS 0")
         return
     remote.connack_at = now
-    remote_session.answered(core, s, remote.login, p.session_present)
+    if p.session_present and session_probe.is_needed(core, s, remote):
+        session_probe.begin(core, c, remote, p, now)
+    else:
+        accept(core, c, s, remote, p, False, now)
+
+
+def accept(core: Core, c: Client, s: Session, remote: Remote, p: Connack, proven: bool, now: i64) -> None:
+    """Carry the session on this connection, at once or when the previous one has ended."""
+    remote.probed = None
+    remote_session.answered(core, s, remote, p.session_present, proven, now)
     old = s.client
     if old is None or old.remote is None:
         start(core, c, s, remote, p, now)
@@ -263,7 +275,7 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
         if p.reason != SESSION_TAKEN_OVER:
             remote.failure = kind_of_disconnect(p.reason)
         elif remote.login.uplink not in core.uplinks.standby:
-            remote_session.doubt(core, s, True)
+            remote_session.doubt(core, s, True, now)
         c.closing = True
         core.touch(c)
         detach(core, c, s, False, now)
@@ -306,6 +318,9 @@ def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
     """Report the end of a connection. Return its replacement if that takes over; its early packets are then due."""
     uplinks = core.uplinks
     name = remote.login.uplink
+    s = core.sessions.get(SESSION_PREFIX + name)
+    if s is not None and not c.connected and remote.connack is None:
+        remote_session.unanswered(core, s, remote, now)
     successor: Client | None = None
     if uplinks.standby.get(name) is c:
         del uplinks.standby[name]
@@ -319,14 +334,15 @@ def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
         event.blamed = remote.blamed
         event.unprovoked = remote.unprovoked and not remote.is_gateway  # which names a takeover
         event.replaced = successor is not None
-        taken = remote.code == SESSION_TAKEN_OVER or not remote.close_reason
+        heir = successor.remote if successor is not None else None
+        shared = heir is not None and heir.login.client_id == remote.login.client_id
+        taken = shared and (remote.code == SESSION_TAKEN_OVER or not remote.close_reason)
         event.vacated = taken or (remote.leaving is not None and remote.leaving.done)
         event.moved = c.connected and remote.progress.accepted > remote.accepted_before
         event.unanswered = [filter for filters in remote.asked.values() for filter in filters]
         uplinks.events.append(event)
     if successor is not None:
         uplinks.calls[name] = successor
-        s = core.sessions.get(SESSION_PREFIX + name)
         new = successor.remote
         if s is None or s.uplink is None or core.stopping:
             close(core, successor, "the uplink was removed", 0, now)
@@ -345,8 +361,10 @@ def check(core: Core, now: i64) -> None:
             continue
         if s is None:
             limit_ms = remote.login.connack_timeout_ms
-            if not c.blocked and now - max(c.opened, remote.connack_at) > limit_ms:
-                step = "CONNECT" if remote.connack is None else "PINGREQ"
+            if remote.probed is not None:
+                session_probe.tick(core, c, remote, now)
+            if not c.blocked and now - max(c.opened, remote.pinged) > limit_ms:
+                step = "PINGREQ" if remote.pings else "CONNECT"
                 close(core, c, f"{step}: no answer within {limit_ms // 1000} s", KEEP_ALIVE_TIMEOUT, now)
             continue
         if remote.leaving is not None:

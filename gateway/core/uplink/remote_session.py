@@ -1,9 +1,9 @@
 """Decide after a CONNACK whether the remote session is the one that holds an uplink's open QoS 2 handshakes.
 
 Session Present 0 proves that it is not. 1 proves that it is only if nothing suggests another session: a new address, a
-takeover, or an address that may have several: it has lost one, has led to another IP address, or has left a CONNECT
-unanswered, which may have created one. In doubt, the old handshakes are finished and their messages are repeated under
-new packet ids.
+takeover, or an address that may have several, because it has answered with a new session or led to another IP address.
+An unanswered CONNECT may hide such an answer, which session_probe.py recovers. In doubt, the old handshakes are
+finished and their messages are repeated under new packet ids.
 """
 
 import json
@@ -12,14 +12,15 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.uplink_config import SESSION_PREFIX, Login
+from gateway.core.base.uplink_config import SESSION_PREFIX, Login, rule_for
 from gateway.core.log.durable_queue import forget_id, requeue, restore_released
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.model.uplink_peer import Remote
 from gateway.core.model.uplink_progress import Progress
 from gateway.core.model.uplink_sessions import ADDRESSES_MAX, RemoteSessions
+from gateway.mqtt.packets import V5
 
 META_KEY: Final = "uplink.sessions"  # older versions ignore this row
 
@@ -39,26 +40,28 @@ def known(core: Core, s: Session, login: Login) -> RemoteSessions:
     return found
 
 
-def connecting(core: Core, s: Session, remote: Remote) -> bool:
+def connecting(core: Core, s: Session, remote: Remote, now: i64) -> bool:
     """Doubt the session until the CONNACK. Return True if that must be on disk before the CONNECT is sent."""
     sessions = known(core, s, remote.login)
     login = remote.login
     address = address_of(login)
     moved = address == sessions.last and sessions.last_ip not in ("", login.ip) and login.ip != ""
-    repeated = address in sessions.unanswered
+    crashed = address in sessions.unanswered  # so any session may have been used, without a record
     news = not login.clean and address not in sessions.ambiguous
-    if news and (moved or repeated):
+    if news and (moved or crashed):
         sessions.suspect(address)
     elif news:
         sessions.unanswered = [*sessions.unanswered, address][-ADDRESSES_MAX:]
     remote.trusted = sessions.continues(address) and not login.contested
     remote.doubted_before = sessions.doubted
-    doubt(core, s, True)
+    doubt(core, s, True, now)
     if news:
         save(core)
         if uses_qos2(s):
-            core.commit.urgent = True
-    return not remote.doubted_before and holds_released(s) and not core.health.error_since
+            core.commit_by(now)
+    hangs = core.committing is not None and core.committing.hangs
+    first = news and login.records_first and uses_qos2(s) and not hangs
+    return (first or (not remote.doubted_before and holds_released(s))) and not core.health.error_since
 
 
 def uses_qos2(s: Session) -> bool:
@@ -66,36 +69,56 @@ def uses_qos2(s: Session) -> bool:
     return uplink is not None and uplink.max_qos == 2 and any(rule.qos == 2 for rule in uplink.out_rules())
 
 
-def note_connack(core: Core, s: Session, login: Login, now: i64) -> None:
-    """Record that the CONNECT has its answer, whether that accepts or refuses it."""
+def note_outcome(core: Core, s: Session, login: Login, now: i64) -> None:
+    """Record that the CONNECT was accepted or refused, or that its connection has ended."""
     sessions = core.uplinks.sessions.get(s.sid)
     if sessions is not None and address_of(login) in sessions.unanswered:
         sessions.unanswered.remove(address_of(login))
         save(core)
         if uses_qos2(s):
-            core.commit_lazily(now)
+            core.commit_by(now)
+
+
+def unanswered(core: Core, s: Session, remote: Remote, now: i64) -> None:
+    """Record that a connection ended before it could use the session that its CONNECT may have created."""
+    sessions = core.uplinks.sessions.get(s.sid)
+    address = address_of(remote.login)
+    if sessions is None or address not in sessions.unanswered:
+        return
+    if address not in sessions.unseen:
+        sessions.unseen = [*sessions.unseen, address][-ADDRESSES_MAX:]
+    if remote.probed is not None:
+        sessions.failed_probes += 1
+    note_outcome(core, s, remote.login, now)
+    if address == sessions.last:
+        doubt(core, s, remote.doubted_before, now)
 
 
 def holds_released(s: Session) -> bool:
     return any(d.state > SENT and d.held for d in s.inflight.by_id.values())
 
 
-def doubt(core: Core, s: Session, doubted: bool) -> None:
+def doubt(core: Core, s: Session, doubted: bool, now: i64) -> None:
     sessions = core.uplinks.sessions.get(s.sid)
     if sessions is not None and sessions.doubted != doubted:
         sessions.doubted = doubted
         save(core)
         if holds_released(s):
-            core.commit.urgent = True
+            core.commit_by(now)
 
 
-def answered(core: Core, s: Session, login: Login, present: bool) -> None:
-    """Record a successful CONNACK."""
+def answered(core: Core, s: Session, remote: Remote, present: bool, proven: bool, now: i64) -> None:
+    """Record a successful CONNACK. ``proven``: the probe has shown that the session was used before."""
+    login = remote.login
     sessions = known(core, s, login)
     address = address_of(login)
-    if not present and address in sessions.open_ids and not login.clean:
-        sessions.suspect(address)
+    if not present or (address in sessions.unseen and not proven):
+        remote.trusted = False
+        if address in sessions.open_ids and not login.clean:
+            sessions.suspect(address)
+    sessions.failed_probes = 0
     sessions.leave_open(address, [])
+    note_outcome(core, s, login, now)
     save(core)
 
 
@@ -105,10 +128,12 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
     sessions = known(core, s, login)
     address = address_of(login)
     remote.present = present and address == sessions.last
+    sessions.duplicates += sum(is_downgraded(remote, d) for d in s.inflight.by_id.values())
     if present and remote.trusted:
         if holds_released(s):
-            core.commit.urgent = True  # or a crash would repeat them
+            core.commit_by(now)  # or a crash would repeat them
     else:
+        sessions.duplicates += len(s.awaiting) if present else 0  # incoming ones, which the remote may repeat
         abandoned = requeue_inflight(core, s, remote.progress, sessions)
         if sessions.last and not login.clean:
             sessions.leave_open(sessions.last, abandoned)
@@ -120,12 +145,20 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
                 restore_released(s, packet_id)  # a held id would swallow a later message, and counts against quotas
                 s.matched += 1
         if abandoned:
-            core.commit.urgent = True
+            core.commit_by(now)
     sessions.leave_open(address, [])
     sessions.last = address
     sessions.last_ip = login.ip
     sessions.doubted = False
     save(core)
+
+
+def is_downgraded(remote: Remote, d: Delivery) -> bool:
+    """Tell whether a QoS 2 message was sent at QoS 1 as a precaution, so that its retransmission may repeat it."""
+    if d.qos != 1 or d.state != SENT or d.message.qos != 2 or not remote.knows_qos2:
+        return False
+    rule = rule_for(remote.rules, d.message.topic.decode(), True)
+    return rule is not None and rule.qos == 2
 
 
 def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessions) -> list[int]:
@@ -151,21 +184,25 @@ def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessio
 
 
 def check(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
-    """Trust an address again once a connection has outlasted every other session behind it."""
+    """Trust an address again once a connection has outlasted every other session behind it.
+
+    A 3.1.1 broker may keep a session for ever, as mosquitto does by default.
+    """
     expiry_s = remote.login.session_expiry_s
     sessions = core.uplinks.sessions.get(s.sid)
-    if sessions is None or not 0 < expiry_s < NEVER or now - c.opened <= expiry_s * 1000:
+    if sessions is None or c.version != V5 or not 0 < expiry_s < NEVER or now - c.opened <= expiry_s * 1000:
         return
-    if sessions.last in sessions.ambiguous:
-        sessions.ambiguous.remove(sessions.last)
-        save(core)
+    for addresses in (sessions.ambiguous, sessions.unseen):
+        if sessions.last in addresses:
+            addresses.remove(sessions.last)
+            save(core)
 
 
 def save(core: Core) -> None:
     """Add the state to the open commit, which precedes any PUBREL that depends on it."""
     rows = [
-        [sid, one.last, one.doubted, one.open_ids, one.ambiguous, one.duplicates, one.last_ip, one.unanswered]
-        for sid, one in core.uplinks.sessions.items()
+        [sid, x.last, x.doubted, x.open_ids, x.ambiguous, x.duplicates, x.last_ip, x.unanswered, x.unseen]
+        for sid, x in core.uplinks.sessions.items()
         if sid in core.by_sid
     ]
     core.commit.meta[META_KEY] = json.dumps(rows, separators=(",", ":"))
@@ -182,6 +219,7 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
             one.duplicates = int(row[5])
             one.last_ip = str(row[6])
             one.unanswered = [str(at) for at in row[7]]
+            one.unseen = [str(at) for at in row[8]]
             if int(row[0]) in core.by_sid:
                 core.uplinks.sessions[int(row[0])] = one
     except (ValueError, TypeError, LookupError, AttributeError):

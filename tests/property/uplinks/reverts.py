@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from gateway.core.model.uplink_sessions import RemoteSessions
 from gateway.core.outbound.subscriber_acks import on_pubrec
-from gateway.core.uplink import handover, handshake
+from gateway.core.uplink import handover, handshake, remote_session
 from gateway.uplink.health import Health
 from tests.property.uplinks.run import in_memory
 from tests.property.uplinks.scenario import Scenario
@@ -36,6 +36,10 @@ REVERTS = {
     "the_address_identifies_the_session": Revert(
         lambda s: s.qos == 2 and s.out and s.topology == "balancer" and s.has("cut"),
         "lost: .*out", RemoteSessions.continues, " and not self.doubted and address not in self.ambiguous", "",
+    ),
+    "an_unanswered_connect_leaves_no_session": Revert(
+        lambda s: s.qos == 2 and s.out and s.topology == "balancer" and s.has("cut"),
+        "lost: .*out", remote_session.unanswered, "if address not in sessions.unseen:", "if False:",
     ),
     "a_new_address_starts_clean": Revert(
         lambda s: s.into and s.topology == "two routes" and s.has("down"),

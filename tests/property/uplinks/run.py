@@ -182,6 +182,7 @@ class Run:
         if scenario.qos == 2 and not scenario.has("lost session", "poison", "refusals", "kill"):
             repeats = sum(len(times[1:]) for payload, times in self.got.items() if payload.startswith(b"out"))
             assert repeats <= row["possible_duplicates"], f"uncounted duplicates: {repeats}, {row}"
+            assert not (repeats and scenario.exactly_once()), f"needless duplicates: {repeats}, {row}"
 
     def _check_alarms(self) -> None:
         """The wire shows when there certainly was progress, and when there may have been."""

@@ -47,6 +47,11 @@ class Scenario:
     def has(self, *kinds: str) -> bool:
         return any(mishap.kind in kinds for mishap in self.mishaps)
 
+    def exactly_once(self) -> bool:
+        """Tell whether the uplink can always recognize its remote session."""
+        hears_itself = self.heartbeat_s > 0 and (self.version == "5" or not self.into)
+        return self.routes == self.brokers == 1 and hears_itself and not self.clean
+
     def uplink(self, ports: list[int]) -> dict[str, Any]:
         filters = [("out", "line/#"), ("out", UP_COMMAND)] if self.out else []
         filters += [("in", "order/#"), ("in", DOWN_COMMAND)] if self.into else []

@@ -91,8 +91,3 @@ def test_iot_hub_gets_its_user_name_unless_one_is_set() -> None:
 def test_a_clean_session_does_not_outlast_the_connection() -> None:
     made = login_with(clean_session=True)
     assert (made.clean, made.session_expiry_s) == (True, 0)
-
-
-def test_on_3_1_1_the_session_expiry_is_known_too() -> None:
-    made = row(version="3.1.1", session_expiry="1h")
-    assert login_of(made, made.addresses[0], "id").session_expiry_s == 3600

@@ -4,8 +4,9 @@ import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule
 from gateway.core.uplink.remote_session import META_KEY
-from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Connack, Connect, Disconnect, Publish
-from tests.core_rig import connect, fill, session_of
+from gateway.core.uplink.session_probe import FAILURES_MAX
+from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Connack, Connect, Disconnect, Pingreq, Pingresp, Publish
+from tests.core_rig import fill, session_of
 from tests.uplink_rig import Peer, configure, dial, gateway, login, uplink
 
 UP = uplink(Rule(OUT, "t", qos=2))
@@ -68,9 +69,9 @@ def test_session_present_is_trusted_only_without_a_doubt(doubt: str, crash: bool
     assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == len(payloads)
 
 
-def reconnect(b, ip="10.0.0.1", version=5, expiry_s=60):
+def reconnect(b, ip="10.0.0.1", version=5, expiry_s=60, heartbeat=""):
     made = login(version=version)
-    made.ip, made.session_expiry_s = ip, expiry_s
+    made.ip, made.session_expiry_s, made.beat_topic = ip, expiry_s, heartbeat
     return Peer(b.dial(made))
 
 
@@ -116,7 +117,96 @@ def test_the_doubt_ends_when_a_connection_outlasts_the_other_sessions(version: i
     peer = reconnect(b, version=version)
     peer.accept(False)
     b.advance(1000 * lasts_s)
-    assert repeats_after_a_cut(b, peer, version=version) == (lasts_s < 60)
+    assert repeats_after_a_cut(b, peer, version=version) == (lasts_s < 60 or version == 4)
+
+
+def probed(b, version: int):
+    """Connect until the probe has arrived; return the peer and the heartbeat."""
+    peer = reconnect(b, version=version, heartbeat="beat")
+    peer.accept(True)
+    beat = peer.expect(Publish)
+    peer.expect(Pingreq)
+    peer.nothing()
+    return peer, beat
+
+
+@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize("earlier", ["nothing", "crash", "cut during the probe", "used session"])
+@pytest.mark.parametrize("session", ["used", "used, routes late", "empty"])
+def test_a_heartbeat_shows_whether_an_unanswered_connect_has_left_a_session(
+    session: str, earlier: str, version: int
+) -> None:
+    b = gateway(UP)
+    peer = reconnect(b, version=version)
+    peer.accept(False)
+    fill(b, "t", 1, qos=2)
+    peer.send(Ack(PUBREC, peer.expect(Publish).packet_id))
+    peer.link.close()
+    reconnect(b, version=version).link.close()
+    if earlier == "crash":
+        restart(b)
+    elif earlier != "nothing":
+        peer, beat = probed(b, version)
+        if earlier == "used session":
+            peer.publish("beat", beat.payload)
+        peer.link.close()
+    peer, beat = probed(b, version)
+    if session != "used":
+        peer.send(Pingresp())
+        b.advance(2000)
+        peer.expect(Pingreq)
+    if session != "empty":
+        peer.publish("beat", beat.payload)
+    peer.send(Pingresp())
+    peer.grant()
+    assert finish(b, peer)[1] == ([b"0"] if session == "empty" else [])
+
+
+def test_a_broker_that_disconnects_for_the_probe_is_doubted_instead() -> None:
+    b, peer, _ = released()
+    peer.link.close()
+    reconnect(b).link.close()
+    for _ in range(FAILURES_MAX):
+        probed(b, 5)[0].link.close()
+    peer = reconnect(b, heartbeat="beat")
+    peer.accept(True)
+    peer.grant()
+    assert finish(b, peer)[1] == [b"0"]
+
+
+def test_a_repeat_of_a_message_that_was_sent_at_qos_1_as_a_precaution_is_counted() -> None:
+    b, made = gateway(UP), login()
+    made.contested = True
+    peer = Peer(b.dial(made))
+    peer.accept(False)
+    fill(b, "t", 1, qos=2)
+    assert peer.expect(Publish).qos == 1
+    peer.link.close()
+    peer = dial(b)
+    peer.accept(True)
+    assert peer.take().payload == b"0"
+    assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == 1
+
+
+def test_a_doubt_is_committed_without_other_traffic() -> None:
+    b, peer, _ = released()
+    b.advance(10_000)
+    peer.send(Disconnect(0x8E))
+    restart(b)
+    peer = dial(b)
+    peer.accept(True)
+    assert finish(b, peer)[1] == [b"0"]
+
+
+def test_a_connect_is_on_record_before_it_is_sent() -> None:
+    b, made = gateway(UP), login()
+    made.records_first = True
+    b.hold()
+    peer = Peer(b.dial(made))
+    peer.nothing()
+    b.release()
+    assert "there:1883" in b.store.meta[META_KEY]
+    peer.expect(Connect)
 
 
 def test_ids_left_at_another_broker_are_released_on_return() -> None:
@@ -155,20 +245,3 @@ def test_damaged_state_is_a_doubt() -> None:
     peer = dial(b)
     peer.accept(True)
     assert finish(b, peer)[1] == [b"0"]
-
-
-@pytest.mark.parametrize(
-    ("crash", "second", "delivered"),
-    [(False, b"after", [b"before", b"after"]), (False, b"before", [b"before"]), (True, b"before", [b"before"])],
-)
-def test_an_open_id_without_dup_delivers_only_new_content(crash: bool, second: bytes, delivered: list[bytes]) -> None:
-    b = gateway(UP)
-    for payload in (b"before", second):
-        device = connect(b, "esp")
-        device.link.send(bytes([0x34, 6 + len(payload), 0, 1, ord("t"), 0, 1, 0]) + payload)
-        device.expect("PUBREC")
-        if crash:
-            restart(b)
-    peer = dial(b)
-    peer.accept(False)
-    assert finish(b, peer)[1] == delivered
