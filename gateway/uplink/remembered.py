@@ -1,16 +1,34 @@
 """Persistent uplink state: the gateway ID, paused uplinks and remote subscriptions."""
 
 import asyncio
+import contextlib
 import json
 import secrets
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.util.files import replace_durably
 from gateway.util.threads import in_thread
 
 FILE: Final = "uplinks.json"  # in the data folder
 _ID_BYTES: Final = 6
+
+
+class UsedSession(NamedTuple):
+    """A remote session that has had incoming rules."""
+
+    scheme: str
+    host: str
+    port: int
+    path: str
+    client_id: str
+    fingerprint: str  # of its credentials
+    filters: list[str]
+    visits: int = 0  # since it has left the settings
+
+    @property
+    def place(self) -> str:
+        return f"{self.host}:{self.port}"
 
 
 def stored_id(folder: Path) -> str:
@@ -34,6 +52,8 @@ class SavedState:
         self.paused: set[str] = set()
         self.gateway_id = ""
         self._asked: dict[str, list[str]] = {}  # uplink and broker -> possible remote subscriptions
+        self._client_ids: dict[str, str] = {}  # by uplink; a key of ``_asked`` ends with any other client id
+        self._used: dict[str, list[UsedSession]] = {}  # by uplink
         self._path = folder / FILE
         self._unsaved = False
         self._writing = asyncio.Lock()
@@ -54,7 +74,26 @@ class SavedState:
             new + key.removeprefix(old) if key.startswith(f"{old} ") else key: filters
             for key, filters in self._asked.items()
         }
+        self._client_ids[new] = self._client_ids.pop(old, "")
+        self.set_used(new, self._used.pop(old, []))
         self._unsaved = True
+
+    def set_client_id(self, name: str, client_id: str) -> None:
+        """Record an uplink's client id. The subscriptions of its previous one move to the keys "BROKER CLIENT_ID"."""
+        before = self._client_ids.get(name) or client_id
+        moved = {key: self._asked.pop(f"{name} {key}") for key in self.remotes(name)} if before != client_id else {}
+        for key, filters in moved.items():
+            place, _, owner = key.partition(" ")
+            self._asked[f"{name} {place}" + ("" if owner == client_id else f" {owner or before}")] = filters
+        self._unsaved |= bool(moved)
+        self._client_ids[name] = client_id
+
+    def used(self, name: str) -> list[UsedSession]:
+        return self._used.get(name, [])
+
+    def set_used(self, name: str, sessions: list[UsedSession]) -> None:
+        self._unsaved |= sessions != self.used(name)
+        self._used = {key: some for key, some in (self._used | {name: sessions}).items() if some}
 
     def asked(self, name: str, remote: str) -> set[str]:
         """The filters that this uplink's session at that broker may have."""
@@ -80,7 +119,9 @@ class SavedState:
             if not self._unsaved:
                 return
             self._unsaved = False
-            data = json.dumps({"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked}).encode()
+            used = {name: [self._client_ids.get(name, ""), sessions] for name, sessions in self._used.items()}
+            state = {"id": self.gateway_id, "paused": sorted(self.paused), "asked": self._asked, "used": used}
+            data = json.dumps(state).encode()
             try:
                 await in_thread(lambda: replace_durably(self._path, data))
             except OSError:
@@ -111,3 +152,17 @@ class SavedState:
         for key, filters in asked.items() if isinstance(asked, dict) else ():
             if isinstance(filters, list):
                 self._asked[key] = [one for one in filters if isinstance(one, str)]
+        with contextlib.suppress(AttributeError, TypeError, ValueError):  # then they are reported, but not visited
+            for uplink, (client_id, rows) in found.get("used", {}).items():
+                self._used[uplink] = [_session_of(*row) for row in rows]
+                self._client_ids[uplink] = str(client_id)
+
+
+def _session_of(
+    scheme: str, host: str, port: int, path: str, client_id: str, fingerprint: str, filters: list[str], visits: int
+) -> UsedSession:
+    """Raises TypeError or ValueError for a damaged row."""
+    texts = [str(one) for one in filters]
+    return UsedSession(
+        str(scheme), str(host), int(port), str(path), str(client_id), str(fingerprint), texts, int(visits)
+    )

@@ -28,7 +28,7 @@ from gateway.uplink.course import UplinkStateMachine
 from gateway.uplink.dial import DialError, OpenConnection, dial, why
 from gateway.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.uplink.files import Files
-from gateway.uplink.former import FormerAddresses, Target, incoming, place_of
+from gateway.uplink.former import FormerSessions, Target, incoming, place_of
 from gateway.uplink.health import Health
 from gateway.uplink.link import attach
 from gateway.uplink.login import client_id_of, login_of, refusal, rule_problem, status_topic_of
@@ -108,11 +108,8 @@ class Supervisor:
         self._last_logged = ""  # the last error logged since it was connected
         self._shown = ("", "")  # the topic and state last published locally
         self._rate = (now, 0, 0.0)  # time, acknowledged by then, messages/s up to then
-        self._former = FormerAddresses(self._asked)
         self._use(row, 0, now)
-        for remote in set(site.remembered.remotes(row.name)) - {place_of(one) for one in row.addresses}:
-            if self._asked(remote) & self._incoming:
-                self._warn(f"the session at the removed address {remote} may still queue messages: delete it there")
+        self._former = FormerSessions(row, self.client_id, site.remembered, self._warn)
         if paused or held:
             self._course.pause(now)
 
@@ -138,9 +135,12 @@ class Supervisor:
             self.row.status_topics, self.row.status_topic, self.row.client_id,
         ):  # fmt: skip
             self._show("0")
-        self._former.replace(self.row, self.client_id, row)
+        if self._takeovers.contested(now) and client_id_of(row, self._site.remembered.gateway_id) != self.client_id:
+            for remote in self.row.addresses:  # those sessions now belong to the other client
+                self._former.ask(place_of(remote), self.client_id, set())
         stays = link is not None and link.remote in row.addresses and row.addresses[0] == self.row.addresses[0]
         self._use(row, row.addresses.index(link.remote) if link is not None and stays else 0, now)
+        self._former.use(row, self.client_id)
         if paused:
             self._course.pause(now)
         self.start()
@@ -149,7 +149,7 @@ class Supervisor:
         """Disconnect. Queued messages are kept. ``for_good``: also end the remote subscriptions."""
         now = self._site.turn.now()
         if for_good and self._link is not None:
-            self._port.unsubscribe(self.row.name, sorted(self._asked(self._link.login.remote)), now)
+            self._port.unsubscribe(self.row.name, sorted(self._asked(self._link.login)), now)
         self._disconnect(now)
         self._course.pause(now)
         self._show("0")
@@ -188,6 +188,7 @@ class Supervisor:
         elif blocked and row.get("rejecting"):
             error = str(blocked)
         takeovers = self._takeovers.warning(self.client_id, now)
+        doubts = [] if takeovers else self._takeovers.notes(self.client_id, now)
         return {
             "name": self.row.name,
             "state": state,
@@ -198,7 +199,7 @@ class Supervisor:
             "addresses": [str(remote) for remote in self.row.addresses],
             "error": error or None,
             "last_error": self._last_error or None,
-            "warnings": self._fallbacks.notes() + self._former.notes(),
+            "warnings": self._fallbacks.notes() + self._former.notes() + doubts,
             "takeovers": takeovers or None,
             "remote_session_expiry_s": self._expiry_s if self._expiry_s >= 0 else None,
             "remote_client_id": self.client_id,
@@ -227,7 +228,7 @@ class Supervisor:
         elif event.kind in (REFUSED, LOST):
             self._attempt = None
             login, refused = attempt.login, event.kind == REFUSED
-            if attempt.remote not in self.row.addresses:
+            if self._former.is_former(login.remote, login.client_id) or attempt.remote not in self.row.addresses:
                 self._failed(attempt.remote, _cause(attempt, event), now, False)
             elif login.bridge and (not refused or event.code in UNKNOWN_LEVEL_CODES):
                 self._fallbacks.drop_bridge_bit(login, refused, now)
@@ -271,7 +272,7 @@ class Supervisor:
             return self._dial(0)
         kept = "" if event.present else ", new session (session present = 0)"
         self._site.log.info(f"uplink {self.row.name}: connected to {link.remote}{kept}")
-        self._forget(link.login, event.present, now)
+        self._forget(link, event.present, now)
         self._note_expiry(link, event.expiry_s)
 
     def _on_link(self, link: Link, event: Event, now: int) -> None:
@@ -283,7 +284,7 @@ class Supervisor:
             self._takeovers.explained()
             self._do_without(link.login, event.text, now)
         elif event.kind == FORGOTTEN and self._attempt is None:
-            self._ask(link.login.remote, self._wanted(link.login))
+            self._ask(link.login, self._wanted(link.login))
         elif event.kind == DENIED:
             self.denied[event.text] = event.code
             self._warn(f"{link.remote} refuses the subscription to {event.text} (0x{event.code:02x})")
@@ -296,7 +297,7 @@ class Supervisor:
         attempt = self._attempt
         if event.replaced and attempt is not None:
             if attempt.login.ends_filters and event.vacated:
-                self._ask(link.login.remote, set())
+                self._ask(link.login, set())
             return self._course.dialling(attempt.address, now)
         if not self._course.linked:
             return  # it had the previous settings
@@ -307,9 +308,9 @@ class Supervisor:
         if not named and (event.code or isinstance(link.held.error, TimeoutError)):
             self._takeovers.unstable()
         elif named or (event.unprovoked and not event.unanswered):
-            before = self._takeovers.warning(self.client_id, now)
-            self._takeovers.note(named, now)
-            if (warning := self._takeovers.warning(self.client_id, now)) != before:
+            before = self._takeovers.notes(self.client_id, now)
+            self._takeovers.note(named, now, isinstance(link.held.error, ConnectionError))
+            for warning in set(self._takeovers.notes(self.client_id, now)) - set(before):
                 self._warn(warning)
         if event.blamed or named:
             self._course.retry(self._last_error, now, random.random())
@@ -340,18 +341,23 @@ class Supervisor:
     def _wanted(self, login: Login) -> set[str]:
         return set() if login.clean else self._incoming | {login.beat_topic} - {""}
 
-    def _asked(self, remote: str) -> set[str]:
-        return self._site.remembered.asked(self.row.name, remote)
+    def _asked(self, login: Login) -> set[str]:
+        return self._former.asked(login.remote, login.client_id)
 
-    def _ask(self, remote: str, filters: set[str]) -> "asyncio.Task[None]":
-        self._site.remembered.ask(self.row.name, remote, filters)
-        return self._site.save_soon()
+    def _ask(self, login: Login, filters: set[str]) -> None:
+        self._former.ask(login.remote, login.client_id, filters)
+        self._site.save_soon()
 
-    def _forget(self, login: Login, present: bool, now: int) -> None:
+    def _subscribing(self, link: Link, filters: set[str]) -> None:
+        """Record the filters of a session with the current settings, and how to return to it."""
+        self._ask(link.login, filters)
+        self._former.note(Target(self.row, link.remote, self.client_id), link.login)
+
+    def _forget(self, link: Link, present: bool, now: int) -> None:
         """Unsubscribe from the filters of removed rules, or the remote would send and queue their messages forever."""
-        wanted = self._wanted(login)
-        gone = self._asked(login.remote) - wanted if present else set()
-        self._ask(login.remote, wanted | gone)
+        wanted = self._wanted(link.login)
+        gone = self._asked(link.login) - wanted if present else set()
+        self._subscribing(link, wanted | gone)
         if gone:
             self._port.unsubscribe(self.row.name, sorted(gone), now)
             self._site.log.info(f"uplink {self.row.name}: no longer subscribed to {', '.join(sorted(gone))}")
@@ -359,12 +365,16 @@ class Supervisor:
     def _unvisited(self) -> int:
         """Return an address whose session was left subscribed and so queues incoming messages, or 0.
 
-        The former addresses are numbered after the configured ones.
+        The former sessions are numbered after the configured ones.
         """
         first, *others = map(place_of, self.row.addresses)
-        found = [at for at, remote in enumerate(others, 1) if remote != first and self._asked(remote) & self._incoming]
+        found = [
+            at
+            for at, place in enumerate(others, 1)
+            if place != first and self._former.asked(place, self.client_id) & self._incoming
+        ]
         found = [] if self.row.clean_session else found
-        found += [len(self.row.addresses) + at for at in range(len(self._former.subscribed()))]
+        found += [len(self.row.addresses) + at for at in range(len(self._former.left()))]
         return random.choice(found) if found else 0
 
     # timers
@@ -470,13 +480,15 @@ class Supervisor:
         if address < len(row.addresses):
             target = Target(row, row.addresses[address], self.client_id)
         else:  # whatever becomes of the visit, the first address is next
-            target, address = self._former.subscribed()[address - len(row.addresses)], 0
+            target, address = self._former.visit(self._former.left()[address - len(row.addresses)]), 0
         self._dialling = self._loop.create_task(self._run(target, address, visits))
 
     async def _run(self, target: Target, address: int, visits: bool) -> None:
         remote = target.remote
         try:
             login = await self._login(target, visits)
+            if not self._former.admits(target, login):
+                raise DialError("login", "the former session is given up")
             self._files.changed()  # record the files that this connection uses
             held = await dial(target.row, remote)
             if self._isolating:  # a large message may take long; the core's keep alive allows for its size
@@ -508,9 +520,9 @@ class Supervisor:
         login.ip, login.replaces = _ip(attempt), old is not None
         if old is not None and not login.visits:
             here, there = ((link.login.client_id, link.login.remote, _ip(link)) for link in (old, attempt))
-            login.ends_filters = sorted(self._asked(old.login.remote)) if here != there else []
+            login.ends_filters = sorted(self._asked(old.login)) if here != there else []
         if login.ends_filters:  # it subscribes at once, and may then fail
-            self._ask(login.remote, self._asked(login.remote) | self._wanted(login))
+            self._subscribing(attempt, self._asked(login) | self._wanted(login))
         self._attempt = attempt
         # a compiled class cannot inherit from asyncio.Protocol
         attempt.held.take(cast(asyncio.Protocol, attach(self._site.turn, login, login.remote)))

@@ -1,10 +1,11 @@
-"""An address that leaves the settings keeps no subscription, and what it had queued arrives."""
+"""An address or client id that leaves the settings keeps no subscription, and what it had queued arrives."""
 
 import asyncio
 from pathlib import Path
 
 import pytest
 
+from gateway.uplink.takeovers import UNEXPLAINED_MIN
 from tests.property.uplinks.memory import MemoryWorld, VirtualLoop
 from tests.property.uplinks.run import Run
 from tests.property.uplinks.scenario import CLIENT_ID, Scenario
@@ -29,9 +30,8 @@ async def replace_address(folder: Path, topology: str, version: str, how: str) -
         for step in range(240):
             if step == 40 and how == "restart":
                 await run.gateway.restart()
-                assert "removed address 127.0.0.1:1 may still queue" in run.gateway.log()
-                return
-            if step == 40 and how == "unreachable":
+                await run._connect_machine()
+            if step == 41 and how != "rule change":
                 assert "still subscribed" in run.row["warnings"][-1]
                 run.routes[0].faults.clear()
             await run._step(step)
@@ -53,3 +53,53 @@ async def replace_address(folder: Path, topology: str, version: str, how: str) -
 def test_a_removed_address_is_unsubscribed(tmp_path: Path, topology: str, version: str, how: str) -> None:
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(replace_address(tmp_path, topology, version, how))
+
+
+async def change_client_id(folder: Path, version: str, how: str) -> None:
+    scenario = Scenario(0, ("one broker",))
+    scenario.version, scenario.qos, scenario.clean, scenario.out, scenario.into = version, 1, False, True, True
+    async with MemoryWorld(folder) as world:
+        run = Run(scenario, world)
+        await run._set_up()
+        gateway, (centre,), (route,) = run.gateway, run.centres, run.routes
+        if "shared" in how:
+            for _ in range(UNEXPLAINED_MIN + 1):
+                await asyncio.sleep(11)  # long enough for no backoff
+                route.cut()
+            await asyncio.sleep(5)
+        if how != "connected":
+            route.faults.append("down")
+            route.cut()
+            await asyncio.sleep(1)
+        centre.publish("order/a", b"queued", 1)
+        restarts = how.startswith("stopped")
+        if restarts:
+            gateway.process.kill()
+        login = {"user": "other", "password": "new"} if how.endswith("new password") else {}
+        await gateway.edit(run.uplink | {"client_id": "renamed"} | login)
+        if restarts:
+            await gateway.restart()
+            await run._connect_machine()
+        route.faults.clear()
+        await asyncio.sleep(60)
+        row, _ = await gateway.look()
+        assert (row["remote_client_id"], row["warnings"], row["takeovers"]) == ("renamed", [], None)
+        assert "Traceback" not in gateway.log()
+        if how.startswith("stopped, "):
+            assert f"former client id {CLIENT_ID} at 127.0.0.1:1 may still queue" in gateway.log()
+            assert not run.got.get(b"queued")
+            return
+        centre.publish("order/a", b"later", 1)
+        await asyncio.sleep(1)
+        await run._client(run.brokers[0], CLIENT_ID, clean=False)
+        await asyncio.sleep(1)
+        assert run.got[b"queued"] and len(run.got[b"later"]) == 1
+
+
+@pytest.mark.parametrize(
+    "how", ["connected", "offline", "offline, new password", "stopped", "stopped, new password", "stopped, shared"]
+)
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+def test_a_former_client_id_is_unsubscribed(tmp_path: Path, version: str, how: str) -> None:
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(change_client_id(tmp_path, version, how))

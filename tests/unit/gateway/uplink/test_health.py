@@ -67,3 +67,12 @@ def test_closes_on_a_link_that_also_fails_otherwise_raise_no_alarm() -> None:
             takeovers.unstable()
         assert not takeovers.warning("gw", at)
     assert takeovers.contested(30)
+
+
+@pytest.mark.parametrize("orderly", [0, 2, 3])
+def test_tcp_resets_alone_give_a_warning_but_no_alarm(orderly: int) -> None:
+    takeovers = Takeovers()
+    for at in range(30):
+        takeovers.note(False, at, reset=at >= orderly)
+    assert bool(takeovers.warning("gw", 30)) == (orderly == 3)
+    assert takeovers.contested(30) and "client id gw" in takeovers.notes("gw", 30)[0]

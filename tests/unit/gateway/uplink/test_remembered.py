@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.uplink.remembered import FILE, SavedState
+from gateway.uplink.remembered import FILE, SavedState, UsedSession
 
 
 async def test_the_id_stays_and_so_does_a_pause(tmp_path: Path) -> None:
@@ -70,3 +70,25 @@ def test_what_is_no_list_of_filters_is_none(tmp_path: Path, asked: str) -> None:
     found = SavedState(tmp_path)
     assert (found.gateway_id, found.paused) == ("a", {"p"})
     assert found.asked("up", "a") <= {"x"}
+
+
+async def test_subscriptions_stay_with_their_client_id(tmp_path: Path) -> None:
+    found = SavedState(tmp_path)
+    session = UsedSession("mqtt", "a", 1, "", "first", "abc", ["x"])
+    found.set_client_id("up", "first")
+    found.ask("up", "a:1", {"x"})
+    found.set_used("up", [session])
+    found.rename("up", "new")
+    await found.save()
+    found = SavedState(tmp_path)
+    found.set_client_id("new", "second")
+    assert (found.asked("new", "a:1"), found.asked("new", "a:1 first"), found.used("new")) == (set(), {"x"}, [session])
+    found.set_client_id("new", "first")
+    assert found.remotes("new") == ["a:1"]
+
+
+@pytest.mark.parametrize("used", ["1", '{"up": 1}', '{"up": ["id", [[1]]]}', '{"up": ["id", [[1,1,"x",1,1,1,[],1]]]}'])
+def test_damaged_sessions_cost_nothing_else(tmp_path: Path, used: str) -> None:
+    (tmp_path / FILE).write_text(f'{{"id": "a", "paused": ["up"], "used": {used}}}')
+    found = SavedState(tmp_path)
+    assert (found.gateway_id, found.paused, found.used("up")) == ("a", {"up"}, [])
