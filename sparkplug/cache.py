@@ -133,7 +133,7 @@ class SourceCache:
     begins a range whose births have to be reread; until then, the entry before it applies, which may be None too.
     """
 
-    __slots__ = ("alive", "died_at", "epochs", "last", "missed", "values")
+    __slots__ = ("alive", "died_at", "epochs", "last", "missed", "unverified", "values")
 
     def __init__(self, birth: Birth, budget: Budget) -> None:
         self.values = Values(birth, budget)
@@ -142,6 +142,7 @@ class SourceCache:
         self.last = birth.offset
         self.died_at = 0
         self.missed = 0  # NBIRTHs since its own last birth
+        self.unverified = 0  # late messages since its last live one that were named without the evidence of their seq
 
     @property
     def defined(self) -> bool:

@@ -5,8 +5,8 @@ from typing import Final, NamedTuple
 
 from sparkplug import compression
 from sparkplug.birth import Birth, as_data
-from sparkplug.cache import NodeCache, bd_seq_in
-from sparkplug.lineage import AMBIGUOUS, translate
+from sparkplug.cache import NodeCache, SourceCache, bd_seq_in
+from sparkplug.lineage import AMBIGUOUS, agree, translate
 from sparkplug.model import PayloadError
 from sparkplug.record import Origin, Record
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -25,12 +25,16 @@ class Kind(Enum):
 
 
 class Taken(NamedTuple):
-    """``birth`` names the metrics of ``message``. ``fault`` says why all or part of the message had to be left out."""
+    """``birth`` names the metrics of ``message``. ``fault`` says why all or part of the message had to be left out.
+
+    ``doubt`` says why a birth calls the names of earlier messages into question.
+    """
 
     kind: Kind
     message: Pb | None = None
     birth: Birth | None = None
     fault: str = ""
+    doubt: str = ""
 
 
 def take(cache: NodeCache, record: Record, type: MessageType, device: str | None) -> Taken:
@@ -53,10 +57,11 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
         return Taken(Kind.NOTHING, fault="the birth is empty")
     if type in BIRTHS and (device is None or None in cache.sources) and (not late or source is None):
         birth = Birth(message, record.offset, device is None, record.received, late)
+        doubt = "" if source is None else _doubt(source, birth, record.topic)
         cache.born(device, birth)
         if late:
             cache.died(device)
-        return Taken(Kind.BIRTH, message, birth)
+        return Taken(Kind.BIRTH, message, birth, doubt=doubt)
     if source is None or not source.defined:
         return Taken(Kind.NOTHING, fault="no known birth defines its metrics")
     birth = source.values.birth
@@ -73,6 +78,9 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
     source.last = record.offset
     if live:
         source.values.update(message, indexes)
+        source.unverified = 0
+    elif record.origin is Origin.UNSURE and type not in BIRTHS and source.epoch.offset <= record.since:
+        source.unverified += any(metric.HasField("alias") for metric in message.metrics)
     return Taken(Kind.LIVE if live else Kind.HISTORY, message, birth, fault)
 
 
@@ -105,6 +113,14 @@ def describe(unknown: list[str]) -> str:
         return AMBIGUOUS
     more = f" and {len(unknown) - 1} more" if len(unknown) > 1 else ""
     return f"the birth does not define {unknown[0]}{more}"
+
+
+def _doubt(source: SourceCache, birth: Birth, topic: str) -> str:
+    """A node may have changed its aliases offline, and sent its queue before the birth that shows it."""
+    count, source.unverified = source.unverified, 0
+    if not count or agree([source.values.birth, birth]):
+        return ""
+    return f"{topic} has new aliases; the {count} late messages before it got the old ones' names, which may be wrong"
 
 
 def _death(cache: NodeCache, device: str | None, message: Pb, late: bool) -> Taken:

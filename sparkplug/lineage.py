@@ -33,6 +33,9 @@ def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[s
     if record.origin is Origin.CURRENT or not (epoch.earlier or unknown):
         return []
     candidates = _candidates(epoch, record, message.timestamp)
+    if candidates and record.origin is Origin.REQUEUED and any(metric.is_historical for metric in message.metrics):
+        first = min(map(_offset, candidates))  # a node's own history may have the aliases of any later birth
+        candidates += [one for one in (*epoch.earlier, epoch) if one.offset > first]
     if not candidates or not agree(candidates):
         count = len(message.metrics)
         for at in reversed(range(count)):
@@ -66,7 +69,7 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
     known = sorted([*epoch.earlier, epoch], key=_offset)
     forgets = len(epoch.earlier) == EARLIER_MAX
     dated = [birth for birth in known if birth.at <= at]
-    if record.origin is Origin.UNKNOWN:
+    if record.origin in (Origin.UNKNOWN, Origin.REQUEUED):
         if not at:
             return [epoch]
         if not dated:

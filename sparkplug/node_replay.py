@@ -49,8 +49,8 @@ class NodeReplay:
 
     The owner takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
     ``host_missed`` is set by a rebirth request, and ``unrepeated`` counts the data messages that the host may have
-    missed, but does not get again. ``next_server`` is set by that command. The owner resets all five.
-    ``pinned``: see ``saved``.
+    missed, but does not get again. ``next_server`` is set by that command. ``doubts`` has warnings to log.
+    The owner resets all six. ``pinned``: see ``saved``.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -62,6 +62,7 @@ class NodeReplay:
         self.seen = 0  # the last offset that the cache has taken
         self.bd_seq = -1  # of the last session
         self.refused: list[tuple[Record, str]] = []
+        self.doubts: list[str] = []
         self.needs_birth = False
         self.host_missed = False
         self.unrepeated = 0
@@ -174,6 +175,8 @@ class NodeReplay:
             self._hear_again(record.offset, type)
         alive = [source for source in self.cache.sources.values() if source.alive] if type in DEATHS else []
         taken = intake.take(self.cache, record, type, device)
+        if taken.doubt:
+            self.doubts.append(taken.doubt)
         if taken.fault:
             self._refuse(record, taken.fault)
         if taken.kind in (Kind.NOTHING, Kind.HISTORY) and type not in DEATHS and not record.late:

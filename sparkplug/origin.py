@@ -10,6 +10,7 @@ from sparkplug.actions import Action
 from sparkplug.epochs import Epochs
 from sparkplug.latest import Latest
 from sparkplug.model import Metric, PropertySet
+from sparkplug.sequences import Sequences
 from sparkplug.topic import NodeId
 
 
@@ -28,16 +29,12 @@ Told = Action | ToSource
 @final
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A birth to write down. ``current``: in force, and then whether its source is ``alive``.
-
-    ``span``: the first four fields of its ``epochs.Span``.
-    """
+    """A birth to write down. ``current``: in force, and then whether its source is ``alive``."""
 
     topic: str
     data: bytes
     current: bool
     alive: bool
-    span: tuple[int, int, int | None, int] | None = None
 
 
 class Kind(Enum):
@@ -50,11 +47,12 @@ class Kind(Enum):
 class Node:
     """An edge node of the sources."""
 
-    __slots__ = ("alive", "asked_at", "bd_seq", "epochs", "id")
+    __slots__ = ("alive", "asked_at", "bd_seq", "epochs", "id", "sequences")
 
     def __init__(self, id: NodeId) -> None:
         self.id = id
         self.epochs = Epochs()
+        self.sequences = Sequences()
         self.alive = False
         self.bd_seq: int | None = None
         self.asked_at: int | None = None  # for a rebirth that has not come

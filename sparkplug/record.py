@@ -12,6 +12,7 @@ class Origin(Enum):
     EARLIER = 2  # the birth in force at the offset ``since``, or the last late one after that
     UNSURE = 3  # that birth or any later one
     UNSEEN = 4  # possibly a birth that never arrived, and none has followed to compare it with
+    REQUEUED = 5  # a former dead letter, of which only the timestamp can tell
 
 
 class Record(NamedTuple):

@@ -13,7 +13,6 @@ from sparkplug.actions import Command, Connect, Publish
 from sparkplug.cache import Budget
 from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
-from sparkplug.epochs import Span
 from sparkplug.intake import BIRTHS
 from sparkplug.latest import Latest
 from sparkplug.lineage import AMBIGUOUS
@@ -25,6 +24,7 @@ from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
 from sparkplug.scan import Scan
 from sparkplug.sequence import due
+from sparkplug.sequences import Sequence
 from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
 
@@ -104,12 +104,13 @@ class Republisher:
 
     def take(
         self, key: Hashable, topic: str, data: bytes, now: int, *, late: bool = False, received: int | None = None,
-        repeated: bool = False,
+        repeated: bool = False, qos: int = 0,
     ) -> list[Told]:  # fmt: skip
         """Accept a source message. ``key`` identifies it permanently; duplicates are ignored.
 
         ``late``: not part of the live stream. ``received``: its arrival time at the gateway. ``repeated``: a late
-        birth that the gateway sends again because it defines the messages that follow.
+        birth that the gateway sends again because it defines the messages that follow. ``qos``: the one at which the
+        source has published it.
         """
         new = self._out.begin(key)
         actions: list[Told] = []
@@ -118,7 +119,7 @@ class Republisher:
             found = parse(topic.removeprefix(CERTIFICATES))
             if isinstance(found, Topic):
                 if new:
-                    actions = self._take(key, found, data, now, late, received, kept)
+                    actions = self._take(key, found, data, now, late, received, kept, repeated, qos)
                 if found.type in BIRTHS and (repeated or not (late or kept)) and found.id in self._nodes:
                     self._follow(found, uncompressed(data), now, new)
         except (TopicError, PayloadError) as error:
@@ -206,9 +207,8 @@ class Republisher:
             for birth in node.epochs:
                 target = self._target(node, birth.source.device)
                 current = birth is node.epochs.current(birth.source.device)
-                alive, span = target is not None and (target.alive or target.unheard), birth.span
-                times = None if span is None else (span.low, span.high, span.skew, span.broken_at)
-                kept.append(Kept(birth.topic, birth.data, current, alive, times))
+                alive = target is not None and (target.alive or target.unheard)
+                kept.append(Kept(birth.topic, birth.data, current, alive))
         return kept
 
     def restore(self, births: Iterable[Kept], now: int) -> None:
@@ -217,7 +217,7 @@ class Republisher:
             topic = parse(kept.topic)
             if not isinstance(topic, Topic):
                 raise TopicError(f"{kept.topic!r} is not the topic of a birth")
-            self._birth(None, topic, kept.data, now, None, kept.current, kept.span and Span(*kept.span))
+            self._birth(None, topic, kept.data, now, None, kept.current)
             target = self._target(self._nodes[topic.id], topic.device)
             if kept.current and target is not None and not kept.alive:
                 self._die(target, None)
@@ -231,8 +231,9 @@ class Republisher:
     # Inside: what comes in
 
     def _take(
-        self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, kept: bool
-    ) -> list[Told]:
+        self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, kept: bool,
+        repeated: bool, qos: int,
+    ) -> list[Told]:  # fmt: skip
         if topic.id == self.node.id:
             return []  # source and destination are one broker
         if topic.type not in COMMANDS:
@@ -240,26 +241,47 @@ class Republisher:
         if not kept and topic.type in (MessageType.NDATA, MessageType.DDATA):
             self._behind = received is not None and now - received > self._live_ms
             self._out.earned *= self._behind
-        node, scan = self._nodes.get(topic.id), self._scan
-        read = not kept and topic.type not in COMMANDS and scan.read(data, False)
-        stored = read and late and scan.historical  # it may be late only because the node calls it historical
-        in_order = not late or (stored and node is not None and node.epochs.continues(scan.seq))
-        if read and not in_order and node is not None and topic.type is not MessageType.NBIRTH:
-            self.births_changed |= node.epochs.heard_late(scan.seq, scan.timestamp)
+        node = self._nodes.get(topic.id)
+        if topic.type is MessageType.NDEATH or topic.type in COMMANDS or kept or repeated:
+            sequence, in_order = Sequence(), False
+        else:
+            sequence, in_order = self._sequence(topic, data, late, qos)
         match topic.type:
             case MessageType.NBIRTH | MessageType.DBIRTH:
                 if kept and node is not None and node.epochs.current(topic.device) is not None:
                     return []
                 actions = self._birth(key, topic, data, now, received, not (late or kept))
+                births = self._nodes[topic.id].epochs
+                sequence.sources[topic.device] = next(
+                    one.source for one in births if one.data == data and one.source.device == topic.device
+                )
             case MessageType.NDATA | MessageType.DDATA:
-                actions = self._data(key, topic, data, now, late, received, in_order)
+                actions = self._data(key, topic, data, now, late, received, sequence, in_order)
             case MessageType.NDEATH | MessageType.DDEATH:
                 actions = [] if late else self._death(key, topic, data)
             case _:
                 return []
-        if read and in_order and topic.id in self._nodes and topic.type is not MessageType.NDEATH:
-            self._nodes[topic.id].epochs.heard(topic.device, scan.seq, scan.timestamp, not late)
         return [*actions, *self._out.advance(now)]
+
+    def _sequence(self, topic: Topic, data: bytes, late: bool, qos: int) -> tuple[Sequence, bool]:
+        """Return a message's sequence, and whether it is the next one of the live stream."""
+        node, scan = self._node(topic.id), self._scan
+        sequences = node.sequences
+        if not scan.read(data, False):
+            return Sequence(), not late
+        if topic.type is MessageType.NBIRTH:
+            sequence = sequences.born(late, scan.timestamp)
+        elif not late or (scan.historical and sequences.is_next(scan.seq)):  # the gateway calls all history late
+            sequence, late = sequences.live, False
+        else:
+            return sequences.late(scan.seq, scan.timestamp, qos > 0 and not scan.historical, node.alive), False
+        sequence.advance(scan.seq, scan.timestamp)
+        return sequence, not late
+
+    def _node(self, id: NodeId) -> Node:
+        if id not in self._nodes:
+            self._nodes[id] = Node(id)
+        return self._nodes[id]
 
     def _follow(self, topic: Topic, data: bytes, now: int, new: bool) -> None:
         """Name the following data by this birth. After a reconnect, the stream may go back to before later ones."""
@@ -269,13 +291,12 @@ class Republisher:
         epochs.follow(topic.device, data)
 
     def _birth(
-        self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool,
-        span: Span | None = None,
-    ) -> list[Told]:  # fmt: skip
+        self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool
+    ) -> list[Told]:
         """Handle a birth. One that is not ``current`` only supplies metric names for late data."""
         payload = decode(data)
         at = payload.timestamp or received or now
-        node = self._nodes.setdefault(topic.id, Node(topic.id))
+        node = self._node(topic.id)
         before = node.epochs.current(topic.device)
         target = self._target(node, topic.device)
         if before is not None and before.data == data and target is not None and target.alive:
@@ -283,9 +304,7 @@ class Republisher:
             return []
         for metric in payload.metrics:
             metric.timestamp = metric.timestamp or at
-        if current and span is None:
-            span = Span(at, at, None if received is None else at - received)
-        source = node.epochs.add(topic.device, at, str(topic), data, payload.metrics, current=current, span=span)
+        source = node.epochs.add(topic.device, at, str(topic), data, payload.metrics, current=current)
         self.births_changed = True
         if not current:
             return []
@@ -352,19 +371,26 @@ class Republisher:
             target.restate = target.announced is not None
 
     def _data(
-        self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, in_order: bool
-    ) -> list[Told]:
+        self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, sequence: Sequence,
+        in_order: bool,
+    ) -> list[Told]:  # fmt: skip
         """``in_order``: it belongs to the last birth in the stream. Otherwise, all births that may apply must agree."""
-        node = self._nodes.setdefault(topic.id, Node(topic.id))
+        node = self._node(topic.id)
         rivals: list[Source] = []
         if in_order:
             earlier = node.epochs.earlier(topic.device)
             source = earlier or node.epochs.then(topic.device, None)
             late |= earlier is not None and node.epochs.current(topic.device) is not None
+            if source is not None:
+                sequence.sources[topic.device] = source
         else:
-            made = decode(data).timestamp
-            source = node.epochs.then(topic.device, made)
-            rivals = node.epochs.rivals(topic.device, made, self._scan.historical)
+            dated = node.epochs.then(topic.device, decode(data).timestamp)
+            source = sequence.sources.get(topic.device)
+            if source is None:
+                source, rivals = dated, node.epochs.sources(topic.device)
+            else:  # one matching seq proves nothing, and a node's own history may use its current aliases
+                current = node.epochs.then(topic.device, None) if self._scan.historical else None
+                rivals = [one for one in (dated, current) if one is not None]
         if source is None:
             return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
         payload = decode(node.epochs.completed(source, data), types=source.types)
@@ -390,7 +416,8 @@ class Republisher:
                 label = metric.alias if metric.name is None else repr(metric.name)
                 actions += [self._out.refuse(str(topic), f"the birth had no metric {label}"), *self._ask(node, now)]
                 continue
-            if metric.name != known.name and any((one.find(metric) or known).name != known.name for one in rivals):
+            others = any(_contradicts(one, metric, known) for one in rivals)
+            if metric.name != known.name and (others or (sequence.unseen and not in_order)):
                 actions.append(self._out.refuse(str(topic), AMBIGUOUS))
                 continue
             if known.name in (BD_SEQ, REBIRTH) and topic.device is None:
@@ -486,6 +513,13 @@ class Republisher:
         target = Target(own_device(topic.id, topic.device), topic.id, topic.device, Latest((), self._budget))
         self._out.targets[target.name] = target
         return target
+
+
+def _contradicts(birth: Source, metric: Metric, known: Metric) -> bool:
+    """Return whether a birth gives a metric's alias another name than ``known``, or that name another alias."""
+    return (birth.find(metric) or known).name != known.name or birth.metrics.get(
+        known.name or "", known
+    ).alias != known.alias
 
 
 def _differs(metric: Metric, latest: Metric) -> bool:

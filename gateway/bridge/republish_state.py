@@ -4,7 +4,7 @@ import json
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.util.files import replace_durably
 from sparkplug.origin import Kept
@@ -39,29 +39,18 @@ def load(path: Path) -> Remembered:
         if found["version"] != _VERSION or found["bd_seq"] not in range(-1, SEQ_COUNT):
             raise ValueError
         births = [
-            Kept(
-                str(one["topic"]), b64decode(one["birth"], validate=True), bool(one["current"]), bool(one["alive"]),
-                _span(one.get("span")),
-            )
+            Kept(str(one["topic"]), b64decode(one["birth"], validate=True), bool(one["current"]), bool(one["alive"]))
             for one in found["births"]
-        ]  # fmt: skip
+        ]
     except (ValueError, KeyError, TypeError):
         raise StateFileError(f"{path}: expected a state file of forebay sparkplug republish") from None
     return Remembered(found["bd_seq"], births)
-
-
-def _span(found: Any) -> tuple[int, int, int | None, int] | None:
-    if found is None:
-        return None
-    low, high, skew, broken_at = found
-    return int(low), int(high), None if skew is None else int(skew), int(broken_at)
 
 
 def save(path: Path, what: Remembered) -> None:
     """Replace the state atomically and durably. Raises StateFileError."""
     births = [
         {"topic": one.topic, "birth": b64encode(one.data).decode(), "current": one.current, "alive": one.alive}
-        | ({} if one.span is None else {"span": one.span})
         for one in what.births
     ]
     text = json.dumps({"version": _VERSION, "bd_seq": what.bd_seq, "births": births}, indent=1)

@@ -8,7 +8,7 @@ import asyncio
 import ssl
 import time
 from collections import Counter, deque
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
@@ -18,7 +18,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, w
 
 from gateway.bridge.republish_state import Remembered, save
 from gateway.client import Client, Delivery, LostError, RefusedError, Subscription, Will
-from sparkplug.actions import Action, Disconnect, Publish, Subscribe
+from sparkplug.actions import Action, Disconnect, Publish, Refused, Subscribe
 from sparkplug.node import Phase
 from sparkplug.origin import Told, ToSource
 from sparkplug.republish import Republisher
@@ -67,7 +67,7 @@ class Republishing:
     """``filters``: the topics of the sources; ``expiry_s``: how long their broker keeps what comes while this is away;
     ``retry_s``: how long a broker that is lost is tried again, then LostError. ``others`` are tried in their turn when
     the destination cannot be reached; who is connected stays there. ``first_retry_s`` replaces ``retry_s`` for the
-    first connection to the sources' broker."""
+    first connection to the sources' broker. ``report`` gets each refusal."""
 
     def __init__(
         self,
@@ -81,7 +81,9 @@ class Republishing:
         retry_s: float,
         others: Sequence[Place] = (),
         first_retry_s: float | None = None,
+        report: Callable[[Refused], None] = lambda _: None,
     ) -> None:
+        self._report = report
         self.totals = Totals()
         self._machine = machine
         self._filters, self._state, self._retry_s = filters, state, retry_s
@@ -210,6 +212,7 @@ class Republishing:
             actions = self._machine.take(
                 key, topic, payload, _now(), late=said.get("forebay-late") == "1",
                 received=int(received) if received.isdecimal() else None, repeated=said.get("forebay-repeated") == "1",
+                qos=int(said.get("forebay-qos") in ("1", "2")),
             )  # fmt: skip
             self._do(actions)
             self._acknowledge()
@@ -231,6 +234,8 @@ class Republishing:
         for action in actions:
             if isinstance(action, ToSource):
                 self._commands.put_nowait(action)
+            elif isinstance(action, Refused):
+                self._report(action)
             else:
                 self._outbox.append(action)
         self._wake.set()

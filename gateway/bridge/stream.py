@@ -101,6 +101,8 @@ class Stream:
 
 def _record(m: Message, late: tuple[int, int] | None) -> Record:
     if late is None:
-        return Record(m.seq, m.topic.decode(), m.payload, m.received, m.single)
+        return Record(
+            m.seq, m.topic.decode(), m.payload, m.received, m.single, Origin.REQUEUED if m.single else Origin.UNKNOWN
+        )
     origin, since = late
     return Record(m.seq, m.topic.decode(), m.payload, m.received, True, Origin(origin), since)

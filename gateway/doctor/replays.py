@@ -24,7 +24,8 @@ def check(replays: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
             yield Finding(
                 "replay_dead_letters", WARNING, f"{name}: {row['dead_letters']} Sparkplug messages were dead-lettered",
                 "they are unreadable or too large, or no birth defines their metrics for certain",
-                f"the causes in forebay queue peek '$dead/{row['session']}'; queue requeue then tries again",
+                f"the causes in forebay queue peek '$dead/{row['session']}'; queue requeue then tries again, but may"
+                " misname the values of a node whose aliases have changed",
                 GATEWAY, HERE,
             )  # fmt: skip
         if not row["primary_host"]:

@@ -1,6 +1,7 @@
 """Sources that die, come back with other metrics and say things late, and a destination that comes and goes.
 
 Whatever happens, what our node says meets the requirements, and each value arrives once, with its time and its name.
+Only a late value of a source that has changed its aliases may be refused instead.
 """
 
 import os
@@ -49,6 +50,7 @@ class Stream(RuleBasedStateMachine):
         self.sources = [EdgeNode(id, metrics(2)) for id in NODES]
         self.held: list[tuple[str, bytes]] = []
         self.births_since = 0
+        self.realiased = False
         self.wanted: list[Value] = []
         self.got: list[Value] = []
         self.in_births: set[Value] = set()
@@ -143,7 +145,7 @@ class Stream(RuleBasedStateMachine):
     @rule(number=st.integers(0, 1))
     def source_restarts_with_other_aliases(self, number: int) -> None:
         self.source_dies(number, False)
-        before = self.sources[number]
+        before, self.realiased = self.sources[number], True
         source = EdgeNode(NODES[number], reversed(metrics(2)), bd_seq=before.bd_seq)
         self.now += 1
         source.add_device("d", metrics(2), self.now)
@@ -215,10 +217,11 @@ class Stream(RuleBasedStateMachine):
             self.destination_comes_or_goes()
         self.wait(30_000)
         self.machine.confirmed(self.machine.sent)
-        assert self.machine.waiting == self.machine.refused == 0
+        assert self.machine.waiting == 0
+        assert self.realiased or not self.machine.refused
         assert len(self.machine.settled()) == self.key
         wanted, got = Counter(self.wanted), Counter(one for one in self.got if one[2] not in (0, 0.5))
-        assert wanted - got == Counter()
+        assert (wanted - got).total() == self.machine.refused
         assert set(got - wanted) <= self.in_births  # these the source has said twice itself
         self.ours_is_what_theirs_is()
         self.requirements_are_met()

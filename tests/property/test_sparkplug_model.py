@@ -29,6 +29,25 @@ def test_receivers_record_the_true_history(first):
     assert refused <= max(arrived // 5, 300), "dead letters are the exception"
 
 
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS // 10, BATCH))
+def test_an_ordinary_plant_has_no_dead_letters(first):
+    for seed in range(first, min(first + BATCH, FIRST + SEEDS // 10)):
+        try:
+            World(seed, ordinary=True).run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+
+
+@pytest.mark.parametrize("seed", [17, 40])
+def test_retransmissions_from_before_a_restart_and_a_rebirth_are_named(seed):
+    World(seed, ordinary=True).run()
+
+
+def test_republish_does_not_trust_one_matching_seq():
+    World(147).run()
+
+
 def test_a_retransmission_from_before_a_restart_an_alias_change_and_several_clock_steps():
     World(516).run()
 

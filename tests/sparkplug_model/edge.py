@@ -115,6 +115,8 @@ class Edge:
             self.send("DEATH", "plc", [])
 
     def change_aliases(self):
+        if self.world.ordinary:
+            return
         if not self.online and self.qos and not self.birth_qos and self.queue_first:
             if all(message.dup for message in self.queue):
                 return  # no trace of this birth would precede its data: a documented limit
@@ -122,6 +124,8 @@ class Edge:
         self.births()
 
     def step_clock(self):
+        if self.world.ordinary:
+            return
         self.skew += self.random.choice([-3_600_000, -3_600_000, -20_000, 20_000, 3_600_000])
         self.skews.add(self.skew)
 
@@ -136,6 +140,8 @@ class Edge:
 
     def births(self, queue=()):
         """The first seq is arbitrary, and often such that the queue meets the new sequence."""
+        if self.world.ordinary and not self.online:
+            return
         self.seq = self.random.choice([0, 0, 250, self.random.randrange(256)])
         if queue and self.random.random() < 0.5:
             self.seq = (Pb.FromString(self.random.choice(queue).payload).seq - 1 - self.device_alive) % 256

@@ -1,12 +1,16 @@
-"""What the gateway's four kinds of receivers record. Each checks every value against the truth when it arrives."""
+"""What the gateway's receivers record. Each checks every value against the truth when it arrives."""
 
 import json
+import re
 
 from gateway.mqtt.packets import V5, Will
 from gateway.mqtt.user_properties import encode_pair
+from sparkplug.actions import Publish, Refused
 from sparkplug.announcer import node_death
 from sparkplug.node_replay import LIVE_MS
+from sparkplug.republish import Republisher
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import NodeId
 from tests.replay_rig import StrictHost, rebirth_request
 from tests.sparkplug_model.peer import Peer
 
@@ -37,13 +41,20 @@ class Collector(Receiver):
     def __init__(self, world):
         super().__init__(world, "collector")
         self.stream, self.names = {}, {}
+        self.republished = Republished(world)
+
+    def leave(self):
+        super().leave()
+        self.republished.leave()
 
     def connect(self):
+        self.republished.connect()
         if self.peer is None or not self.peer.open:
             filters = [f"spBv1.0/g/{kind}/#" for kind in ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH")]
             self.peer, self.names = Peer(self.world.broker, self.name, *filters, version=V5, clean=False), {}
 
     def read(self):
+        self.republished.read()
         for packet in self.peer.receive() if self.peer else ():
             topic, message = packet.topic.decode(), Pb.FromString(packet.payload)
             source, late = topic.split("/", 3)[3], LATE in packet.props
@@ -60,6 +71,54 @@ class Collector(Receiver):
                     self.record(
                         source, self.names[source].get(metric.alias), metric.long_value, metric.timestamp, False
                     )
+
+
+class Republished(Receiver):
+    """The republisher. It comes and goes with the collector, and restarts at every third connection."""
+
+    def __init__(self, world):
+        super().__init__(world, "republish")
+        self.machine, self.stored, self.names, self.connections = None, [], {}, 0
+
+    def connect(self):
+        if self.peer is not None and self.peer.open:
+            return
+        self.peer = Peer(self.world.broker, self.name, "spBv1.0/g/#", version=V5, clean=False)
+        if self.connections % 3 == 0:
+            self.machine, utc = Republisher(NodeId("own", "node")), self.world.utc()
+            self.machine.restore(self.stored, utc)
+            self.machine.connect(utc)
+            self.hear(self.machine.connected(utc))
+        self.connections += 1
+
+    def read(self):
+        for packet in self.peer.receive() if self.peer else ():
+            said = dict(re.findall(rb"forebay-(\w+)\0.(\d+)", packet.props, re.DOTALL))
+            actions = self.machine.take(
+                said.get(b"id", packet.payload), packet.topic.decode(), packet.payload, self.world.utc(),
+                late=LATE in packet.props, received=int(said.get(b"received", 0)) or None,
+                repeated=REPEATED in packet.props, qos=int(said.get(b"qos", 0)),
+            )  # fmt: skip
+            self.hear(actions)
+            values = {metric.long_value for metric in Pb.FromString(packet.payload).metrics if metric.alias}
+            if b"BIRTH" in packet.topic:
+                self.got |= values  # it does not pass on those of late births
+            elif any(isinstance(action, Refused) for action in actions):
+                self.world.refused[self.name] |= values
+            if self.machine.births_changed:
+                self.stored, self.machine.births_changed = self.machine.snapshot(), False
+
+    def hear(self, actions):
+        for action in actions:
+            if isinstance(action, Publish) and "/DDEATH/" not in action.topic and action.topic.count("/") == 4:
+                source = action.topic.rpartition("/g:")[2].replace(":", "/")
+                for metric in Pb.FromString(action.payload).metrics:
+                    if metric.name:
+                        self.names[metric.alias] = metric.name
+                    else:
+                        name = self.names[metric.alias]
+                        historical = metric.is_historical or metric.long_value in self.got
+                        self.record(source, name, metric.long_value, metric.timestamp, historical)
 
 
 class JsonReader(Receiver):

@@ -53,7 +53,10 @@ def finish(coroutine):
 
 
 class World:
-    def __init__(self, seed):
+    """In an ``ordinary`` plant, aliases and clocks are stable, and births are made only online."""
+
+    def __init__(self, seed, ordinary=False):
+        self.ordinary = ordinary
         self.random = random.Random(seed)
         self.live_first = {"uplink": seed % 2 == 0, "host": seed % 4 < 2}
         template, self.settings = _templates()
@@ -67,7 +70,7 @@ class World:
         self.unsent = set()  # values of births that a node made offline at QoS 0
         self.stream = {}  # the messages that reached the gateway, in order
         self.deaths = []  # source, node, and the times that a host may be told
-        self.refused = {name: set() for name in ("uplink", "host", "decoded")}
+        self.refused = {name: set() for name in ("uplink", "host", "decoded", "republish")}
         self.edges = [Edge(self, f"n{n}") for n in range(1 + (seed % 5 == 0))]
         self.collector, self.reader = Collector(self), JsonReader(self, "decoded")
         self.central, self.direct = CentralHost(self), DirectHost(self, "host")
@@ -227,7 +230,8 @@ class World:
 
     def check(self):
         assert list(self.collector.stream) == list(self.stream), "the collector's stream differs"
-        for receiver in self.receivers:
+        assert not (self.ordinary and any(self.refused.values())), f"an ordinary plant lost {self.refused}"
+        for receiver in (*self.receivers, self.collector.republished):
             missing = self.arrived - receiver.got - self.refused.get(receiver.name, set())
             assert not missing, f"{receiver.name} lacks {[self.truth[value] for value in sorted(missing)]}"
         windows = {row["node"]: row["loss_windows"] for row in self.bridge.nodes()}

@@ -39,6 +39,7 @@ class Result(NamedTuple):
     outputs: list[Output]
     fault: str = ""
     unnamed: str = ""
+    doubt: str = ""  # a warning about earlier messages
 
 
 @final
@@ -80,7 +81,8 @@ class Decoder:
         rows, fault = dictionary.values(taken.message, historical)
         if not taken.message.metrics:
             fault = "the payload has a body and no metrics"
-        return self._outputs(topic, record, rows, taken.message.timestamp or record.received, taken.fault or fault)
+        result = self._outputs(topic, record, rows, taken.message.timestamp or record.received, taken.fault or fault)
+        return result._replace(doubt=taken.doubt) if taken.doubt else result
 
     def _cache(self, topic: Topic, offset: int) -> NodeCache:
         """Return the node's cache, after loading any birth that it lacks for this message."""

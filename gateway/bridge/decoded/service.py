@@ -154,6 +154,8 @@ class Decoding:
             self._output += self.stream.dead_letter(record, result.fault)
         else:
             self._counts["decoded"] += 1
+        if result.doubt:
+            self._site.log.noise("alias doubt", f"{self.stream.client_id}: {result.doubt}", "warning")
         if result.unnamed:
             self._site.ask(result.unnamed)
         self._counts["published"] += len(result.outputs)

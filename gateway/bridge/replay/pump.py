@@ -283,6 +283,8 @@ class Pump:
                 self._node_failed(node, e)
             if node.unrepeated:
                 self._report_unrepeated(node)
+            while node.doubts:
+                self.site.log.noise("alias doubt", f"{self.stream.client_id}: {node.doubts.pop(0)}", "warning")
             if node.refused:
                 replay.refused += node.refused
                 node.refused = []

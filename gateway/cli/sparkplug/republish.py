@@ -6,6 +6,7 @@ import json
 import math
 import signal
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -27,11 +28,13 @@ from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageEr
 from gateway.core.base.limits import NEVER
 from gateway.manage.operations.uplinks import uplink_named
 from gateway.settings.kinds import Duration
+from sparkplug.actions import Refused
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher
 from sparkplug.topic import NAMESPACE, NodeId, TopicError, check_id
 
 FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong address ends in an error
+REPORT_S: Final = 10.0
 
 ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.", show_default=False)]
 UplinkOption = Annotated[
@@ -173,7 +176,7 @@ async def _run(
     """Republish until stopped, then print the summary. Raises LostError, RefusedError, StateFileError."""
     running = Republishing(
         machine, local, destinations[0], filters=filters, state=state, expiry_s=expiry_s,
-        others=destinations[1:],
+        others=destinations[1:], report=_reporter(machine),
         retry_s=math.inf if retry_s is None else retry_s, first_retry_s=FIRST_RETRY_S if retry_s is None else retry_s,
     )  # fmt: skip
     start, loop = time.monotonic(), asyncio.get_running_loop()
@@ -197,6 +200,20 @@ async def _run(
             "seconds": round(time.monotonic() - start, 1),
         }
         typer.echo(json.dumps(summary) if as_json else ", ".join(f"{name} {value}" for name, value in summary.items()))
+
+
+def _reporter(machine: Republisher) -> Callable[[Refused], None]:
+    """Return a function that prints refusals: the first, and then one when their number has doubled or time passed."""
+    printed, printed_at = 0, 0.0
+
+    def report(refused: Refused) -> None:
+        nonlocal printed, printed_at
+        if machine.refused >= 2 * printed or time.monotonic() - printed_at >= REPORT_S:
+            printed, printed_at = machine.refused, time.monotonic()
+            with contextlib.suppress(OSError):  # a closed terminal must not stop the data
+                typer.echo(f"refused {refused.topic!r}: {refused.reason} ({printed} so far)", err=True)
+
+    return report
 
 
 def _seconds(expiry: str) -> int:

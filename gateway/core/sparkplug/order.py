@@ -189,7 +189,8 @@ def on_data(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, n
             emit(core, EARLY, node, source, now, seq, 0)
         backlog = node.backlog
         known = backlog.seq >= 0 or backlog.next_seq >= 0
-        if qos and not dup and known and seq >= 0 and seq != backlog.seq and seq != backlog.next_seq:
+        broken = known and seq >= 0 and seq != backlog.seq and seq != backlog.next_seq
+        if qos and not dup and broken and not follows_stored_birth(core, node, seq, time):
             backlog.origin = UNSEEN  # this queue loses nothing but what the node publishes at QoS 0: its births
         return on_backlog(core, source, now)
     if dup and not node.born_dup:  # it was first sent on an earlier connection
@@ -205,6 +206,18 @@ def on_data(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, n
     if seq == node.expected:
         return on_expected(core, source, qos, now)
     return on_unexpected(core, source, qos, now)
+
+
+def follows_stored_birth(core: Core, node: Node, seq: i64, time: i64) -> bool:
+    """Tell whether a birth from before a restart lies between the backlog's last message and this one."""
+    scan = core.nodes.will_scan
+    if node.backlog.next_seq >= 0 or node.backlog.origin == UNSEEN:
+        return False
+    for source in node.sources:
+        if source.births and scan.read(source.births[-1].payload, False) and scan.seq >= 0:
+            if (scan.seq + 1) % SEQ == seq and node.backlog.time <= scan.timestamp <= time:
+                return True
+    return False
 
 
 def is_ahead(node: Node, time: i64, now: i64) -> bool:

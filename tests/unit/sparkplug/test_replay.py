@@ -9,7 +9,7 @@ from sparkplug.cache import EPOCHS_MAX
 from sparkplug.compression import COMPRESSED
 from sparkplug.model import PayloadError
 from sparkplug.node_replay import NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
-from sparkplug.record import Record
+from sparkplug.record import Origin, Record
 from sparkplug.replay import Replay, snapshot_of
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId
@@ -340,3 +340,38 @@ def test_next_server_is_not_for_the_source() -> None:
     rig.after_delivery().node.start(1, T0)
     assert rig.node.command(None, Pb(metrics=[Pb.Metric(alias=9, boolean_value=True)]).SerializeToString(), T0) is None
     assert rig.node.next_server
+
+
+@pytest.mark.parametrize(
+    ("origin", "alias", "doubts"), [(Origin.UNSURE, 3, 1), (Origin.UNSURE, 2, 0), (Origin.EARLIER, 3, 0)]
+)
+def test_new_aliases_call_an_unverified_backlog_before_them_into_question(origin, alias, doubts):
+    rig = Rig()
+    store = rig.source.publish
+    rig.source.publish = lambda *message: rig.log.append(Record(len(rig.log) + 1, *message, T0, True, origin, 2))
+    rig.source.data(times=3)
+    for record in rig.log[2:]:
+        rig.replay.take(record, T0)
+    rig.source.publish = store
+    rig.source.layout["plc"] = {"a": alias, "b": 5 - alias}
+    rig.source.births()
+    assert ["the 3 late messages" in text for text in rig.node.doubts] == [True] * doubts
+
+
+@pytest.mark.parametrize(
+    ("historical", "changed", "named"), [(False, True, True), (True, False, True), (True, True, False)]
+)
+def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, changed, named):
+    rig = Rig()
+    rig.source.data()
+    if changed:
+        rig.source.layout["plc"] = {"a": 3, "b": 2}
+    rig.source.births()
+    rig.node.start(0, T0)
+    rig.catch_up()
+    metric = Pb.Metric(alias=2, timestamp=T0 + 2, long_value=777, is_historical=historical)
+    payload = Pb(timestamp=T0 + 2, metrics=[metric]).SerializeToString()
+    rig.replay.take(Record(6, rig.source.topic("DATA", "plc"), payload, T0, True, Origin.REQUEUED), T0)
+    rig.sent()
+    assert [one.name for one in rig.host.got if one.value == 777] == ["a"] * named
+    assert len(rig.node.refused) == (not named)

@@ -6,6 +6,7 @@ import pytest
 from sparkplug.actions import Publish, Refused
 from sparkplug.compression import COMPRESSED
 from sparkplug.datatypes import DataType
+from sparkplug.lineage import AMBIGUOUS
 from sparkplug.model import Metric, Payload, Template
 from sparkplug.node import Phase
 from sparkplug.origin import Told, ToSource
@@ -128,9 +129,9 @@ def test_after_the_backlog_a_birth_says_the_newest_values() -> None:
     assert rig.tick(2000) == []
 
 
-def test_late_data_are_named_by_the_birth_of_their_time() -> None:
+def test_late_data_are_named_by_the_birth_whose_sequence_they_continue() -> None:
     rig = Rig()
-    rig.take(nbirth(T0))
+    rig.take(nbirth(T0, seq=8))
     rig.take(nbirth(T0 + 1000, metrics=[metric("load", 1, 5, T0 + 1000), metric("speed", 2, 10, T0 + 1000)]))
     assert rig.take(data(T0 + 500, 9, 42, alias=1), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
     assert rig.take(data(T0 + 1500, 1, 43, alias=1)) == [("DDATA/g:e", {"load": 43}, False)]
@@ -138,7 +139,7 @@ def test_late_data_are_named_by_the_birth_of_their_time() -> None:
 
 def test_a_metric_of_an_earlier_birth_is_born_again_for_its_history() -> None:
     rig = Rig()
-    rig.take(nbirth(T0))
+    rig.take(nbirth(T0, seq=8))
     rig.take(nbirth(T0 + 1000, metrics=[metric("load", 1, 5, T0 + 1000)]))
     assert rig.take(data(T0 + 500, 9, 42, alias=1), late=True) == [
         ("DBIRTH/g:e", {"load": 5, "speed": None}, False),
@@ -299,7 +300,8 @@ def test_births_outlive_a_restart() -> None:
     again.machine.restore(rig.machine.snapshot(), T0)
     assert not again.machine.births_changed
     assert again.connect() == [("NBIRTH", {}, False), ("DBIRTH/g:e", {"load": 5}, False)]
-    assert again.take(data(T0 + 5, 9, 42), late=True)[1] == ("DDATA/g:e", {"speed": 42}, True)
+    assert again.take(data(T0 + 5, 9, 42, device="d", alias=2), late=True)[1] == ("DDATA/g:e:d", {"temp": 42}, True)
+    assert (again.take(data(T0 + 6, 10, 43), late=True), again.machine.refused) == ([], 1)
     assert [type(one) for one in again.machine.ask_all(T0)] == [ToSource]
     assert again.take(dbirth(T0 + 20, 1)) == [("DBIRTH/g:e:d", {"temp": 20}, False)]
 
@@ -450,8 +452,8 @@ def test_late_data_is_refused_if_a_clock_step_gives_its_alias_two_meanings(resta
         rig.connect()
     assert rig.take(data(T0 + made, 9, 42), late=True) == []
     assert rig.take(data(T0 - made + 20_000, 10, 43), late=True) == []
-    assert rig.machine.refused == 2
-    assert rig.take(data(T0 + 70_000, 11, 44), late=True) == [("DDATA/g:e", {"load": 44}, True)]
+    assert rig.take(data(T0 + 70_000, 11, 44), late=True) == []
+    assert rig.machine.refused == 3
 
 
 def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
@@ -464,11 +466,37 @@ def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
 
 def test_a_backlog_whose_seq_starts_again_may_belong_to_the_next_birth() -> None:
     rig = Rig()
-    rig.take(nbirth(T0))
+    rig.take(nbirth(T0, seq=8))
     rig.take(swapped(T0 + 1000))
     assert rig.take(data(T0 + 100, 9, 42), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
     assert rig.take(data(T0 + 200, 1, 43), late=True) == rig.take(data(T0 + 300, 2, 44), late=True) == []
     assert rig.machine.refused == 2
+
+
+@pytest.mark.parametrize("seq", [1, 9])
+def test_a_timestamp_alone_does_not_name_late_data(seq: int) -> None:
+    """A birth may be missing, or the clock was set back after the second one."""
+    rig = Rig()
+    rig.take(nbirth(T0))
+    rig.take(swapped(T0 + 1000))
+    assert refused(rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True)) == [AMBIGUOUS]
+
+
+def test_a_backlog_keeps_its_birth_when_its_seq_meets_the_live_one() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0, seq=8))
+    rig.take(swapped(T0 + 1000))
+    for n in range(600):
+        assert rig.take(data(T0 + n, (9 + n) % 256, n), late=True) == [("DDATA/g:e", {"speed": n}, True)]
+
+
+@pytest.mark.parametrize(("seq", "qos", "named"), [(9, 1, True), (1, 1, False), (1, 0, True)])
+def test_a_queue_that_breaks_its_sequence_before_a_new_birth_is_refused(seq: int, qos: int, named: bool) -> None:
+    rig = Rig()
+    rig.take(nbirth(T0, seq=8))
+    rig.take(ndeath())
+    actions = rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True, qos=qos)
+    assert refused(actions) == ([] if named else [AMBIGUOUS])
 
 
 def test_a_node_s_own_history_has_the_aliases_of_the_sequence_that_it_continues() -> None:

@@ -6,9 +6,7 @@ import pytest
 from gateway.bridge.republish_state import Remembered, StateFileError, load, save
 from sparkplug.origin import Kept
 
-STATE = Remembered(
-    255, [Kept("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False, (1, 2, None, 2**64)), Kept("t", b"", False, True)]
-)
+STATE = Remembered(255, [Kept("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False), Kept("t", b"", False, True)])
 
 
 def test_what_is_saved_is_loaded_and_only_the_owner_reads_it(tmp_path: Path) -> None:

@@ -5,6 +5,8 @@ import pytest
 
 from tests.command import Forebay
 from tests.harness import Broker, free_port
+from tests.sparkplug_rig import T0, data
+from tests.wire import Wire
 
 
 @pytest.mark.parametrize(
@@ -109,3 +111,14 @@ def test_an_uplink_that_cannot_be_the_destination(
     assert (result.code, result.out) == (2, "")
     assert said.lower() in result.err.lower()
     assert result.err.count("\n") == 1
+
+
+def test_a_refusal_is_printed_with_its_reason(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "here") as here, Wire.connect(here.port, "node") as wire:
+        options = ["--to", "127.0.0.1", "--to-port", str(here.port), "--port", str(here.port)]
+        options += ["--source", "g", "--state", str(tmp_path / "s"), "--duration", "1"]
+        forebay("sparkplug", "republish", "Out/a", *options)  # creates the session
+        wire.publish(*data(T0, 1, 1))
+        wire.ping()
+        result = forebay("sparkplug", "republish", "Out/a", *options)
+    assert result.err == "refused 'spBv1.0/g/NDATA/e': no known birth defines its metrics (1 so far)\n"

@@ -1,0 +1,103 @@
+"""Follow the sequences of one edge node, to find the birth whose sequence a late message continues.
+
+This is for a reader of the gateway's stream that is told only whether a message is late.
+"""
+
+from array import array
+from collections import deque
+from typing import Final, final
+
+from sparkplug.sequence import SEQ_COUNT
+from sparkplug.source import Source
+
+_OTHERS_MAX: Final = 4
+_SKIPPED: Final = -2
+
+
+@final
+class Sequence:
+    """The messages since one NBIRTH, or since a break. -1 stands for a missing seq or timestamp.
+
+    ``sources`` has the births that are known to name it, by device. ``unseen``: it may follow a birth that never
+    arrived, and none has arrived since to compare it with.
+    """
+
+    __slots__ = ("at", "next", "sources", "times", "unseen", "until")
+
+    def __init__(self, unseen: bool = False) -> None:
+        self.sources: dict[str | None, Source] = {}
+        self.unseen = unseen
+        self.next = self.at = -1
+        self.until = -1  # the timestamp of the next NBIRTH
+        self.times = array("q", [0]) * SEQ_COUNT  # by seq
+
+    def advance(self, seq: int, at: int) -> None:
+        if not 0 <= seq < SEQ_COUNT:
+            self.next = -1
+            return
+        while 0 <= self.next != seq:
+            self.times[self.next] = _SKIPPED
+            self.next = (self.next + 1) % SEQ_COUNT
+        self.next, self.at, self.times[seq] = (seq + 1) % SEQ_COUNT, at, at
+
+    def is_continued(self, seq: int, at: int) -> bool:
+        return 0 <= seq == self.next and not 0 <= self.until < at
+
+    def has_passed(self, seq: int, at: int) -> bool:
+        """Tell whether a message repeats one of this sequence, or fills a gap in it."""
+        return (
+            0 <= seq < SEQ_COUNT
+            and at > 0
+            and (self.times[seq] == at or (self.times[seq] == _SKIPPED and at <= self.at))
+        )
+
+
+@final
+class Sequences:
+    """The live sequence, and the last few that a backlog may continue."""
+
+    def __init__(self) -> None:
+        self.live = Sequence()
+        self._others: deque[Sequence] = deque(maxlen=_OTHERS_MAX)
+        self._running: Sequence | None = None  # that of the last late message
+
+    def born(self, late: bool, at: int) -> Sequence:
+        """Begin the sequence of an NBIRTH."""
+        if late:
+            return self._begin(False)
+        self._others.append(self.live)
+        self.live.until = at
+        for other in self._others:
+            other.unseen = False
+        self.live = Sequence()
+        return self.live
+
+    def is_next(self, seq: int) -> bool:
+        """Tell whether a seq continues the live sequence, and not the running backlog too."""
+        running = self._running
+        return 0 <= seq == self.live.next and (running is None or running is self.live or running.next != seq)
+
+    def late(self, seq: int, at: int, queued: bool, alive: bool) -> Sequence:
+        """Return the sequence of a late message. It is a new one, without births, unless exactly one fits.
+
+        ``queued``: it comes from a queue that loses only what the node publishes at QoS 0, such as its births.
+        """
+        running = self._running
+        if running is not None and running.is_continued(seq, at) and at >= running.at:
+            found = [running]
+        else:
+            found = [one for one in (self.live, *self._others) if one.is_continued(seq, at) or one.has_passed(seq, at)]
+        if len(found) == 1:
+            sequence = self._running = found[0]
+        else:
+            unborn = self.live.next >= 0 and (not alive or at > self.live.at)
+            broken = queued and unborn and seq >= 0 and not found
+            sequence = self._begin(broken or any(one.unseen for one in found))
+        if sequence.next in (seq, -1):
+            sequence.advance(seq, at)
+        return sequence
+
+    def _begin(self, unseen: bool) -> Sequence:
+        self._running = Sequence(unseen)
+        self._others.append(self._running)
+        return self._running
