@@ -26,6 +26,7 @@ NODES: Final = 200
 METRICS: Final = 30
 RATE: Final = 1000  # messages/s of all nodes
 TIMEOUT_S: Final = 900
+STALL_S: Final = 60  # without progress: mosquitto has dropped messages, and this host requests no rebirth
 _PLACEHOLDER: Final = 1_700_000_000_000  # a timestamp that takes as many bytes as the real ones
 
 
@@ -78,6 +79,7 @@ class Host(threading.Thread):
         self.missing = backlog
         self.ages_ms: list[int] = []
         self.first_at = self.done_at = self.born_at = 0.0
+        self.progress_at = time.monotonic()
         self.old_as_live = 0
         self._seen = bytearray(backlog)
         self._wire = Wire.connect(port, "host", keepalive=0)
@@ -89,7 +91,7 @@ class Host(threading.Thread):
         decoder = Decoder(0, 4)
         while data := self._receive():
             decoder.feed(data)
-            now = utc_ms()
+            now, missing = utc_ms(), self.missing
             while (packet := decoder.next()) is not None:
                 assert isinstance(packet, Publish)
                 if b"/DDATA/" in packet.topic:
@@ -97,6 +99,8 @@ class Host(threading.Thread):
                 elif b"BIRTH/" in packet.topic:
                     self.born_at = time.monotonic()
                     self.first_at = self.first_at or self.born_at
+            if self.missing < missing:
+                self.progress_at = time.monotonic()
 
     def close(self) -> None:
         self._wire.sock.shutdown(socket.SHUT_RDWR)
@@ -137,7 +141,7 @@ def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
         host, cpu_s, began = Host(port, backlog), gateway.cpu_s(), time.monotonic()
         host.start()
         while host.missing:
-            if time.monotonic() > began + TIMEOUT_S:
+            if time.monotonic() > min(began + TIMEOUT_S, host.progress_at + STALL_S):
                 raise RuntimeError(f"{host.missing} of {backlog} messages did not arrive:\n{gateway.log()[-2000:]}")
             source.publish(int((time.monotonic() - began) * RATE) - (source.published - backlog))
             time.sleep(0.005)
