@@ -69,6 +69,7 @@ class Ledger:
         self.connections_refused: int = 0
         self.takeovers: int = 0
         self.no_subscriber: int = 0  # published, matched nobody: not a drop
+        self.qos2_doubtful: int = 0  # taken for retransmissions by their packet id, but perhaps new messages
         self._loaded: dict[str, int] = {}
         self._taken: dict[str, int] = {}
         self._drops: dict[str, int] = {}  # reason -> total
@@ -181,6 +182,7 @@ class Ledger:
             "connections_refused": self.connections_refused,
             "takeovers": self.takeovers,
             "no_subscriber": self.no_subscriber,
+            "qos2_doubtful": self.qos2_doubtful,
         }
         for name, value in self._loaded.items():
             out[name] = out.get(name, 0) + value

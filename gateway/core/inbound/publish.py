@@ -5,6 +5,7 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
+from gateway.core.base.identity import quoted
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
 from gateway.core.inbound.publisher_acks import acknowledge, release_acks, repeat_pubrec
@@ -323,13 +324,22 @@ def crc_of(route: Route, p: Publish) -> int:
     return crc32(p.payload, crc32(route.topic))
 
 
-def is_retransmission(s: Session, route: Route, p: Publish) -> bool:
+def is_retransmission(core: Core, s: Session, route: Route, p: Publish) -> bool:
     """Only a QoS 2 PUBLISH without DUP and with other content replaces the one that holds its packet id.
 
-    After a restart only the id is known, and it decides [MQTT-4.3.3-10]: gmqtt retransmits without the DUP flag.
+    Otherwise the id decides [MQTT-4.3.3-10], since gmqtt retransmits without the DUP flag. A doubt is counted.
     """
     known = s.awaiting_crcs.get(p.packet_id) if s.awaiting_crcs is not None else None
-    return p.dup or known is None or known == crc_of(route, p)
+    if known == crc_of(route, p) or (known is None and p.dup):
+        return True
+    if known is not None and not p.dup:
+        return False
+    core.ledger.qos2_doubtful += 1
+    core.log_lines.append(
+        f"{quoted(s.client_id)} used the open packet id {p.packet_id} again: its QoS 2 message on {quoted(route.name)} "
+        "was discarded as a retransmission, but may be new"
+    )
+    return True
 
 
 def note_content(s: Session, route: Route, p: Publish) -> None:
@@ -341,7 +351,7 @@ def note_content(s: Session, route: Route, p: Publish) -> None:
 def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
     """Admit a QoS 1 or 2 PUBLISH. Return False if it was already acknowledged, refused or paused."""
     if p.qos == 2 and p.packet_id in s.awaiting:
-        if is_retransmission(s, route, p):
+        if is_retransmission(core, s, route, p):
             repeat_pubrec(core, c, s, p.packet_id)
             return False
         del s.awaiting[p.packet_id]  # the sender has lost its state, and uses the id again

@@ -5,6 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
+from gateway.core.log import awaiting_content
 from gateway.core.log.outage import in_outage
 from gateway.core.model.broker_state import Commit, Core
 from gateway.core.model.inflight import RELEASING, SENT
@@ -369,6 +370,7 @@ def snapshot_state(core: Core, open: Commit, now: i64) -> None:
         s.dirty = False
         if s.durable and s.sid in core.by_sid:
             open.cursors[s.sid] = state_of(core, s)
+            awaiting_content.save(open, s)
             if s is core.engine.writer:
                 open.drained = core.engine.drained
     for b in open.dirty_backlogs:

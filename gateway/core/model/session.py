@@ -273,7 +273,7 @@ class Session:
         self.packet_ids = PacketIds()
         self.awaiting: dict[int, int] = {}  # incoming QoS 2 ids -> number of the commit that holds them
         self.awaiting_since: dict[int, int] = {}  # their arrival times, if the PUBREL timeout is on
-        self.awaiting_crcs: dict[int, int] | None = None  # of their messages, unless they were restored
+        self.awaiting_crcs: dict[int, int] | None = None  # of their messages, as far as they are known
         self.incomplete: bool = False  # its client must subscribe: stored rows were lost, or it has never connected
         self.dirty: bool = False  # its packed state must be written
         self.fresh: list[Subscription] = []  # get retained messages once they are on disk

@@ -1,7 +1,7 @@
 """Session state that is stored outside the session's own rows, where older versions ignore it.
 
-The protocol version, realm and damage mark are counter rows, which are deleted with their session. The packet ids of
-inflight QoS 1 messages are one meta row, written at a clean shutdown.
+The protocol version, realm, damage mark and QoS 2 checksums (awaiting_content.py) are counter rows, which are deleted
+with their session. The packet ids of inflight QoS 1 messages are one meta row, written at a clean shutdown.
 """
 
 from typing import Final
@@ -12,6 +12,7 @@ from mypy_extensions import i64
 from gateway.core.base.counters import DAMAGED
 from gateway.core.base.realm import REALM_COUNTER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
+from gateway.core.log import awaiting_content
 from gateway.core.log.durable_queue import by_sid, end
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
@@ -67,6 +68,7 @@ def restore_counters(core: Core, snapshot: Snapshot) -> None:
             s.realm = value
         elif name == DAMAGE_COUNTER:
             s.incomplete = value != 0
+    awaiting_content.restore(core, snapshot)
 
 
 def restore(core: Core, snapshot: Snapshot, now: i64) -> None:

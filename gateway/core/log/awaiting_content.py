@@ -1,0 +1,36 @@
+"""Store the checksums of the QoS 2 messages that await their PUBREL, to notice a reused packet id after a restart.
+
+They are counter rows, which older versions ignore, and are committed with the session's list of those ids. Each commit
+fills the rows from the first one on, so later rows may be outdated.
+"""
+
+from typing import Final
+
+from gateway.core.base.store_batch import Snapshot
+from gateway.core.model.broker_state import Commit, Core
+from gateway.core.model.session import Session
+
+PREFIX: Final = "session.awaiting."
+NAMES: Final = [f"{PREFIX}{at:02}" for at in range(20)]  # for the oldest ids of a session
+
+
+def save(open: Commit, s: Session) -> None:
+    crcs = s.awaiting_crcs
+    if crcs is None:
+        return
+    at = 0
+    for packet_id in s.awaiting:
+        if packet_id in crcs:
+            open.counters.append((s.sid, NAMES[at], packet_id << 32 | crcs[packet_id]))
+            at += 1
+            if at == len(NAMES):
+                return
+
+
+def restore(core: Core, snapshot: Snapshot) -> None:
+    for sid, _, value in sorted([row for row in snapshot.counters if row[1].startswith(PREFIX)]):
+        s = core.by_sid.get(sid)
+        if s is not None:
+            if s.awaiting_crcs is None:
+                s.awaiting_crcs = {}
+            s.awaiting_crcs.setdefault(value >> 32, value & 0xFFFF_FFFF)
