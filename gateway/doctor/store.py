@@ -30,6 +30,9 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
         if most and used >= SHARE_FULL * most:
             what = f"{name} take {size(used)} of their limit of {size(most)}"
             yield Finding("store_share", ERROR, what, "new ones are refused at the limit", remedy, GATEWAY, HERE)
+    if lines := store.get("start_damage"):
+        what, why = f"the store was damaged at the last start: {lines[0]}", "not every such loss can be counted"
+        yield Finding("store_damaged", WARNING, what, why, "read the log, and check the disk", GATEWAY, HERE)
     if store["read_errors"]:
         skipped = store["unreadable_messages"]
         what = "the disk returns read errors" + (f": {skipped} messages cannot be read" if skipped else "")

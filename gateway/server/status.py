@@ -89,6 +89,7 @@ class Reporter:
         store["free_bytes"] = stats.free_bytes
         store["file_bytes"] = stats.file_bytes
         store["old_copies"] = [{"name": name, "bytes": size} for name, size in stats.old_copies.items()]
+        store["start_damage"] = stats.start_damage
         store["commits"] = stats.commits
         store["failed_commits"] = stats.failed_commits
         store["bytes_written"] = stats.bytes_written

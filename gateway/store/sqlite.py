@@ -22,6 +22,7 @@ from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone, Writer
 
 _READER_CACHE_BYTES: Final = 256 * 1024  # small, because each segment is read once
+_DAMAGE_LINES: Final = 5
 
 
 @final
@@ -55,6 +56,7 @@ class Store:
         self._reader: SegmentReader | None = None
         self._running = False
         self._old_copies: list[Path] = []
+        self._start_damage: list[str] = []
 
     def open(self) -> Snapshot:
         """Open or create, migrate, salvage if damaged, and read everything but the records.
@@ -84,6 +86,7 @@ class Store:
             link = WriterLink(self._path.parent, self._writer.damage, committer.live, self._writer.wake)
             self._reader = SegmentReader(self._connect_reader, self._on_read, lambda: committer.pending, link)
             self._old_copies = space.old_copies(self._path.parent)
+            self._start_damage = snapshot.damage[:_DAMAGE_LINES]
         except (sqlite3.Error, OSError) as error:
             self.close()
             raise StoreError(f"cannot open {self._path}: {one_line(error)}") from error
@@ -151,6 +154,7 @@ class Store:
         stats = StoreStats()
         stats.file_bytes = sum(map(file_bytes, (self._path, self._wal, beside(self._path, ENDING))))
         stats.old_copies = {path.name: size for path in self._old_copies if (size := file_bytes(path))}
+        stats.start_damage = self._start_damage
         if self._writer is not None:
             self._writer.report(stats)
         if self._reader is not None:

@@ -45,6 +45,7 @@ class StoreStats:
         self.file_bytes = 0  # database, write-ahead log and journal as files
         self.free_bytes = 0  # left on the file system for this user
         self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
+        self.start_damage: list[str] = []  # the first lines about what start-up found damaged or missing
         self.commits = 0
         self.failed_commits = 0
         self.last_error = ""  # why the last commit or checkpoint failed; empty once one went well

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.doctor import store as store_findings
 from tests import wire_format as mqtt
 from tests.harness import Broker
 from tests.system.disks import MIB, collector, drain, fill, leave_behind, number_of, numbered, small_disk, status
@@ -199,3 +200,15 @@ def test_a_journal_survives_a_disk_that_others_fill(tmp_path: Path) -> None:
         broker.kill9()
         with collector(broker.start()) as wire:
             assert number_of(drain(broker, wire)[-1]) == COUNT and not status(broker)["drops"]
+
+
+def test_status_and_doctor_report_a_missing_journal(tmp_path: Path) -> None:
+    with Broker(tmp_path / "data") as broker:
+        leave_behind(broker, "t", "collector")
+        with Wire.connect(broker.port, "plc") as plc:
+            plc.publish_done("t", b"value")
+        broker.kill9()
+        (broker.data_dir / "forebay.db.journal").unlink()
+        broker.start()
+        [finding] = store_findings.check(status(broker)["store"])
+    assert "forebay.db.journal: it is damaged or missing" in finding.what
