@@ -9,6 +9,7 @@ import pytest
 
 from tests.property.uplinks import reverts
 from tests.property.uplinks.run import against_mosquitto, in_memory
+from tests.property.uplinks.scenario import Mishap, Scenario
 
 ROOT = Path(__file__).parents[2]
 
@@ -16,6 +17,22 @@ ROOT = Path(__file__).parents[2]
 @pytest.mark.parametrize("seed", range(40))
 def test_in_memory(seed: int) -> None:
     in_memory(seed)
+
+
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+@pytest.mark.parametrize("topology", ["one broker", "balancer"])
+@pytest.mark.parametrize("between", ["nothing", "kill"])
+def test_cuts_after_a_lost_connack(topology: str, version: str, between: str) -> None:
+    """One broker gets each message once, and the session that a balancer has hidden loses none."""
+    scenario = Scenario(0, (topology,))
+    scenario.version, scenario.qos, scenario.heartbeat_s = version, 2, 2
+    scenario.out, scenario.into, scenario.clean = True, False, False
+    scenario.mishaps = [
+        Mishap("cut", 1, 1, (0,), "CONNACK", 0),
+        Mishap(between, 3, 1, (0,), "", 0),
+        Mishap("cut", 5, 3, (0,), "PUBREL", 1),
+    ]
+    in_memory(0, scenario)
 
 
 @pytest.mark.slow

@@ -38,7 +38,7 @@ REVERTS = {
         "lost: .*out", RemoteSessions.continues, " and not self.doubted and address not in self.ambiguous", "",
     ),
     "an_unanswered_connect_leaves_no_session": Revert(
-        lambda s: s.qos == 2 and s.out and s.topology == "balancer" and s.has("cut"),
+        lambda s: s.qos == 2 and s.out and s.topology == "balancer" and s.has("cut") and s.has("silence"),
         "lost: .*out", remote_session.unanswered, "if address not in sessions.unseen:", "if False:",
     ),
     "a_new_address_starts_clean": Revert(

@@ -235,10 +235,10 @@ async def _play(scenario: Scenario, world: MemoryWorld | RealWorld) -> None:
                 raise AssertionError(f"{fault['message']}\n{scenario}") from fault.get("exception")
 
 
-def in_memory(seed: int) -> None:
+def in_memory(seed: int, scenario: Scenario | None = None) -> None:
     random.seed(seed)
     with tempfile.TemporaryDirectory() as folder, asyncio.Runner(loop_factory=VirtualLoop) as runner:
-        runner.run(_play(Scenario(seed), MemoryWorld(Path(folder))))
+        runner.run(_play(scenario or Scenario(seed), MemoryWorld(Path(folder))))
 
 
 def against_mosquitto(seed: int) -> None:
