@@ -75,10 +75,29 @@ def lockout_by(key: str, content: bytes, now_s: int, *, trusts_clock: bool) -> s
         return lockout(key, path, now_s, trusts_clock=trusts_clock).replace(str(path), "the file")
 
 
-def lacks_root(path: Path) -> bool:
-    """Return whether a readable file has certificates, but no self-signed one."""
-    certificates = (_read(path) or ((), ()))[0]
-    return bool(certificates) and all(one.issuer != one.subject for one in certificates)
+def lacks_root(path: Path, now_s: int) -> bool:
+    """Return whether a readable file has an unexpired certificate that does not chain to an unexpired root in it."""
+    try:
+        encoded = pem.read(path).certificates if path.is_file() else []
+        current = {one: signed for one in encoded if (signed := _certificate(one)).end > now_s}
+    except (OSError, ValueError, IndexError):
+        return False
+    chained = [one for one, signed in current.items() if signed.issuer == signed.subject]
+    for issuer in chained:  # the list grows
+        named = [one for one in current if current[one].issuer == current[issuer].subject and one not in chained]
+        chained += [one for one in named if _is_signed_by(one, issuer)]
+    return len(chained) < len(current)
+
+
+def _is_signed_by(certificate: bytes, issuer: bytes) -> bool:
+    """False also where that cannot be verified."""
+    try:
+        from cryptography.x509 import load_der_x509_certificate as load
+
+        load(certificate).verify_directly_issued_by(load(issuer))
+    except Exception:  # its exception classes are missing if the library is
+        return False
+    return True
 
 
 def _of_authorities(path: Path, now_s: int, *, needs_root: bool) -> Trust | None:

@@ -66,12 +66,8 @@ _WHY: Final = {
     "autosave_on_changes": "every commit is saved before it is acknowledged",
     "memory_limit": "queues have their own limits: see mqtt.max_waiting_bytes",
     "max_inflight_bytes": "the inflight window counts messages, not bytes",
-    "max_qos": "every QoS is always available",
-    "maximum_qos": "every QoS is always available",
     "allow_duplicate_messages": "each overlapping subscription gets a delivery with its identifier",
-    "retain_available": "retained messages are always enabled; an ACL rule can deny a topic",
     "retain_expiry_interval": "each message's own expiry applies",
-    "allow_zero_length_clientid": "clients with an empty client id are assigned one, as the standard specifies",
     "auto_id_prefix": "assigned client ids have a fixed prefix",
     "set_tcp_nodelay": "always enabled",
     "ciphers_tls1.3": "the TLS library's defaults apply",
@@ -100,9 +96,20 @@ _UNSAFE: Final = {  # without a counterpart, the gateway would allow more or enc
     "bind_interface": "give the listener an address of that interface instead",
     "clientid_prefixes": "use ACL rules that match client ids instead",
 }  # fmt: skip
+_QOS: Final = (lambda line: number(line) < 2, "every QoS is available; remove the line to accept that")
+_RESTRICTIONS: Final[Mapping[str, tuple[Callable[[Line], bool], str]]] = {  # unsafe only with a value that restricts
+    "max_qos": _QOS,
+    "maximum_qos": _QOS,
+    "retain_available": (lambda line: not flag(line), "messages can be retained; remove the line to accept that"),
+    "allow_zero_length_clientid": (
+        lambda line: not flag(line),
+        "a client without an id is assigned one; remove the line to accept that",
+    ),
+    "use_subject_as_username": (flag, "the user name is the certificate's common name: use use_identity_as_username"),
+}
 _PERSISTENCE: Final = ("persistence", "retained_persistence", "persistence_location", "persistence_file")
 _OWN: Final = frozenset({
-    "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type", "use_subject_as_username",
+    "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type",
     "auth_plugin_deny_special_chars", *_PERSISTENCE,
 })  # fmt: skip
 
@@ -141,15 +148,15 @@ class Conversion:
             self._persistence[key.removeprefix("retained_")] = line
         elif key in _UNSAFE:
             refuse(line, _UNSAFE[key])
-        elif key == "use_subject_as_username" and flag(line):
-            refuse(line, "the user name is the certificate's common name: use use_identity_as_username")
+        elif key in _RESTRICTIONS and _RESTRICTIONS[key][0](line):
+            refuse(line, _RESTRICTIONS[key][1])
         elif key == "log_type" and line.word in ("all", "debug"):
             self.set("log.level", "debug", line)
         elif key in _SAME:
             self._limit(line)
         elif key in _WHY:
             self.remark(line, f"no counterpart: {_WHY[key]}")
-        elif key not in _OWN:
+        elif key not in _OWN and key not in _RESTRICTIONS:
             refuse(line, "unknown mosquitto setting; remove the line if it does not restrict access")
 
     def finish(self) -> Imported:
@@ -215,12 +222,10 @@ class Conversion:
 
     def _connections(self, listeners: list[Listener]) -> None:
         lines = [one.given["max_connections"] for one in listeners if "max_connections" in one.given]
-        lines = [line for line in lines if number(line) >= 0]
-        if len(lines) == len(listeners):
-            self.set("mqtt.max_connections", sum(map(number, lines)), lines[-1])
-        if lines and len(listeners) > 1:
-            effect = "it is set to their sum" if len(lines) == len(listeners) else "it is not set"
-            self.remark(lines[-1], f"differs: mqtt.max_connections applies to all listeners together; {effect}")
+        for line in (line for line in lines if number(line) > 0):
+            if len(listeners) > 1:
+                refuse(line, "listeners have no limits of their own: remove the line, and set mqtt.max_connections")
+            self.require("mqtt.max_connections", number(line), line)
 
     def _of_listener(self, line: Line) -> None:
         given = self._security if line.key in SECURITY and not self._per_listener else self._listeners[-1].given
@@ -290,4 +295,4 @@ def convert(text: str, folder: Path) -> Imported:
 
 def known() -> set[str]:
     """The keys of mosquitto.conf that are known here, with a counterpart or with a reason."""
-    return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE}
+    return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE, *_RESTRICTIONS}

@@ -2,6 +2,7 @@
 
 import re
 import socket
+import time
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -43,6 +44,10 @@ _UNSAFE: Final = {
     "bridge_capath": "put the certificates in one bridge_cafile",
 }
 _SYSTEM_CAS: Final = "/etc/ssl/certs"
+_NO_ROOT: Final = (
+    "a certificate in it has no valid root CA there, so an uplink would trust brokers that mosquitto does not: "
+    "remove that certificate, or add its chain"
+)
 
 
 @final
@@ -70,8 +75,8 @@ class Bridge:
             self._topic(line)
         elif key in _PLAIN:
             self._row[_PLAIN[key]] = value
-            if key == "bridge_cafile" and lacks_root(Path(value)):
-                refuse(line, "it has no root CA, so mosquitto trusts no broker, while an uplink would")
+            if key == "bridge_cafile" and lacks_root(Path(value), time.time_ns() // 1_000_000_000):
+                refuse(line, _NO_ROOT)
             self._tls = self._tls or key in ("bridge_cafile", "bridge_certfile")
         elif key in _SWITCHES:
             self._row[_SWITCHES[key]] = flag(line)

@@ -140,17 +140,18 @@ def test_websocket_by_host_name(tmp_path: Path, anonymous: str, outcome: str) ->
 @pytest.mark.parametrize(
     ("trusted", "issuer", "lines", "connects", "outcome"),
     [
-        (ROOT, ROOT, "", False, "identical"),
-        (ROOT, ROOT, "bridge_insecure true\n", True, "identical"),
-        (ROOT, OTHER, "bridge_insecure true\n", False, "identical"),
-        (ROOT, ROOT, "bridge_insecure true\nbridge_tls_version tlsv1.3\n", False, "identical"),
-        (MIDDLE, MIDDLE, "bridge_insecure true\n", False, "refused"),
+        ([ROOT], ROOT, "", False, "identical"),
+        ([ROOT], ROOT, "bridge_insecure true\n", True, "identical"),
+        ([ROOT], OTHER, "bridge_insecure true\n", False, "identical"),
+        ([ROOT], ROOT, "bridge_insecure true\nbridge_tls_version tlsv1.3\n", False, "identical"),
+        ([MIDDLE], MIDDLE, "bridge_insecure true\n", False, "refused"),
+        ([MIDDLE, OTHER], MIDDLE, "bridge_insecure true\n", False, "refused"),
     ],
-    ids=["wrong name", "name not checked", "other CA", "old TLS", "no root"],
+    ids=["wrong name", "name not checked", "other CA", "old TLS", "no root", "unrelated root"],
 )
-def test_bridge_tls(tmp_path: Path, trusted: Party, issuer: Party, lines: str, connects: bool, outcome: str) -> None:
+def test_bridge_tls(tmp_path: Path, trusted: list, issuer: Party, lines: str, connects: bool, outcome: str) -> None:
     """The remote speaks TLS 1.2 only, and its certificate has another host name."""
-    (tmp_path / "ca.crt").write_bytes(trusted.pem)
+    (tmp_path / "ca.crt").write_bytes(b"".join(one.pem for one in trusted))
     (tmp_path / "remote.pem").write_bytes(Party("elsewhere", issuer, ca=False).with_key())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.maximum_version = ssl.TLSVersion.TLSv1_2

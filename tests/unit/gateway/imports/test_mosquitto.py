@@ -12,6 +12,7 @@ from gateway.imports.table import ImportFileError
 from gateway.settings.realm_kinds import RealmRow
 from gateway.settings.table import Settings, Sources, load
 from tests.mosquitto_files import hashed
+from tests.system.test_tls_lockouts import MIDDLE, OLD, OTHER, ROOT, Party
 
 MANUAL = Path("/usr/share/man/man5/mosquitto.conf.5.gz")
 
@@ -101,6 +102,11 @@ CASES = {
         {},
         ("using MQTT 5", "QoS 0 as in mosquitto"),
     ),
+    "limits that restrict nothing": Case(
+        "allow_zero_length_clientid true\nretain_available true\nallow_anonymous true\n"
+        "listener 1 127.0.0.1\nmax_qos 2\nmax_connections -1\nlistener 2 127.0.0.1\nmax_connections 0\n",
+        {"listen": [("127.0.0.1", 1), ("127.0.0.1", 2)], "mqtt_max_connections": 0},
+    ),
     "the old way to listen": Case(
         "port 1884\nbind_address 127.0.0.1\nmax_connections 500\nlog_type all\nuser mosquitto\nmemory_limit 1000\n",
         {"listen": [("127.0.0.1", 1884)], "mqtt_max_connections": 500, "log_level": "debug"},
@@ -175,6 +181,12 @@ BRIDGE = "connection x\naddress a\ntopic t out 1\n"
         ("listener 1\nmount_point a/", "line 2: mount_point"),
         ("listener 1\nbind_interface lo", "line 2: bind_interface"),
         ("listener 1\nclientid_prefixes a", "line 2: clientid_prefixes"),
+        ("listener 1\nmax_qos 1", "line 2: max_qos"),
+        ("listener 1\nmaximum_qos 0", "line 2: maximum_qos"),
+        ("retain_available false", "line 1: retain_available"),
+        ("allow_zero_length_clientid false", "line 1: allow_zero_length_clientid"),
+        ("listener 1\nmax_connections 5\nlistener 2", "line 2: max_connections"),
+        ("listener 1\nmax_connections 5\nlistener 2\nmax_connections 5", "line 2: max_connections"),
         ("listener 1\nfuture_restriction true", "line 2: future_restriction"),
         ("listener 1\ncertfile server.crt", "line 2: certfile"),
         ("certfile server.crt\nlistener 1", "line 1: certfile"),
@@ -190,6 +202,17 @@ BRIDGE = "connection x\naddress a\ntopic t out 1\n"
 def test_what_cannot_be_kept_stops_the_import(folder: Path, text: str, where: str) -> None:
     with pytest.raises(ImportFileError, match=f"^{where}"):
         mosquitto.convert(text, folder)
+
+
+def test_each_certificate_of_a_bridge_needs_its_root(folder: Path) -> None:
+    lower, text = Party("lower", MIDDLE), f"{BRIDGE}bridge_cafile ca.crt"
+    for parties in ((lower, OTHER, ROOT, MIDDLE), (ROOT, Party("expired", OTHER, days=(-9, -2)))):
+        (folder / "ca.crt").write_bytes(b"".join(one.pem for one in parties))
+        assert "uplink" in mosquitto.convert(text, folder).taken
+    for parties in ((MIDDLE, OTHER), (lower, ROOT), (MIDDLE, Party("root")), (Party("outlives", OLD), OLD)):
+        (folder / "ca.crt").write_bytes(b"".join(one.pem for one in parties))
+        with pytest.raises(ImportFileError, match=r"line 4: bridge_cafile.*no valid root CA"):
+            mosquitto.convert(text, folder)
 
 
 def test_listeners_with_other_users_or_rules_become_realms(folder: Path) -> None:
