@@ -21,6 +21,7 @@ from gateway.appliance.service_install import (
     uninstall,
 )
 from gateway.cli.status import JsonOption, say
+from gateway.net.control_path import NOT_STARTED
 from gateway.settings.table import Sources, load
 
 app = typer.Typer(
@@ -55,11 +56,13 @@ def install_service(
 ) -> None:
     """Create any missing units, user and folders, then enable and start the service.
 
-    Run it again after changing listeners, because systemd owns their sockets.
+    Run it again after changing listeners, because systemd owns their sockets. It fails if the broker cannot start.
     """
     machine = Machine(root)
     machine.check()
     _run_steps(install(machine, Path(sys.prefix), Path(sys.base_prefix), config.absolute()), dry_run, as_json)
+    if machine.runs and not dry_run and _is_standing_by(found := _shown(machine)):
+        raise ServiceError(f"the service is installed, but {found['text']}")
 
 
 @app.command("uninstall")
@@ -72,7 +75,7 @@ def uninstall_service(root: RootOption = Path("/"), dry_run: DryRun = False, as_
 
 @app.command("status")
 def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = False) -> None:
-    """Show the service state and which listeners stay open across a restart. Exit code 3 if it is not active."""
+    """Show the service state and which listeners stay open across a restart. Exit code 3 if no broker runs."""
     machine = Machine()
     if not Path("/run/systemd/system").is_dir():
         raise ServiceError("systemd is not running")
@@ -90,8 +93,13 @@ def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = Fals
                 typer.echo(f"  {name}: {found[name]}")
         for row in found["listeners"]:
             typer.echo(f"  {row['address']}: " + ("held by systemd" if row["held"] else "opened by the broker"))
-    if found["active"] != "active":
+    if found["active"] != "active" or _is_standing_by(found):
         raise typer.Exit(3)
+
+
+def _is_standing_by(shown: dict[str, Any]) -> bool:
+    """systemd calls the service active even if only management runs."""
+    return bool(shown["active"] == "active" and shown["text"].startswith(NOT_STARTED))
 
 
 def _shown(machine: Machine) -> dict[str, Any]:

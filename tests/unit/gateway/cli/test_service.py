@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance.service_install import Machine
+from gateway.cli import service
 from tests.command import Forebay
 
 BOOTED = Path("/run/systemd/system").is_dir()
@@ -34,6 +36,17 @@ def test_who_is_not_root_is_told(forebay: Forebay, monkeypatch: pytest.MonkeyPat
             "",
             "forebay: this command requires root: try again with sudo\n",
         )
+
+
+def test_install_fails_while_only_management_runs(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+    shown = "ActiveState=active\nStatusText=listening on 127.0.0.1:1883"
+    monkeypatch.setattr(Machine, "check", lambda _: None)
+    monkeypatch.setattr(Machine, "asks", lambda *_: shown)
+    monkeypatch.setattr(service, "install", lambda *_: ())
+    assert forebay("service", "install")[0] == 0
+    shown = "ActiveState=active\nStatusText=the broker cannot start: no room"
+    code, _, err = forebay("service", "install")
+    assert (code, err) == (1, "forebay: the service is installed, but the broker cannot start: no room\n")
 
 
 @pytest.fixture
