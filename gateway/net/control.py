@@ -16,7 +16,7 @@ from typing import Any, Final, cast, final
 
 from gateway.net.control_path import LINE_BYTES_MAX, ShortPath, elsewhere
 
-_DISK: Final = (errno.EROFS, errno.EIO, errno.ENOENT)
+_UNUSABLE: Final = (errno.EROFS, errno.EIO, errno.ENOENT, errno.ENOTDIR, errno.EACCES)
 SLICE_S: Final = 0.001  # event-loop time per slice
 PAUSE_S: Final = 0.004  # between slices
 
@@ -221,11 +221,11 @@ class ControlServer:
 
     @classmethod
     async def start(cls, path: Path, handler: Handler) -> "ControlServer":
-        """Listen at ``path``, or at elsewhere() if its directory is missing or read-only. Raises OSError."""
+        """Listen at ``path``, or at elsewhere() if its directory is missing or not writable. Raises OSError."""
         try:
             sock = listen(path)
         except OSError as e:
-            if e.errno not in _DISK:
+            if e.errno not in _UNUSABLE:
                 raise
             path = elsewhere(path)
             path.parent.mkdir(mode=0o700, exist_ok=True)

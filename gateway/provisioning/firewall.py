@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from gateway.appliance import systemd
 from gateway.appliance.network_check import FIREWALL_STATE
+from gateway.net import served_https
 from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.network import MANAGEMENT, MQTT, NTP, SSH, Network
 from gateway.settings.table import Settings, SettingsError, Sources, load
@@ -127,14 +128,16 @@ def refresh(root: Path) -> None:
 
 
 def _listeners(root: Path) -> list[Listener]:
-    """Return the configured listeners, and earlier ones that are in use until the broker restarts."""
+    """Return the configured listeners, management's fallback, and earlier ones that are in use until a restart."""
     try:
         before = [Listener(*row) for row in json.loads((root / FIREWALL_STATE).read_bytes())]
     except FileNotFoundError:
         before = []
     try:
         with as_owner_of(root / "var/lib/forebay"):
-            now = [one for one in listeners_of(load(Sources(root / _CONFIG), {})) if one.port]
+            settings = load(Sources(root / _CONFIG), {})
+            fallback = [Listener(MANAGEMENT, *address) for address in served_https.fallback(settings)]
+            now = [one for one in (*listeners_of(settings), *fallback) if one.port]
     except (SettingsError, OSError) as error:
         print(f"the open ports stay as they are: {error}", file=sys.stderr)
         return before or list(_FALLBACK)

@@ -10,11 +10,13 @@ from typing import Final
 from gateway.auth import renewal
 from gateway.auth.ca import Authority
 from gateway.auth.certificates import read_chain
+from gateway.net import served_https
 from gateway.provisioning.card import flat
 from gateway.provisioning.effects import Places, hostname, set_keys
 from gateway.provisioning.host import read_host
 from gateway.provisioning.topology import static_addresses
 from gateway.settings.file import read
+from gateway.settings.kinds import Addresses
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.impersonate import as_owner_of
 from gateway.util.fingerprint import fingerprint
@@ -46,6 +48,8 @@ def make_certificate(places: Places, now_ms: int, stamp: str) -> None:
         files = authority.issue(_NAME, server=True, hosts=names) if is_new else authority.renew(_NAME)
         changes = {"tls.cert": str(files[0]), "tls.key": str(files[1]), **_LISTENERS}
         set_keys(places, {key: value for key, value in changes.items() if key not in present}, stamp)
+        if "http.listen_tls" not in present:  # the card may replace it before it is ever served
+            served_https.record(places.settings, Addresses().parse(_LISTENERS["http.listen_tls"]))
 
 
 def served_authority(places: Places) -> bytes | None:

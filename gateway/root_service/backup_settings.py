@@ -1,17 +1,28 @@
 """Check the settings in an uploaded backup as a start on this machine would, before anything is replaced."""
 
+import contextlib
+import json
 import os
+import socket
 from collections.abc import Collection
 from pathlib import Path
+from typing import Final
 
+from gateway.appliance import systemd
+from gateway.appliance.service_install import SOCKET, held
 from gateway.doctor import start_check
+from gateway.net.control_path import ShortPath
 from gateway.root_service.call import System
 from gateway.settings.file import check
-from gateway.settings.ports import Port, displaced, ports_of
+from gateway.settings.kinds import Addresses, listed
+from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, displaced, ports_of
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.store.admin.backup import Upload, chunks, opened
 from gateway.util import typed_toml
 from gateway.util.text import TextError
+
+_ANSWER_S: Final = 5.0
+_ANSWER_BYTES_MAX: Final = 4 << 20
 
 
 def refusal(system: System, descriptor: int, addresses: Collection[str]) -> str:
@@ -45,8 +56,30 @@ def _held(system: System, new: Settings) -> list[Port]:
         numbers = {port.number for port in ports_of(load(_sources(system), {}))}
     except SettingsError:  # management may be holding any of them
         numbers = {port.number for port in ports}
-    opened_early = [port._replace(host="") for port in ports if system.is_appliance and not port.is_management]
-    return [*opened_early, *(port for port in ports if port.number in numbers)]
+    # the file may have changed since the gateway started, and since its socket unit was written
+    numbers |= _running_ports(system)
+    sockets = set() if system.is_appliance else _socket_unit_ports()
+    by_systemd = [one for one in ports if not one.is_management and (system.is_appliance or one.number in sockets)]
+    return [*(port._replace(host="") for port in by_systemd), *(port for port in ports if port.number in numbers)]
+
+
+def _running_ports(system: System) -> set[int]:
+    with contextlib.suppress(OSError, ValueError, KeyError, TypeError), socket.socket(socket.AF_UNIX) as sock:
+        sock.settimeout(_ANSWER_S)
+        with ShortPath(system.data_dir / "control.sock") as short:
+            sock.connect(short)
+        sock.sendall(b'{"cmd": "settings"}\n')
+        with sock.makefile("rb") as answer:
+            values = json.loads(answer.readline(_ANSWER_BYTES_MAX))["result"]
+        return {port for key in (*MANAGEMENT_KEYS, *MQTT_KEYS) for _, port in Addresses().parse(listed(values[key]))}
+    return set()
+
+
+def _socket_unit_ports() -> set[int]:
+    with contextlib.suppress(OSError):
+        found = (one.rpartition(":")[2] for one in held(systemd.run("systemctl", "show", SOCKET, "-p", "Listen")))
+        return {int(port) for port in found if port.isdecimal()}
+    return set()
 
 
 def _sources(system: System) -> Sources:

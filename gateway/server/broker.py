@@ -30,6 +30,7 @@ from gateway.net.connection import Clock, Turn
 from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
 from gateway.net.tls import TlsError
+from gateway.server import last_good
 from gateway.server.access_control import AccessControl
 from gateway.server.announcement import announced
 from gateway.server.certificate_watch import CertificateWatch
@@ -114,6 +115,9 @@ def main(told: str) -> int:
         print(f"forebay: {e}", file=sys.stderr)
         stand_by(str(e))
         return 2
+    if is_supervised(environment) and (why := last_good.left_behind(settings)):
+        print(f"forebay: {why}", file=sys.stderr)
+        stand_by(why)
     status = run(settings, stand_by)
     if status == EXIT_RESTART and not is_supervised(environment):  # otherwise systemd restarts it, with its sockets
         os.execv(sys.executable, sys.orig_argv)

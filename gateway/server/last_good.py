@@ -15,6 +15,7 @@ from typing import Any, Final
 from gateway.appliance.slots import TRIAL
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.doctor import start_check
+from gateway.net import served_https
 from gateway.net.tls import TlsError, server_context
 from gateway.server.reloading import NEEDS_RESTART
 from gateway.settings import sources as source_files
@@ -50,6 +51,10 @@ def keep(settings: Settings, pending: Collection[str] = ()) -> None:
         return
     record = _record(path)
     untried = {*pending, *(_CERTIFICATE if certificate_error(settings) else ())}
+    if _locks_out(settings, record.get("values"), "password_file"):
+        untried.add("password_file")
+    if not settings.http_listen_tls:
+        served_https.record(path, [])
     values = {name: value for name, value in _values(path).items() if name in _RECORDED - untried}
     values |= {name: value for name, value in record.get("values", {}).items() if name in untried}
     if values != record.get("values"):
@@ -61,6 +66,26 @@ def ports(path: Path) -> list[Port]:
     good = _record(path).get("values", {})
     keys = (*MANAGEMENT_KEYS, *MQTT_KEYS) if good else ()
     return [Port(key, *address) for key in keys for address in _parsed(key, good) or ()]
+
+
+def left_behind(settings: Settings) -> str:
+    """Describe a changed ``data_dir`` in which management would have no admin, or return ""."""
+    path = settings.sources.config
+    if path is None or not _locks_out(settings, _record(path).get("values"), "data_dir"):
+        return ""
+    return f"data_dir: no admin could log in with {settings.data_dir}: copy the data folder there, or add an admin"
+
+
+def _locks_out(settings: Settings, good: Values | None, name: str) -> bool:
+    """Return whether the file's change to that setting is what leaves management without an admin."""
+    path, value = settings.sources.config, getattr(settings, TABLE[name].field)
+    if path is None or not good or not (settings.http_listen or settings.http_listen_tls):
+        return False
+    if value == _parsed(name, good) or value != _parsed(name, _values(path)):  # unchanged, or overridden
+        return False
+    earlier = dataclasses.replace(settings)
+    _take(earlier, good, name, "password_file")
+    return not start_check.admins(settings) and bool(start_check.admins(earlier))
 
 
 def reverted(path: Path | None) -> str:
@@ -106,6 +131,8 @@ def _repairs(sources: Sources, now: Values, good: Values, own: Collection[Port])
         yield from ((name, good.get(name)) for name in [n for n in changed if not _is_valid(n, now)] or changed)
         return
     found = [one for one in start_check.problems(settings, own) if not one.can_pass and one.key != "tls"]
+    if why := left_behind(settings):
+        found.append(start_check.Problem("data_dir", why))
     repairs = {one.key: good.get(one.key) for one in found if one.key in changed}
     for key in MQTT_KEYS:
         failed = {(one.port.host, one.port.number) for one in found if one.key == key and one.port}
@@ -139,8 +166,10 @@ def for_management(sources: Sources) -> Settings:
                 if name in values and _is_valid(name, values):
                     _take(settings, values, name)
     if good:
-        if start_check.folder_problem(settings.data_dir) and "data_dir" in good:
+        if (start_check.folder_problem(settings.data_dir) and "data_dir" in good) or left_behind(settings):
             _take(settings, good, "data_dir")
+        if _locks_out(settings, good, "password_file"):
+            _take(settings, good, "password_file")
         try:
             Passwords(settings.passwords)
         except AuthError:

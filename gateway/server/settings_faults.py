@@ -11,9 +11,12 @@ from gateway.appliance.facts import CARD_ERRORS
 from gateway.server import last_good
 from gateway.settings.ports import displaced
 from gateway.settings.table import Settings
+from gateway.util.files import replace
 from gateway.util.log import Log
 
-_FAILURES: Final = "failed-starts"  # in the service's runtime folder
+# in the service's runtime folder
+_FAILURES: Final = "failed-starts"
+_MANAGEMENT: Final = "management-faults"
 
 
 @final
@@ -27,6 +30,7 @@ class SettingsFaults:
         self._pending: list[str] = []
 
     def started(self, settings: Settings, is_proven: bool) -> None:
+        note_management([])
         self.update(settings, (), is_proven)
         if self._supervised and (path := failures_file()) is not None and path.exists():
             path.unlink(missing_ok=True)
@@ -39,6 +43,8 @@ class SettingsFaults:
         for fault in self._faults:
             if fault not in known:
                 self._log.warning(f"{fault['source']}: {fault['text']}")
+        if self._supervised and not settings.http_listen_tls and not settings.http_listen:
+            note_management([])
         if self._supervised and is_proven:
             try:
                 last_good.keep(settings, pending)
@@ -46,7 +52,8 @@ class SettingsFaults:
                 self._log.warning(f"the settings cannot be recorded as good: {error.filename}: {error.strerror}")
 
     def report(self) -> dict[str, Any]:
-        return {"settings_faults": self._faults, "restart_pending": self._pending}
+        noted = [{"source": "settings", "text": text} for text in _management_faults()]
+        return {"settings_faults": self._faults + noted, "restart_pending": self._pending}
 
 
 def _faults(settings: Settings) -> Iterator[tuple[str, str]]:
@@ -64,8 +71,33 @@ def _faults(settings: Settings) -> Iterator[tuple[str, str]]:
 
 def failures_file() -> Path | None:
     """Return the file that counts failed starts. It exists until a start succeeds."""
+    return _runtime_file(_FAILURES)
+
+
+def is_service() -> bool:
+    return _runtime_file(_MANAGEMENT) is not None
+
+
+def note_management(faults: Collection[str]) -> None:
+    """Leave the web process's faults for the broker's status."""
+    if (path := _runtime_file(_MANAGEMENT)) is not None:
+        with contextlib.suppress(OSError):
+            if faults:
+                replace(path, "\n".join(faults).encode(errors="replace"))
+            else:
+                path.unlink()
+
+
+def _management_faults() -> list[str]:
+    with contextlib.suppress(OSError):
+        if (path := _runtime_file(_MANAGEMENT)) is not None:
+            return path.read_text("utf-8", "replace").splitlines()
+    return []
+
+
+def _runtime_file(name: str) -> Path | None:
     folder = os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0]
-    return Path(folder, _FAILURES) if folder else None
+    return Path(folder, name) if folder else None
 
 
 def note_on_card(cause: str) -> None:

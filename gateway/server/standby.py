@@ -12,13 +12,13 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.doctor import start_check
 from gateway.net.control import CommandError, ControlProtocol, ControlServer
-from gateway.net.control_path import NOT_STARTED, ShortPath
+from gateway.net.control_path import NOT_STARTED, ShortPath, elsewhere
 from gateway.server import last_good
 from gateway.server.announcement import sources_of
 from gateway.server.settings_faults import failures_file, note_on_card
@@ -74,9 +74,10 @@ class Standby:
         for number, status in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGHUP, EXIT_RESTART)):
             loop.add_signal_handler(number, self._end, status)
         watching = asyncio.create_task(self._watch(self._state()))
-        control = None
-        with contextlib.suppress(OSError):  # the log and the card still have the cause
-            control = await ControlServer.start(self._settings.control_socket, self._answer)
+        controls = []
+        for path in self._control_sockets():
+            with contextlib.suppress(OSError):  # the log and the card still have the cause
+                controls.append(await ControlServer.start(path, self._answer))
         page = StatusPage(self._log, lambda: self._end(EXIT_RESTART))
         page.configure(self._settings)
         self._log.error(f"{NOT_STARTED}; only management runs until that is repaired")
@@ -87,9 +88,16 @@ class Standby:
         watching.cancel()
         noting.cancel()
         await page.stop()
-        if control is not None:
+        for control in controls:
             control.close()
         return self._status
+
+    def _control_sockets(self) -> Iterator[Path]:
+        """Local commands look in the file's data folder, even if management has fallen back to another."""
+        yield self._settings.control_socket
+        with contextlib.suppress(SettingsError):
+            if (configured := load(self._settings.sources).control_socket) != self._settings.control_socket:
+                yield elsewhere(configured)
 
     def _end(self, status: int) -> None:
         self._status = status

@@ -18,13 +18,14 @@ from gateway.auth.policy import Access as AccessFile
 from gateway.auth.policy import AccessError
 from gateway.auth.tokens import TokenError
 from gateway.net.tls import TlsError
-from gateway.server import last_good
+from gateway.server import last_good, settings_faults
 from gateway.settings.table import Settings, SettingsError, Sources
 from gateway.system import process
 from gateway.util.log import Log, LogHandler
 from gateway.web.access import Access, KeyFileError, read_key
 from gateway.web.app import application
 from gateway.web.control import Control
+from gateway.web.fallback import Fallback
 from gateway.web.poll import SESSIONS, Poll
 from gateway.web.roles import Roles
 from gateway.web.serving import Serving
@@ -78,11 +79,14 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     poll = Poll(Control(settings.control_socket), max(SESSIONS, settings.http_session_metrics))
     site = Site(settings, access, poll, Control(settings.control_socket), log)
     serving = Serving(settings, application(site), log)
-    polling = asyncio.create_task(poll.run())
+    tasks = [asyncio.create_task(poll.run())]
+    if companion and settings_faults.is_service():
+        tasks.append(asyncio.create_task(Fallback(settings, serving, log, stopping.set).run()))
     try:
         await serving.run(stopping)
     finally:
-        polling.cancel()
+        for task in tasks:
+            task.cancel()
         access.close()
         site.runner.close()
 

@@ -45,6 +45,7 @@ class Serving:
         self._log = log
         self._connections = Connections()
         self._handshakes: set[asyncio.Task[None]] = set()
+        self.https_open = asyncio.Event()  # set once a configured HTTPS address is served
         self.context = self._load_context() if settings.http_listen_tls else None
         config = uvicorn.Config(
             app, http="h11", ws="none", lifespan="off", log_config=None, access_log=False, server_header=False,
@@ -60,9 +61,9 @@ class Serving:
 
     async def run(self, stopping: asyncio.Event) -> None:
         serving = asyncio.create_task(self._server.serve(sockets=[]))
-        tasks = [asyncio.create_task(self._serve(*address, None)) for address in self._settings.http_listen]
+        tasks = [asyncio.create_task(self.serve(*address, None)) for address in self._settings.http_listen]
         if self.context is not None:
-            tasks += [asyncio.create_task(self._serve(*one, self.context)) for one in self._settings.http_listen_tls]
+            tasks += [asyncio.create_task(self.serve(*one, self.context)) for one in self._settings.http_listen_tls]
             tasks.append(asyncio.create_task(self._watch_certificate(self.context)))
         await stopping.wait()
         self._server.should_exit = True
@@ -72,7 +73,7 @@ class Serving:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(asyncio.gather(serving, *tasks, return_exceptions=True), LEAVE_S + 1)
 
-    async def _serve(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+    async def serve(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         scheme, told = "http" if tls is None else "https", False
         while True:
             try:
@@ -81,6 +82,8 @@ class Serving:
                     for sock in sockets:
                         sock.listen(BACKLOG)
                         self._announce(scheme, *sock.getsockname()[:2])
+                    if tls is not None and (host, port) in self._settings.http_listen_tls:
+                        self.https_open.set()
                     await asyncio.gather(*(self._accept(sock, tls) for sock in sockets))
             except (ListenError, OSError) as error:
                 if not told:

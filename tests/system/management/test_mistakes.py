@@ -15,7 +15,7 @@ import pytest
 
 from gateway.settings.file import edited
 from gateway.settings.kinds import Addresses, FilePath
-from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS
+from gateway.settings.ports import MQTT_KEYS
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
 from tests.harness import answers, free_port
@@ -92,10 +92,9 @@ def gather(batches: list[dict], name: str, value: object) -> None:
         batches.append({name: value})
 
 
-def cuts_off(unit: Supervised, name: str, change: dict[str, object]) -> bool:
-    """By hand, nothing keeps an owner from moving management or its users to another place."""
-    is_valid = isinstance(change[name], str) or (name in MANAGEMENT_KEYS and isinstance(change[name][0], str))
-    return name in ("http.listen_tls", "password_file", "data_dir") and is_valid
+def moves_management(unit: Supervised, change: dict[str, object]) -> bool:
+    """Management wins against an MQTT listener, so it works at that port."""
+    return change == {"http.listen_tls": [f"0.0.0.0:{unit.mqtt}"]}
 
 
 @pytest.mark.timeout(7200)
@@ -108,7 +107,7 @@ def test_each_mistake(way: str) -> None:
         good_record, restarts = record.read_bytes(), 0
         cases = list(mistakes(unit, busy.getsockname()[1]))
         if way == "by hand":  # one value of the wrong type stands for the others
-            cases = [one for one in cases if not cuts_off(unit, *one) and -1 not in one[1].values()]
+            cases = [one for one in cases if not moves_management(unit, one[1]) and -1 not in one[1].values()]
             cases = [one for one in cases if "/" in toml(one[1]) or ":" in toml(one[1]) or "listen" in one[0]]
         random.Random(1).shuffle(cases)
         cases.sort(key=lambda one: one[0] not in READ_AT_START)
@@ -123,8 +122,6 @@ def test_each_mistake(way: str) -> None:
                     counts["undone"] += 1
                     continue
             elif way == "card":
-                if name == "http.listen_tls" and (ABSENT in toml(change) or str(busy.getsockname()[1]) in toml(change)):
-                    continue  # DHCP may yet bring that address, and no other program runs on a flashed gateway
                 refused = bool(unit.provision(change))
             else:
                 unit.config.write_text(edited(good, change))

@@ -3,6 +3,7 @@
 import json
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tomllib
@@ -12,12 +13,17 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance import backups
 from gateway.appliance.health import wait_for_health
 from gateway.appliance.slots import TRIAL
+from gateway.auth.passwords import Passwords
+from gateway.net import served_https
+from gateway.root_service import backup_settings
 from gateway.server import last_good
 from gateway.settings.file import edited
-from gateway.settings.table import Sources, load
+from gateway.settings.table import Settings, Sources, load
 from tests.harness import answers, free_port
+from tests.page import Page
 from tests.supervised import PASSWORD, Supervised, supervised
 
 
@@ -97,6 +103,71 @@ def test_management_keeps_its_port_and_its_certificate(unit: Supervised) -> None
     assert unit.call("POST", "/settings", {"set": repair})[0] == 200
     unit.restart()
     assert unit.status(200)["settings_faults"] == []
+
+
+def fault_texts(unit: Supervised) -> str:
+    return " ".join(row["text"] for row in unit.status(200)["settings_faults"])
+
+
+def test_management_stays_at_its_address_until_the_new_one_opens(unit: Supervised) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        port = busy.getsockname()[1]
+        by_hand(unit, {"http.listen_tls": [f"127.0.0.1:{port}"]})
+        unit.restart()
+        assert "already in use" in fault_texts(unit)
+    unit.service.wait_for(lambda: unit.call("GET", "/status")[0] == 0, "the earlier address is still served")
+    unit.page = Page(port, ssl.create_default_context(cafile=unit.card / "ca.crt"))
+    unit.service.wait_for(lambda: not fault_texts(unit), "the fault remains")
+    settings = load(Sources(unit.config), {})
+    unit.service.wait_for(lambda: not served_https.fallback(settings), "an address that has worked would fall back")
+
+
+def test_closed_management_is_not_reopened_by_a_bad_address(tmp_path: Path) -> None:
+    config, bad = tmp_path / "forebay.toml", Settings(http_listen_tls=[("192.0.2.1", 8443)])
+    bad.sources = Sources(config)
+    served_https.record(config, [("0.0.0.0", 8443), ("0.0.0.0", 1883)])
+    assert served_https.fallback(bad) == [("0.0.0.0", 8443)], "MQTT has the other port"
+    config.write_text("")
+    last_good.keep(load(Sources(config), {}))
+    assert served_https.fallback(bad) == []
+
+
+def test_management_keeps_its_admins_until_the_new_file_has_one(unit: Supervised) -> None:
+    other = Passwords(unit.data / "other")
+    other.add("plc", b"secret")
+    by_hand(unit, {"password_file": str(unit.data / "other")})
+    unit.restart()
+    unit.log_in()
+    assert "no admin is in" in fault_texts(unit)
+    assert "password_file" not in json.loads(Path(f"{unit.config}.good").read_text())["values"]
+    other.add("admin", b"another password")
+    unit.service.wait_for(lambda: unit.call("POST", "/login", {})[0] == 401, "the earlier password still works")
+
+
+def test_a_move_to_a_data_folder_without_admins_is_undone(unit: Supervised) -> None:
+    by_hand(unit, {"data_dir": str(unit.top / "empty")})
+    unit.restart()
+    assert "data_dir was undone" in fault_texts(unit)
+
+
+def test_a_local_command_names_the_cause_without_the_data_folder(unit: Supervised) -> None:
+    def is_named() -> bool:
+        with command(unit, "status") as status:
+            return "the broker cannot start" in status.communicate()[0]
+
+    (unit.top / "file").touch()
+    by_hand(unit, {"data_dir": str(unit.top / "file/data")})
+    Path(f"{unit.config}.good").unlink()
+    unit.service.process.terminate()
+    unit.service.wait_for(is_named, "standby has no control socket")
+
+
+def test_a_restore_may_use_the_ports_that_the_gateway_still_holds(unit: Supervised) -> None:
+    backup = unit.top / "backup"
+    backups.create(load(Sources(unit.config), {}), backup, lambda done, total: None, pytest.fail)
+    by_hand(unit, {"listen": [f"127.0.0.1:{free_port()}"], "http.listen_tls": [f"127.0.0.1:{free_port()}"]})
+    with backup.open("rb") as file:
+        assert backup_settings.refusal(unit.system, file.fileno(), ()) == ""
 
 
 def test_card_errors_reach_doctor_and_the_alarms(unit: Supervised) -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from gateway.appliance import systemd
 from gateway.appliance.network_check import FIREWALL_STATE
+from gateway.net import served_https
 from gateway.provisioning.firewall import Listener, refresh, ruleset, sides
 from gateway.provisioning.topology import parse_networks
 from tests.system.netspace import Namespace, possible
@@ -116,3 +117,6 @@ def test_the_rules_follow_the_settings(tmp_path: Path, monkeypatch: pytest.Monke
     assert opened('listen = ["0.0.0.0:1884"]', 1883) == [1884, 1883], "the broker has not restarted yet"
     assert opened("listen = 5", 1883) == [1884, 1883]
     assert opened('listen = ["0.0.0.0:1884"]', 1884) == [1884]
+    served_https.record(tmp_path / "etc/forebay/forebay.toml", [("0.0.0.0", 8443)])
+    moved = 'listen = ["0.0.0.0:1884"]\ntls.cert = "c"\ntls.key = "k"\nhttp.listen_tls = ["192.0.2.5:9443"]'
+    assert opened(moved, 1) == [1884, 9443, 8443], "management may fall back"
