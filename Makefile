@@ -22,7 +22,7 @@ test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, b
 	$(INSTALLED) -m slow
 	$(INTERPRETED) -m 'both_builds and slow'
 
-image: $(if $(filter test journey plant upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, plant, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
+image: $(if $(filter test journey recovery plant upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, recovery, plant, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
 soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds

@@ -3,6 +3,7 @@
 A Raspberry Pi 3 has no firmware there: what that would read is taken from the disk's boot partition at each start.
 """
 
+import json
 import os
 import re
 import shutil
@@ -52,6 +53,8 @@ class Machine:
         self.extra: list[str] = []
         self.network: list[str] = []  # more options of QEMU's user network
         self.cores = int(os.environ.get("FOREBAY_CORES", "2"))
+        self.address = ""  # that the ports lead to, if not the one from DHCP
+        self.controller = ""  # a SCSI controller for the disk, in place of virtio
         self.reboots = False  # a reset starts it again, rather than ends it
         self.restricted = True  # it reaches nobody by itself; else whom this machine's network namespace reaches
         self._arch = arch
@@ -89,7 +92,7 @@ class Machine:
 
     def start(self) -> None:
         assert self._process is None
-        hostfwds = [f"hostfwd=tcp:127.0.0.1:{own}-:{port}" for port, own in self.ports.items()]
+        hostfwds = [f"hostfwd=tcp:127.0.0.1:{own}-{self.address}:{port}" for port, own in self.ports.items()]
         forwards = ",".join([*hostfwds, *self.network])
         command = [*COMMANDS[self._arch], "-m", "1024", "-display", "none", "-nodefaults"]
         command += [] if self.reboots else ["-no-reboot"]
@@ -105,7 +108,11 @@ class Machine:
             command += ["-smp", str(self.cores)]
             command += ["-drive", f"if=pflash,format=raw,readonly=on,file={FIRMWARE[self._arch][0]}"]
             command += ["-drive", f"if=pflash,format=raw,file={self._folder / 'firmware.vars'}"]
-            command += ["-drive", f"{drive},if=none,id=disk", "-device", "virtio-blk-pci,drive=disk,bootindex=0"]
+            command += ["-drive", f"{drive},if=none,id=disk"]
+            if self.controller:
+                command += ["-device", self.controller, "-device", "scsi-hd,drive=disk"]
+                command += ["-drive", f"file={self._loader_disk()},format=raw,readonly=on,if=none,id=loader"]
+            command += ["-device", f"virtio-blk-pci,drive={'loader' if self.controller else 'disk'},bootindex=0"]
             command += ["-device", "virtio-net-pci,netdev=net,romfile="]
             command += ["-object", "rng-random,id=rng,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=rng"]
         command += [
@@ -115,6 +122,20 @@ class Machine:
         command += ["-qmp", f"unix:{self._folder / 'qmp.sock'},server=on,wait=off"]
         command += ["-serial", "chardev:console", *self.extra]
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
+
+    def _loader_disk(self) -> Path:
+        """Copy the boot partition for a firmware that has no driver for the controller.
+
+        The copy has the same id, but is the second partition of its disk, so the initrd must find the real one.
+        """
+        table = json.loads(subprocess.run(["/sbin/sfdisk", "--json", self.disk], capture_output=True).stdout)
+        boot, copy = table["partitiontable"]["partitions"][0], self._folder / "loader.img"
+        with self.disk.open("rb") as source, copy.open("wb") as target:
+            target.seek(source.seek(boot["start"] * 512))
+            target.write(source.read(boot["size"] * 512) + bytes(MIB))
+        fields = ", ".join(f"{key}={boot[key]}" for key in ("start", "size", "type", "uuid"))
+        subprocess.run(["/sbin/sfdisk", "-q", copy], input=f"label: gpt\n{copy}2: {fields}\n", text=True, check=True)
+        return copy
 
     def _as_the_firmware(self) -> list[str]:
         """What the Pi's would load, by its own settings."""

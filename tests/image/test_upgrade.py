@@ -1,4 +1,4 @@
-"""A flashed gateway installs this build's bundle, and keeps its queue, users and settings.
+"""A flashed gateway installs this build's bundle, and keeps its queue, users, settings and address.
 
 ``FOREBAY_OLD_IMAGE`` names the image to start from, which must trust the same keys; the default is this build's.
 """
@@ -11,20 +11,22 @@ import pytest
 
 from tests import wire_format as mqtt
 from tests.image.conftest import Built
-from tests.image.laptop import Laptop, boot, fingerprint_on
+from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, KINDS, machine
 from tests.wire import Wire
 
 pytestmark = pytest.mark.timeout(3 * 3600)  # the USB network of an emulated Pi carries about 100 kB/s
 REPO = Path(__file__).parents[2]
 PASSWORD = "correct horse"
+ADDRESS = "10.0.2.50"  # DHCP would give another
 CARD = f"""hostname = "line-4"
-network.address = "10.0.2.15/24"
+network.address = "{ADDRESS}/24"
 user = {{ name = "admin", role = "admin", password = "{PASSWORD}" }}
 settings.listeners.ws = ["0.0.0.0:8083"]
 settings.listen = ["0.0.0.0:1999"]
 """
 MESSAGES = 200
+DHCP_IDENTITY = "cat /etc/machine-id; grep -r ClientIdentifier /etc/systemd/network/ || :"
 
 
 def test_an_update_keeps_queue_users_and_settings(built: Built, tmp_path: Path) -> None:
@@ -49,6 +51,8 @@ def test_an_update_keeps_queue_users_and_settings(built: Built, tmp_path: Path) 
             return [json.loads(laptop.run(f"--gateway line {line} --json")) for line in lines]
 
         gateway.ports[1999] = gateway.ports.pop(1883)
+        gateway.address = ADDRESS
+        allow_ssh(gateway)
         gateway.grow(4 << 30)
         gateway.write("forebay.toml", CARD.encode())
         laptop.until(
@@ -60,13 +64,14 @@ def test_an_update_keeps_queue_users_and_settings(built: Built, tmp_path: Path) 
         with connect("collector", "admin") as wire:
             wire.subscribe("line/#", qos=1)
         publish(0)
-        before = state()
+        before, identity = state(), ssh(gateway, DHCP_IDENTITY)
         laptop.run(f"--gateway line update install {next(built.folder.glob('*.raucb'))} --reboot")
         gateway.wait(BOOT_S)
         assert "line-4" in boot(gateway)
         status = laptop.until("--gateway line update status", lambda status: status["ended"])
         assert (status["slot"], status["ended"][-1]["outcome"]) == ("b", "confirmed"), status
         assert state() == before
+        assert ssh(gateway, DHCP_IDENTITY) == identity
         publish(MESSAGES)
         with connect("collector", "admin", present=1) as wire:
             for number in range(2 * MESSAGES):

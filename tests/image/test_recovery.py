@@ -1,0 +1,130 @@
+"""The unmodified x86-64 image boots from a VMware SCSI controller, and an admin repairs bad settings remotely.
+
+The tests are steps: each continues where the previous one ended.
+"""
+
+import json
+import time
+from collections.abc import Callable
+
+import pytest
+
+from gateway.auth.passwords import Passwords
+from tests.image.laptop import READY, Laptop, allow_ssh, boot, fingerprint_on, ssh
+from tests.image.machine import BOOT_S, Machine
+from tests.mosquitto_db import Writer
+from tests.wire import Wire
+
+pytestmark = pytest.mark.timeout(2400)
+PASSWORD = "correct horse"
+CARD = f"""hostname = "line-4"
+network.domains = ["plant.example"]
+user = {{ name = "admin", role = "admin", password = "{PASSWORD}" }}
+[settings]
+password_file = "passwd"
+import.mosquitto_db = "mosquitto.db"
+store.max_bytes = "1MiB"
+"""
+SETTINGS = "/etc/forebay/forebay.toml"
+TOO_LARGE = "it does not fit into the store"
+
+
+@pytest.fixture(scope="module")
+def laptop(gateway: Machine) -> Laptop:
+    """The card brings mosquitto's users, and a database that only the broker finds too large."""
+    laptop, database = Laptop(gateway.disk.parent), Writer()
+    database.message(1, "line/1", bytes(1 << 20))
+    Passwords(laptop.folder / "passwd").add("plc", PASSWORD.encode())
+    (laptop.folder / "pw").write_text(PASSWORD)
+    gateway.grow(4 << 30)
+    gateway.write("forebay.toml", CARD.encode())
+    gateway.write("passwd", (laptop.folder / "passwd").read_bytes())
+    gateway.write("mosquitto.db", database.data)
+    allow_ssh(gateway)
+    gateway.controller = "pvscsi"
+    gateway.network += ["domainname=dhcp.example"]
+    boot(gateway)
+    return laptop
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + BOOT_S
+    while not condition():
+        assert time.monotonic() < end
+        time.sleep(2)
+
+
+def console(gateway: Machine) -> str:
+    since = len(gateway.said())
+    gateway.type("\n")
+    return gateway.wait_for(READY, since)
+
+
+def faults(laptop: Laptop) -> str:
+    return " ".join(row["text"] for row in laptop.until("--gateway line status")["settings_faults"])
+
+
+def publish(gateway: Machine) -> None:
+    with Wire.connect(gateway.ports[1883], "plc", username="plc", password=PASSWORD, timeout=BOOT_S) as wire:
+        wire.publish_done("line/1", b"1", qos=1)
+
+
+def test_the_root_is_on_the_scsi_controller(gateway: Machine, laptop: Laptop) -> None:
+    assert ssh(gateway, "findmnt -no SOURCE /data").startswith("/dev/sda")
+    assert ssh(gateway, "cat /sys/block/sda/device/../../scsi_host/*/proc_name") == "vmw_pvscsi\n"
+
+
+def test_dhcp_uses_the_mac_address_and_both_search_domains(gateway: Machine, laptop: Laptop) -> None:
+    wait_until(lambda: "dhcp.example" in ssh(gateway, "resolvectl domain"))
+    assert "plant.example" in ssh(gateway, "resolvectl domain")
+    assert "CLIENTID=01525400123456" in ssh(gateway, "cat /run/systemd/netif/leases/*")
+
+
+def test_the_cards_admin_logs_in_with_mosquittos_password_file(gateway: Machine, laptop: Laptop) -> None:
+    laptop.until(
+        f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(gateway.said())} "
+        "--user admin --password-file pw"
+    )
+
+
+def test_the_cause_is_named_while_the_broker_cannot_start(gateway: Machine, laptop: Laptop) -> None:
+    def is_named() -> bool:  # a retry may interrupt management
+        status = laptop.attempt("--gateway line status")
+        assert status.returncode == 3, status
+        return TOO_LARGE in status.stderr
+
+    wait_until(is_named)
+    wait_until(lambda: TOO_LARGE in console(gateway))
+    wait_until(lambda: TOO_LARGE in ssh(gateway, "cat /settings/forebay-errors.txt || :"))
+    wait_until(lambda: TOO_LARGE in ssh(gateway, "forebay service status && echo 'exit code 0'; [ $? = 3 ]"))
+
+
+def test_unsetting_the_key_starts_the_broker(gateway: Machine, laptop: Laptop) -> None:
+    laptop.until("--gateway line config unset import.mosquitto_db")
+    assert faults(laptop) == ""
+    publish(gateway)
+    wait_until(lambda: "forebay-errors.txt" not in ssh(gateway, "ls /settings"))
+
+
+def test_an_mqtt_listener_cannot_take_the_management_port(gateway: Machine, laptop: Laptop) -> None:
+    refused = laptop.attempt("--gateway line config set listeners.ws=0.0.0.0:8443")
+    assert refused.returncode and "also used by http.listen_tls" in refused.stderr, refused
+    ssh(gateway, f"""sed -i '1i listeners.ws = ["0.0.0.0:8443"]' {SETTINGS}""")
+    restarted = laptop.attempt("--gateway line restart")
+    assert restarted.returncode == 1 and "management uses that port" in restarted.stderr, restarted
+    publish(gateway)
+    laptop.run("--gateway line config unset listeners.ws")
+    laptop.run("--gateway line restart")
+    assert faults(laptop) == ""
+    publish(gateway)
+
+
+def test_management_stays_until_its_new_address_exists(gateway: Machine, laptop: Laptop) -> None:
+    laptop.run("--gateway line config set http.confirm_within=20s")
+    ssh(gateway, f"sed -i 's/0.0.0.0:8443/192.0.2.9:9443/' {SETTINGS} && systemctl restart forebay")
+    assert "does not have that address" in faults(laptop)
+    ssh(gateway, "systemctl restart forebay-firewall")  # as a boot does
+    assert "does not have that address" in faults(laptop)
+    laptop.run("--gateway line config set http.listen_tls=0.0.0.0:8443")
+    wait_until(lambda: not faults(laptop))
+    assert json.loads(laptop.run("--gateway line status --json"))["restart_pending"] == []
