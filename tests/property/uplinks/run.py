@@ -1,6 +1,7 @@
 """Play a scenario in a world, count at the receivers, and compare that with what the gateway claims."""
 
 import asyncio
+import contextlib
 import itertools
 import random
 import tempfile
@@ -129,7 +130,8 @@ class Run:
             async with self._managing:
                 await self.gateway.edit(self.uplink)
         elif kind == "lost session":
-            (await self._client(self.brokers[mishap.variant % len(self.brokers)], CLIENT_ID)).close()
+            with contextlib.suppress(TimeoutError):  # the uplink may take the session back before the CONNACK
+                (await self._client(self.brokers[mishap.variant % len(self.brokers)], CLIENT_ID)).close()
         for route in routes:
             self._begin(route, mishap)
         await asyncio.sleep(mishap.lasts_s)
