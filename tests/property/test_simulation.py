@@ -61,3 +61,7 @@ def test_seeds_that_found_faults_in_log_gaps(seed: int) -> None:
 @pytest.mark.parametrize("seed", [499, 568])
 def test_seeds_with_dead_letters_that_nobody_reads(seed: int) -> None:
     Simulation(seed).run()
+
+
+def test_seed_with_an_unanswered_connect_of_an_uplink() -> None:
+    Simulation(684).run()

@@ -263,6 +263,10 @@ class RemoteBroker(Client):
     def disconnect(self) -> None:
         self.cut()
 
+    def _on_close(self) -> None:
+        self.history.uplink_unanswered |= not self.connected
+        super()._on_close()
+
     def ping(self) -> None:
         """Do nothing: a server sends no PINGREQ."""
 
