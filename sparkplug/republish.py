@@ -273,6 +273,7 @@ class Republisher:
             sequence = sequences.born(late, scan.timestamp)
         elif not late or (scan.historical and sequences.is_next(scan.seq)):  # the gateway calls all history late
             sequence, late = sequences.live, False
+            sequence.proven |= topic.type not in BIRTHS
         else:
             return sequences.late(scan.seq, scan.timestamp, qos > 0 and not scan.historical, node.alive), False
         sequence.advance(scan.seq, scan.timestamp)
@@ -386,8 +387,8 @@ class Republisher:
         else:
             dated = node.epochs.then(topic.device, decode(data).timestamp)
             source = sequence.sources.get(topic.device)
-            if source is None:
-                source, rivals = dated, node.epochs.sources(topic.device)
+            if source is None or dated is None:
+                source, rivals = source or dated, node.epochs.sources(topic.device)
             else:  # one matching seq proves nothing, and a node's own history may use its current aliases
                 current = node.epochs.then(topic.device, None) if self._scan.historical else None
                 rivals = [one for one in (dated, current) if one is not None]

@@ -22,11 +22,12 @@ class Sequence:
     arrived, and none has arrived since to compare it with.
     """
 
-    __slots__ = ("at", "next", "sources", "times", "unseen", "until")
+    __slots__ = ("at", "next", "proven", "sources", "times", "unseen", "until")
 
     def __init__(self, unseen: bool = False) -> None:
         self.sources: dict[str | None, Source] = {}
         self.unseen = unseen
+        self.proven = False  # it has had data; until then, it looks like the sequence of any birth that was lost
         self.next = self.at = -1
         self.until = -1  # the timestamp of the next NBIRTH
         self.times = array("q", [0]) * SEQ_COUNT  # by seq
@@ -87,7 +88,7 @@ class Sequences:
             found = [running]
         else:
             found = [one for one in (self.live, *self._others) if one.is_continued(seq, at) or one.has_passed(seq, at)]
-        if len(found) == 1:
+        if len(found) == 1 and (found[0].proven or found[0] is running):
             sequence = self._running = found[0]
         else:
             unborn = self.live.next >= 0 and (not alive or at > self.live.at)

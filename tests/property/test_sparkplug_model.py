@@ -44,8 +44,9 @@ def test_retransmissions_from_before_a_restart_and_a_rebirth_are_named(seed):
     World(seed, ordinary=True).run()
 
 
-def test_republish_does_not_trust_one_matching_seq():
-    World(147).run()
+@pytest.mark.parametrize("seed", [147, 2744, 2902, 3918])
+def test_republish_does_not_trust_one_matching_seq(seed):
+    World(seed).run()
 
 
 def test_a_retransmission_from_before_a_restart_an_alias_change_and_several_clock_steps():

@@ -131,7 +131,8 @@ def test_after_the_backlog_a_birth_says_the_newest_values() -> None:
 
 def test_late_data_are_named_by_the_birth_whose_sequence_they_continue() -> None:
     rig = Rig()
-    rig.take(nbirth(T0, seq=8))
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
     rig.take(nbirth(T0 + 1000, metrics=[metric("load", 1, 5, T0 + 1000), metric("speed", 2, 10, T0 + 1000)]))
     assert rig.take(data(T0 + 500, 9, 42, alias=1), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
     assert rig.take(data(T0 + 1500, 1, 43, alias=1)) == [("DDATA/g:e", {"load": 43}, False)]
@@ -139,7 +140,8 @@ def test_late_data_are_named_by_the_birth_whose_sequence_they_continue() -> None
 
 def test_a_metric_of_an_earlier_birth_is_born_again_for_its_history() -> None:
     rig = Rig()
-    rig.take(nbirth(T0, seq=8))
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
     rig.take(nbirth(T0 + 1000, metrics=[metric("load", 1, 5, T0 + 1000)]))
     assert rig.take(data(T0 + 500, 9, 42, alias=1), late=True) == [
         ("DBIRTH/g:e", {"load": 5, "speed": None}, False),
@@ -466,7 +468,8 @@ def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
 
 def test_a_backlog_whose_seq_starts_again_may_belong_to_the_next_birth() -> None:
     rig = Rig()
-    rig.take(nbirth(T0, seq=8))
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
     rig.take(swapped(T0 + 1000))
     assert rig.take(data(T0 + 100, 9, 42), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
     assert rig.take(data(T0 + 200, 1, 43), late=True) == rig.take(data(T0 + 300, 2, 44), late=True) == []
@@ -484,7 +487,8 @@ def test_a_timestamp_alone_does_not_name_late_data(seq: int) -> None:
 
 def test_a_backlog_keeps_its_birth_when_its_seq_meets_the_live_one() -> None:
     rig = Rig()
-    rig.take(nbirth(T0, seq=8))
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
     rig.take(swapped(T0 + 1000))
     for n in range(600):
         assert rig.take(data(T0 + n, (9 + n) % 256, n), late=True) == [("DDATA/g:e", {"speed": n}, True)]
@@ -493,7 +497,8 @@ def test_a_backlog_keeps_its_birth_when_its_seq_meets_the_live_one() -> None:
 @pytest.mark.parametrize(("seq", "qos", "named"), [(9, 1, True), (1, 1, False), (1, 0, True)])
 def test_a_queue_that_breaks_its_sequence_before_a_new_birth_is_refused(seq: int, qos: int, named: bool) -> None:
     rig = Rig()
-    rig.take(nbirth(T0, seq=8))
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
     rig.take(ndeath())
     actions = rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True, qos=qos)
     assert refused(actions) == ([] if named else [AMBIGUOUS])
