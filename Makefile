@@ -29,7 +29,7 @@ soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with inj
 	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
 
 soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks with random failures, then run their seeded scenarios in memory and against mosquitto
-	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/test_uplink_chaos.py
+	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/uplink/test_uplink_chaos.py
 	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 2000 --jobs $(JOBS)
 	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 30 --mosquitto --jobs $(JOBS)
 
@@ -53,7 +53,7 @@ bench: .venv/.dev .venv/.installed  ## benchmark plant traffic beside mosquitto 
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 sparkplug-model: .venv/.dev .venv/.installed  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
-	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(INSTALLED) tests/property/test_sparkplug_model.py tests/system/test_sparkplug_backlog.py
+	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(INSTALLED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py
 
 drill: .venv/.dev .venv/.installed  ## simulate a ten-hour collector outage with Sparkplug nodes, two crashes and a link failure
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill

@@ -1,0 +1,3 @@
+from sparkplug import _moved
+
+_moved.install()

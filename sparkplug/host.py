@@ -9,14 +9,14 @@ from collections.abc import Iterable, Mapping
 from typing import Final, final
 
 from sparkplug import state
+from sparkplug._host.node_view import NodeView
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Action, Connect, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError, Value
 from sparkplug.payload import encode
 from sparkplug.rebirth import Rebirths
-from sparkplug.source import REBIRTH
 from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, TopicError, build, build_state, check_id, parse
-from sparkplug.view import NodeView
 
 __all__ = ["Host"]
 

@@ -12,12 +12,12 @@ from types import MappingProxyType
 from typing import Final, final
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, asks_rebirth, name_fault, update
 from sparkplug.actions import Action, Command, Connect, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError, Template, Value
 from sparkplug.payload import decode, encode
 from sparkplug.sequence import SEQ_COUNT, due
-from sparkplug.source import BD_SEQ, REBIRTH, Source, asks_rebirth, name_fault, update
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, TopicError, build, build_state, parse
 
 __all__ = ["EdgeNode"]

@@ -36,7 +36,7 @@ def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MA
     Raises:
         PayloadError: the payload is invalid; the error names the metric.
     """
-    from sparkplug.reading import TOO_MANY, Reader, parse
+    from sparkplug._codec.decoder import TOO_MANY, Reader, parse
 
     message = parse(data)
     if len(message.metrics) > items_max:
@@ -77,8 +77,8 @@ def encode(payload: Payload, *, uint32_as_long: bool = False, with_datatypes: bo
     Raises:
         PayloadError: the payload is invalid; the error names the metric.
     """
+    from sparkplug._codec.encoder import Writer, number, put_back, string
     from sparkplug.sparkplug_b_pb2 import Payload as Pb
-    from sparkplug.writing import Writer, number, put_back, string
 
     message = Pb()
     if payload.timestamp is not None:

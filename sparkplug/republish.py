@@ -9,23 +9,23 @@ from collections.abc import Hashable, Iterable
 from dataclasses import replace
 from typing import Final, final
 
+from sparkplug._cache.interpreter import BIRTHS
+from sparkplug._cache.last_values import Budget
+from sparkplug._cache.late_messages import AMBIGUOUS
+from sparkplug._codec.compression import uncompressed
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of
+from sparkplug._republish.destination import Outflow, sayable
+from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
+from sparkplug._republish.device_values import Latest
+from sparkplug._republish.sources import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
 from sparkplug.actions import Command, Connect, Publish
-from sparkplug.cache import Budget
-from sparkplug.compression import uncompressed
 from sparkplug.datatypes import DataType
-from sparkplug.intake import BIRTHS
-from sparkplug.latest import Latest
-from sparkplug.lineage import AMBIGUOUS
-from sparkplug.mapping import is_definition, own_device, to_own, to_source
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.node import EdgeNode, Phase
-from sparkplug.origin import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
-from sparkplug.outflow import Outflow, sayable
 from sparkplug.payload import decode, encode
 from sparkplug.scan import Scan
 from sparkplug.sequence import due
 from sparkplug.sequences import Sequence
-from sparkplug.source import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
 
 __all__ = ["Republisher"]

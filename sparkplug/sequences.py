@@ -7,8 +7,8 @@ from array import array
 from collections import deque
 from typing import Final, final
 
+from sparkplug._metrics.metric_table import Source
 from sparkplug.sequence import SEQ_COUNT
-from sparkplug.source import Source
 
 _OTHERS_MAX: Final = 4
 _SKIPPED: Final = -2

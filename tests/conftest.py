@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import tiers
-from tests.harness import modules_to_compile
+from tests.support.process.harness import modules_to_compile
 
 EXPECT = os.environ.get("FOREBAY_EXPECT", "")
 SEED = os.environ.get("FOREBAY_SEED")

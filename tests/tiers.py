@@ -14,8 +14,8 @@ SLOW: Final = (
     "fuzz/*",
     "property/test_sessions.py*",
     "system/*",
-    "unit/gateway/engine/nats/test_engine.py*",
-    "unit/gateway/engine/nats/test_consumer.py*",
+    "unit/gateway/services/engine/nats/test_engine.py*",
+    "unit/gateway/services/engine/nats/test_consumer.py*",
     "unit/gateway/client/test_client_brokers.py*",
     "unit/tools/test_bench.py*",
 )
@@ -25,8 +25,8 @@ SMOKE: Final = (
     "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_power_cuts",
-    "system/test_kill.py::test_real_clients_on_both_sides[device]",
-    "system/test_readme.py*",
+    "system/storage/test_kill.py::test_real_clients_on_both_sides[device]",
+    "system/install/test_readme.py*",
 )
 # Tests of the modules that mypyc compiles. They run a second time, interpreted, except over TCP.
 BOTH_BUILDS: Final = (
@@ -36,7 +36,7 @@ BOTH_BUILDS: Final = (
     "property/test_hold.py*",
     "property/test_retained.py*",
     "property/test_sessions.py*",
-    "property/test_sparkplug*",
+    "property/sparkplug/test_sparkplug*",
     "property/test_topics.py*",
     "unit/gateway/core/*",
     "unit/gateway/mqtt/*",

@@ -11,6 +11,7 @@ from gateway.appliance import facts, privileged
 from gateway.appliance.service_install import CONFIG
 from gateway.appliance.slots import may_switch
 from gateway.auth.tokens import FILE as TOKENS
+from gateway.services.uplink.saved_state import FILE as UPLINKS
 from gateway.settings.kinds import lasting
 from gateway.settings.table import Settings
 from gateway.store.admin.backup import Archive, BackupError, Manifest, Upload, check, take
@@ -21,7 +22,6 @@ from gateway.store.db.migrations import COMPRESSED
 from gateway.store.space import room_of
 from gateway.system.clock import utc_now
 from gateway.system.impersonate import refuse_planted_links
-from gateway.uplink.remembered import FILE as UPLINKS
 
 FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
 REPLACED: Final = "before-restore"  # a fixed suffix, so that repeated restores cannot fill the disk
@@ -80,7 +80,7 @@ def _named_files(settings: Settings) -> list[Path]:
 
 
 def _state_files(settings: Settings) -> list[Path]:
-    from gateway.engine.making import IDENTITY  # imported late: most gateways have no engine
+    from gateway.services.engine.factory import IDENTITY  # imported late: most gateways have no engine
 
     names = (TOKENS, UPLINKS, IDENTITY)
     return [settings.passwords, settings.access_file, *(settings.data_dir / name for name in names)]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from gateway.appliance.journal import Version
+from gateway.appliance.update_history import Version
 from gateway.appliance.verity import root_hash
 
 _LINE: Final = re.compile(

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.appliance.bootfiles import put_file, put_folder, remove
-from gateway.appliance.loader import LoaderError
+from gateway.appliance.systemd_boot import LoaderError
 from gateway.util.files import sync_folder
 
 CONFIG: Final = "config.txt"

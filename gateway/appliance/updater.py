@@ -8,14 +8,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, final
 
-from gateway.appliance import network_check, rauc, sources, systemd
+from gateway.appliance import network_check, rauc, systemd, update_sources
 from gateway.appliance.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.health import wait_for_health
-from gateway.appliance.journal import Version, plain
-from gateway.appliance.loader import LoaderError
 from gateway.appliance.slots import SWITCHING, TRIAL, NoApplianceError, appliance
-from gateway.appliance.sources import SourceError
-from gateway.appliance.updating import LEAVE, Updates, Verdict, download_path, forget_download
+from gateway.appliance.systemd_boot import LoaderError
+from gateway.appliance.update_history import Version, plain
+from gateway.appliance.update_sources import SourceError
+from gateway.appliance.update_steps import LEAVE, Updates, Verdict, download_path, forget_download
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
@@ -59,13 +59,13 @@ class Updater:
         """Describe the available update; ``refused`` says why it cannot be installed."""
         with self._exclusive() as updates:
             reason = ""
-            if isinstance(source, str) and sources.is_web(source) and not source.endswith(sources.SUFFIX):
-                index = sources.newest(source, updates.where.compatible)
+            if isinstance(source, str) and update_sources.is_web(source) and not source.endswith(update_sources.SUFFIX):
+                index = update_sources.newest(source, updates.where.compatible)
                 version, name = index["version"], index["bundle"]
             else:
                 with _verified(updates, source, progress, self._room()) as bundle:
                     version = bundle.holds.version
-                    name = sources.UPLOAD if isinstance(source, int) else source or bundle.path.name
+                    name = update_sources.UPLOAD if isinstance(source, int) else source or bundle.path.name
                     try:
                         updates.require_fit(bundle, self._data_min_reader(), False)
                     except BundleError as error:
@@ -198,7 +198,7 @@ def _verified(updates: Updates, source: Source, progress: Progress, room: Room) 
 @contextmanager
 def _fetched(updates: Updates, source: Source, progress: Progress, room: Room) -> Iterator[Path]:
     where = updates.where
-    if isinstance(source, int) or sources.is_web(source):
+    if isinstance(source, int) or update_sources.is_web(source):
 
         def fetching(done: int, total: int) -> None:
             progress(100 * done // total if total else 0, "fetching")
@@ -207,20 +207,20 @@ def _fetched(updates: Updates, source: Source, progress: Progress, room: Room) -
         copy = download_path(where)
         try:
             if isinstance(source, int):
-                sources.receive(source, copy, fetching, room)
+                update_sources.receive(source, copy, fetching, room)
             else:
-                sources.download(sources.newest(source, where.compatible)["bundle"], copy, fetching, room)
+                update_sources.download(update_sources.newest(source, where.compatible)["bundle"], copy, fetching, room)
             yield copy
         except BundleError as error:
-            name = sources.UPLOAD if isinstance(source, int) else source
+            name = update_sources.UPLOAD if isinstance(source, int) else source
             raise BundleError(str(error).replace(str(copy), name)) from None
         finally:
             forget_download(where)
     elif not source:
-        with sources.stick(where.compatible) as path:
+        with update_sources.stick(where.compatible) as path:
             yield path
     elif os.path.isdir(source):
-        found = sources.on_stick(Path(source), where.compatible)
+        found = update_sources.on_stick(Path(source), where.compatible)
         if found is None:
             raise SourceError(f"{source}: no bundle for {where.compatible} in it")
         yield found

@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from gateway.appliance import sources
+from gateway.appliance import update_sources
 from gateway.appliance.slots import NoApplianceError, appliance
-from gateway.appliance.sources import SourceError
+from gateway.appliance.update_sources import SourceError
 from gateway.appliance.updater import ROOT, UpdateError, Updater
 from gateway.settings.table import SettingsError
 from gateway.store.db.connection import StoreError
@@ -52,7 +52,7 @@ def last_result(root: Path = ROOT) -> str:
 
 def main(root: Path = ROOT) -> None:
     try:
-        with sources.stick(appliance(root).compatible) as bundle:
+        with update_sources.stick(appliance(root).compatible) as bundle:
             installed, line = install_once(root, bundle)
     except SourceError as error:  # most USB disks are not updates
         print(error, file=sys.stderr)

@@ -25,12 +25,12 @@ from gateway.manage.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import ssh
 from gateway.provisioning.applying import ERRORS, has_card_errors
+from gateway.provisioning.boot_steps import FAT, PLACES, ask_for_reset, start
 from gateway.provisioning.console import Actions, View, addresses, answer, screen
 from gateway.provisioning.effects import add_user, hostname, offer_setup_code, valid_setup_code
 from gateway.provisioning.firewall import sides
 from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.identity import served_authority
-from gateway.provisioning.machine import FAT, PLACES, ask_for_reset, start
 from gateway.provisioning.network import MANAGEMENT
 from gateway.server import last_good
 from gateway.settings.file import stamp

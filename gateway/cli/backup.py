@@ -15,7 +15,7 @@ from gateway.cli.common.remote import Remote, UnauthorizedError, first_reachable
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
 from gateway.cli.common.transfer import create, open_upload, require_new, with_progress
-from gateway.cli.status import JsonOption, size
+from gateway.cli.monitor.status import JsonOption, size
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import backups as operations
 from gateway.settings.file import stamp

@@ -12,7 +12,7 @@ from gateway.auth.passwords import check_user
 from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
 from gateway.cli.common.target import Local, gateway_at
-from gateway.cli.status import JsonOption
+from gateway.cli.monitor.status import JsonOption
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.operations import certificates, users
 from gateway.manage.operations import config as configuration

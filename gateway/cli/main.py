@@ -15,7 +15,7 @@ from gateway.cli.common import logins
 from gateway.cli.common.remote import at_url
 from gateway.cli.common.target import choose
 from gateway.cli.common.terminal import print_error
-from gateway.cli.reach import mqtt_defaults
+from gateway.cli.local_only import mqtt_defaults
 from gateway.cli.tree import Commands
 from gateway.manage.errors import UsageError, failure_of
 

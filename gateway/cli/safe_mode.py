@@ -7,7 +7,7 @@ import typer
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import gateway_at
-from gateway.cli.status import JsonOption, say, span
+from gateway.cli.monitor.status import JsonOption, say, span
 from gateway.manage.operations import broker
 
 app = typer.Typer(

@@ -10,24 +10,26 @@ from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
 from gateway.cli.help import EXAMPLES, GROUPS
-from gateway.cli.reach import check_remote
+from gateway.cli.local_only import check_remote
 from gateway.manage.errors import UsageError
 
 # Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
 SOURCES: Final = {
-    "init": "init:init", "run": "run:run", "config": "config.commands", "service": "service", "web": "web:web",
+    "init": "init:init", "run": "run:run", "config": "config.commands", "service": "system.service", "web": "web:web",
     "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
-    "status": "status:status", "doctor": "doctor:doctor", "sessions": "sessions", "queue": "queue",
-    "alarms": "alarms:alarms",
-    "safe-mode": "safe_mode", "logs": "logs:logs", "audit": "logs:audit", "support-bundle": "logs:support_bundle",
+    "status": "monitor.status:status", "doctor": "monitor.doctor:doctor",
+    "sessions": "delivery.sessions", "queue": "delivery.queue", "alarms": "monitor.alarms:alarms",
+    "safe-mode": "safe_mode", "logs": "monitor.logs:logs", "audit": "monitor.logs:audit",
+    "support-bundle": "monitor.logs:support_bundle",
     "pub": "clients.pubsub:pub", "sub": "clients.pubsub:sub", "collect": "clients.collect:collect",
     "consume": "clients.consume:consume",
-    "collector": "collector", "uplink": "uplink.commands", "sparkplug": "sparkplug.commands",
+    "collector": "delivery.collector", "uplink": "uplink.commands", "sparkplug": "sparkplug.commands",
     "profile": "sparkplug.profile",
     "user": "security.user", "acl": "security.acl", "cert": "security.cert", "token": "security.token",
-    "size": "size:size_command", "backup": "backup:backup", "restore": "backup:restore_backup",
-    "image": "image.commands", "update": "update", "board": "board:board_command", "appliance": "appliance",
-    "network": "network", "time": "machine", "reboot": "machine:reboot", "restart": "machine:restart",
+    "size": "delivery.size:size_command", "backup": "backup:backup", "restore": "backup:restore_backup",
+    "image": "image.commands", "update": "system.update", "board": "system.board:board_command",
+    "appliance": "appliance", "network": "system.network", "time": "system.machine",
+    "reboot": "system.machine:reboot", "restart": "system.machine:restart",
 }  # fmt: skip
 LINUX_ONLY: Final = ("init", "run", "web", "service", "appliance", "image", "consume")
 _PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}

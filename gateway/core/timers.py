@@ -12,7 +12,7 @@ from gateway.core.log.deferred_write import expire, next_expiry
 from gateway.core.log.readahead import request
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
 from gateway.core.model.session import RATE, Client
-from gateway.core.model.uplink_progress import CLOSED
+from gateway.core.model.uplink.progress import CLOSED
 from gateway.core.outbound import drain_stats, flush_policy, retained_delivery, retransmit
 from gateway.core.pressure import full_store, memory_limit, read_errors, write_errors
 from gateway.core.session import wills

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from gateway.core.base.topics import check_filter, matches, split_share
 from gateway.core.base.uplink_config import SESSION_PREFIX
-from gateway.doctor.case import REFUSED, Case, replayed, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -24,6 +23,7 @@ from gateway.doctor.finding import (
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.doctor.snapshot import Client, Session
+from gateway.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
 
 TAKEOVERS: Final = 3

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 from typing import Final, final
 
 from gateway.doctor import collectors, limits, publishers, sparkplug_flows
-from gateway.doctor.case import Case
 from gateway.doctor.finding import (
     ALWAYS,
     COLLECTOR_AWAY,
@@ -18,6 +17,7 @@ from gateway.doctor.finding import (
     ranked,
 )
 from gateway.doctor.snapshot import Ask, Route, Snapshot
+from gateway.doctor.snapshot_index import Case
 
 TOPICS_SHOWN: Final = 5  # of a flow
 FLOWS_MAX: Final = 1000  # in a report

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from gateway.commission.sizing import PAGE, Load, pages_of, row_bytes
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor import certificates, engines, pacing, progress, replays, settings_faults, store
-from gateway.doctor.case import Case, setting_span, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -16,8 +16,8 @@ from gateway.doctor.finding import (
     WARNING,
     Finding,
 )
-from gateway.doctor.size import PAGE, Load, pages_of, row_bytes
 from gateway.doctor.snapshot import Session
+from gateway.doctor.snapshot_index import Case, setting_span, span
 
 HERE: Final = "this gateway"
 RECORD_BYTES: Final = 40  # of topic and record beside a payload, about

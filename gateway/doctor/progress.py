@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.doctor.case import Case
 from gateway.doctor.finding import COLLECTOR, ERROR, GATEWAY, PUBLISHER, WARNING, Finding
+from gateway.doctor.snapshot_index import Case
 from gateway.util.units import span
 
 HERE: Final = "this gateway"

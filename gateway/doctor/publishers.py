@@ -3,9 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
-from gateway.bridge.facts import DATA
 from gateway.core.base.commands import is_command
-from gateway.doctor.case import Case, span
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -23,6 +21,8 @@ from gateway.doctor.finding import (
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, KEEPS, QOS
 from gateway.doctor.snapshot import Client, Route
+from gateway.doctor.snapshot_index import Case, span
+from gateway.services.nodes.facts import DATA
 
 TOPICS_SHOWN: Final = 3
 

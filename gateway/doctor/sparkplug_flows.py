@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
-from gateway.doctor.case import Case
 from gateway.doctor.finding import COLLECTOR_AWAY, ERROR, GATEWAY, GATEWAY_KILLED, WARNING, Finding
+from gateway.doctor.snapshot_index import Case
 
 HERE: Final = "this gateway"
 DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")

@@ -11,18 +11,18 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway import __version__
-from gateway.appliance.blocks import write_bmap
-from gateway.image.booting import fill
+from gateway.appliance.flashing.block_map import write_bmap
+from gateway.image.apt_sources import find
+from gateway.image.boot_partition import fill
+from gateway.image.build_tools import environment, require, run
 from gateway.image.disk import assemble, disk_id, fits, ident, make_data, make_fat
-from gateway.image.foreign import allow
+from gateway.image.emulation import allow
 from gateway.image.initrd import entries, newc
 from gateway.image.manifest import SIGNATURE, SUFFIX, describe
 from gateway.image.plan import MIB, SETTINGS_MIB, BuildError, Plan
 from gateway.image.root import bootstrap, finish, kernel_release, require_drivers, squash, trim_modules
-from gateway.image.running import environment, require, run
 from gateway.image.sbom import debian, document, python
 from gateway.image.signing import Signing, sign
-from gateway.image.sources import find
 
 LABEL: Final = "FOREBAY"  # of the partition that people edit
 _SITES: Final = "opt/forebay/lib/python3*/site-packages"

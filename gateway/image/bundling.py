@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.bundle import build_field
-from gateway.appliance.journal import Version
-from gateway.appliance.sources import SUFFIX, write_index
-from gateway.image.booting import loader_entry, pi_settings
+from gateway.appliance.update_history import Version
+from gateway.appliance.update_sources import SUFFIX, write_index
+from gateway.image.boot_partition import loader_entry, pi_settings
+from gateway.image.build_tools import environment, run
 from gateway.image.plan import BuildError, Plan
-from gateway.image.running import environment, run
 from gateway.image.signing import Signing
 
 ROOT: Final = "root.squashfs"

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from gateway.image.build_tools import environment, run
 from gateway.image.plan import MIB, Plan
-from gateway.image.running import environment, run
 
 _SPACE: Final = uuid.UUID("5b0c3e9e-6d0e-4b53-9a55-0d6a3f0b6d1c")
 

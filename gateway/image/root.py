@@ -9,10 +9,10 @@ from shlex import quote
 from typing import Final
 
 from gateway import __version__
+from gateway.image.apt_sources import SUITE, Source
+from gateway.image.build_tools import environment, run
 from gateway.image.initrd import dependencies, kept, named
 from gateway.image.plan import BuildError, Plan
-from gateway.image.running import environment, run
-from gateway.image.sources import SUITE, Source
 
 PACKAGES: Final = (
     "busybox-static",

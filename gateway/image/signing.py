@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
+from gateway.image.build_tools import environment, run
 from gateway.image.plan import BuildError
-from gateway.image.running import environment, run
 
 _DAYS: Final = "7305"
 

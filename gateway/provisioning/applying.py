@@ -17,8 +17,8 @@ from gateway.appliance.facts import CARD_ERRORS
 from gateway.provisioning import card as cards
 from gateway.provisioning import card_users, fat, identity, network_trial, ssh
 from gateway.provisioning.card import BYTES_MAX, Card
+from gateway.provisioning.card_changes import Changes, Record, label, record_of
 from gateway.provisioning.card_files import CardFile, read_files
-from gateway.provisioning.changes import Changes, Record, label, record_of
 from gateway.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
 from gateway.provisioning.host import damaged_networks, prepare_new_installation
 from gateway.provisioning.network import CardError

@@ -8,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from gateway.doctor.client_config import WITHOUT_SPARKPLUG
+from gateway.commission.collector_config import WITHOUT_SPARKPLUG
 from gateway.provisioning import card as cards
 from gateway.provisioning.applying import apply
 from gateway.provisioning.card_files import is_name, read_files

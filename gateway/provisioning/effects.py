@@ -13,10 +13,10 @@ from typing import Any, Final, final
 from gateway.appliance.service_install import listening
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
+from gateway.commission.collector_presets import Wanted, is_ours, rows
 from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
 from gateway.core.base.topics import split_share
 from gateway.doctor import start_check
-from gateway.doctor.presets import Wanted, is_ours, rows
 from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
 from gateway.provisioning.card import Preset

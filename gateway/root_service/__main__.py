@@ -4,7 +4,7 @@ import socket
 import sys
 from pathlib import Path
 
-from gateway.provisioning.machine import PLACES
+from gateway.provisioning.boot_steps import PLACES
 from gateway.root_service.call import System
 from gateway.root_service.server import serve
 

@@ -12,8 +12,8 @@ from gateway.appliance import systemd
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.provisioning import applying
+from gateway.provisioning.boot_steps import HELD, writable
 from gateway.provisioning.effects import hold_listeners
-from gateway.provisioning.machine import HELD, writable
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
 from gateway.system.clock import SET_MARK

@@ -21,8 +21,8 @@ from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.doctor import start_check
 from gateway.provisioning import network_trial
 from gateway.provisioning.applying import ensure_access
+from gateway.provisioning.boot_steps import writable
 from gateway.provisioning.host import Host, read_host, write_host
-from gateway.provisioning.machine import writable
 from gateway.provisioning.network import CardError
 from gateway.provisioning.topology import static_addresses
 from gateway.root_service import backup_settings, network

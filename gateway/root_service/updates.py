@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gateway.appliance import sources
+from gateway.appliance import update_sources
 from gateway.appliance.privileged import PrivilegedError
 from gateway.appliance.updater import Source, Updater
 from gateway.root_service.call import Call
@@ -33,6 +33,6 @@ def _source(call: Call) -> Source:
     if call.descriptor is not None:
         return call.descriptor
     url = call.value("url", str)
-    if url and not sources.is_web(url):
+    if url and not update_sources.is_web(url):
         raise PrivilegedError(f"{url[:200]}: expected an uploaded bundle, an HTTP or HTTPS URL, or a USB stick")
     return url

@@ -39,7 +39,10 @@ class AccessControl:
         self._files.fill(limits, settings)
         limits.log_connections = settings.log_level in ("debug", "info")
         if settings.uplink:
-            from gateway.uplink.login import client_id_of, status_topic_of  # only loaded where there are uplinks
+            from gateway.services.uplink.core_config import (  # only loaded where there are uplinks
+                client_id_of,
+                status_topic_of,
+            )
 
             rows = [row for row in settings.uplink if row.status_topics != "off"]
             limits.uplink_status_topics = [status_topic_of(row, client_id_of(row, GATEWAY_ID)) for row in rows]

@@ -15,17 +15,12 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway import __version__
-from gateway.alarms.service import Alarms
 from gateway.appliance.facts import volatile_reason
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
-from gateway.bridge.bridge import Bridge
-from gateway.bridge.decoded.late import LazyDecoding, decoded_rows
-from gateway.bridge.replay.late import LazyReplays, stored_rows
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
-from gateway.engine.late import LazyEngine
 from gateway.net.connection import Clock, Turn
 from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
@@ -41,6 +36,12 @@ from gateway.server.safe_mode import SafeMode
 from gateway.server.settings_faults import SettingsFaults
 from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
+from gateway.services.alarms.service import Alarms
+from gateway.services.decoded.late import LazyDecoding, decoded_rows
+from gateway.services.engine.late import LazyEngine
+from gateway.services.nodes.bridge import Bridge
+from gateway.services.replay.late import LazyReplays, stored_rows
+from gateway.services.uplink.late import LazyUplinks
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import JOURNALED
@@ -55,7 +56,6 @@ from gateway.system.commit_pacer import Allowance
 from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import Wear
 from gateway.system.sd_daemon import EXIT_RESTART, Systemd, inherited_ports, is_supervised
-from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log, LogHandler
 
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM

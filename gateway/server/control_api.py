@@ -4,8 +4,6 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast, final
 
-from gateway.alarms.service import Alarms
-from gateway.bridge.bridge import Bridge, BridgeError
 from gateway.core.session.purge import NO_QUEUE, PRESENT
 from gateway.net.admission import VOUCHED
 from gateway.net.connection import Connection, Turn
@@ -14,8 +12,10 @@ from gateway.net.probes import Probes
 from gateway.server.access_control import AccessControl
 from gateway.server.announcement import sources_of
 from gateway.server.status import Reporter
+from gateway.services.alarms.service import Alarms
+from gateway.services.nodes.bridge import Bridge, BridgeError
+from gateway.services.uplink.late import LazyUplinks
 from gateway.settings.table import Settings, as_toml
-from gateway.uplink.late import LazyUplinks
 from gateway.util.log import Log
 
 
@@ -173,7 +173,7 @@ class Commands:
         return True
 
     def _doctor(self, now: int) -> Any:
-        from gateway.doctor.telling import told
+        from gateway.doctor.diagnostics import told
 
         nodes = self._bridge.nodes() if self.settings.bridge_enabled else ()
         status = self._reporter.status(now) | {"alarms": self._alarms.report()}

@@ -6,8 +6,8 @@ from typing import Any, Final, final
 
 import gateway.core.router
 from gateway import __version__
-from gateway.bridge.bridge import Bridge
 from gateway.core.router import Router
+from gateway.services.nodes.bridge import Bridge
 from gateway.store.driver import StoreDriver
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store

@@ -14,10 +14,10 @@ from typing import Any, Final, final
 from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.store.db.connection import StoreError, connect_read_only, one_line
+from gateway.store.db.damage.read_errors import ReadError, retrying
+from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.migrations import SCHEMA, versions
-from gateway.store.db.read_errors import ReadError, retrying
-from gateway.store.db.repairs import Repairs
 from gateway.store.db.snapshot import load
 from gateway.store.reader import OnRead, SegmentReader
 from gateway.store.stats import StoreStats

@@ -13,10 +13,10 @@ from typing import Final, NamedTuple, final
 from gateway.core.base.store_batch import PARTIAL, ReadRow
 from gateway.store.damage import Damage
 from gateway.store.db.connection import Connect, is_corrupt, one_line
+from gateway.store.db.damage.quarantine import quarantine
+from gateway.store.db.damage.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
 from gateway.store.db.pending import Pending
-from gateway.store.db.quarantine import quarantine
-from gateway.store.db.read_errors import PAUSE_S, RETRY_S, retrying
 from gateway.store.db.records import Stored, intact, read_records
 from gateway.system.process import use_batch_scheduling
 

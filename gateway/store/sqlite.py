@@ -12,9 +12,9 @@ from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.store import space
 from gateway.store.committer import Committer
 from gateway.store.db.connection import StoreError, beside, connect, file_bytes, one_line
+from gateway.store.db.damage.read_errors import retrying
 from gateway.store.db.journal import ENDING
 from gateway.store.db.lock import DirectoryLock
-from gateway.store.db.read_errors import retrying
 from gateway.store.reader import OnRead, SegmentReader, WriterLink
 from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.startup import Startup

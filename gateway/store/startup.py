@@ -10,12 +10,12 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.store_batch import Snapshot
 from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, beside, file_bytes, is_damage, one_line
+from gateway.store.db.damage.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
+from gateway.store.db.damage.repairs import Repairs
+from gateway.store.db.damage.sectors import BadSectors, find_bad, still_bad
 from gateway.store.db.journal import JournalContent, Replay, apply_replay, read_position
 from gateway.store.db.migrations import migrate
 from gateway.store.db.pending import Pending
-from gateway.store.db.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
-from gateway.store.db.repairs import Repairs
-from gateway.store.db.sectors import BadSectors, find_bad, still_bad
 from gateway.store.db.snapshot import load
 from gateway.store.reserve_file import is_full
 from gateway.store.salvage import rebuild

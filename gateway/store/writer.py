@@ -28,9 +28,9 @@ from gateway.store.db.connection import (
     is_corrupt,
     one_line,
 )
+from gateway.store.db.damage.read_errors import ReadError, reading, retrying
 from gateway.store.db.journal import Position
 from gateway.store.db.migrations import JOURNALED
-from gateway.store.db.read_errors import ReadError, reading, retrying
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.stats import CommitTimes, StoreStats, WriteMeter

@@ -23,7 +23,7 @@ from gateway.auth.passwords import AuthError, Passwords
 from gateway.auth.policy import ADMIN
 from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
-from gateway.web.guesses import BusyError, LoginLockout
+from gateway.web.login_lockout import BusyError, LoginLockout
 from gateway.web.roles import Roles
 
 COOKIE: Final = "forebay"

@@ -10,7 +10,7 @@ from gateway.auth.tokens import LOGIN, OPERATOR, Tokens
 from gateway.manage.gateway import Caller
 from gateway.util.log import Log
 from gateway.web.access import Access, Visitor, address_of, basic_credentials
-from gateway.web.guesses import BusyError, LoginLockout
+from gateway.web.login_lockout import BusyError, LoginLockout
 
 CSRF_HEADER: Final = "x-csrf-token"
 _CHALLENGE: Final = {"www-authenticate": 'Bearer realm="forebay"'}

@@ -8,7 +8,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 from gateway.net.control_path import NOT_STARTED
 from gateway.web.access import Access, is_local
 from gateway.web.control import NoBrokerError
-from gateway.web.guesses import BusyError
+from gateway.web.login_lockout import BusyError
 from gateway.web.metrics import encode
 from gateway.web.poll import Poll, Report
 

@@ -26,7 +26,7 @@ from gateway.settings.collector import PRODUCTS
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError
-from gateway.web.guesses import BusyError
+from gateway.web.login_lockout import BusyError
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.runner import Outcome
 from gateway.web.site import Site

@@ -16,8 +16,8 @@ from gateway.web.access import Visitor, address_of
 from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
-from gateway.web.guesses import BusyError
 from gateway.web.live import live
+from gateway.web.login_lockout import BusyError
 from gateway.web.render import TABS
 from gateway.web.site import Site
 

@@ -10,9 +10,9 @@ from markupsafe import Markup
 
 from gateway.auth.tokens import FILE as TOKENS
 from gateway.auth.tokens import Tokens
-from gateway.bridge import profiles
-from gateway.bridge.profiles import Profile
-from gateway.doctor.answer import report
+from gateway.commission import profiles
+from gateway.commission.profiles import Profile
+from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
 from gateway.settings.table import Settings
 from gateway.util.log import Log

@@ -6,12 +6,12 @@ Read from the protobuf message itself, since the model has already forgiven what
 from dataclasses import dataclass
 from typing import Any, Final, final
 
+from sparkplug._codec.decoder import parse
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.check.structures import check_dataset, check_properties, check_template
 from sparkplug.check.verdicts import Verdicts
 from sparkplug.datatypes import DataType
 from sparkplug.model import PayloadError
-from sparkplug.reading import parse
-from sparkplug.source import REBIRTH
 from sparkplug.topic import MessageType
 
 _DRIFT_MS: Final = 30 * 60_000  # a clock may be off by less than any time zone

@@ -3,6 +3,7 @@
 from typing import Any, Final, final
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.content import Content, check_sent, read
 from sparkplug.check.matching import matches
@@ -11,7 +12,6 @@ from sparkplug.check.topics import check_outside
 from sparkplug.check.verdicts import Verdicts
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
-from sparkplug.source import BD_SEQ, REBIRTH
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic, TopicError, parse
 
 _FLOW: Final = "message-flow-edge-node-birth-publish"

@@ -3,6 +3,7 @@
 from typing import Any, Final, final
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.content import Content, check_sent, read
 from sparkplug.check.matching import matches
@@ -10,7 +11,6 @@ from sparkplug.check.observed import Connected, Disconnected, Marked, Published,
 from sparkplug.check.topics import check_outside
 from sparkplug.check.verdicts import Verdicts
 from sparkplug.sequence import SEQ_COUNT
-from sparkplug.source import REBIRTH
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic
 
 _NOW_MS: Final = 60_000  # how far a time of now may be from the time at which it is seen

@@ -27,8 +27,8 @@ from gateway.system.clock import read_clocks
 from tests.bench.measuring import Bench, Figures
 from tests.bench.pages import events_of, opened, page_of
 from tests.bench.workloads import FOREBAY, Row, selected
-from tests.harness import Server, free_port, process_cpu_s
-from tests.page import Page
+from tests.support.process.harness import Server, free_port, process_cpu_s
+from tests.support.process.status_page import Page
 
 MEASURED: Final = "W1,W2,W3,W4/20,W4/200,off/20x20,off/50x200,off/20x1,off/1x1,W6/0,W6/1,W6/kept,W7,W8,W9"
 SCRAPE_S: Final = 1.0  # between two readings of the metrics: fifteen times as often as is usual

@@ -15,9 +15,9 @@ from typing import Final
 import tomlkit
 
 from gateway.manage.control import ask
-from tests import wire_format as mqtt
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 
 COLLECTORS: Final = 100
 SESSIONS: Final = 10_000

@@ -10,9 +10,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from gateway.appliance.flash import flash
-from gateway.appliance.unpack import Unpacked
-from tests.loops import loop_device
+from gateway.appliance.flashing.flash import flash
+from gateway.appliance.flashing.unpack import Unpacked
+from tests.support.appliance.loop_devices import loop_device
 
 MIB = 1 << 20
 ROUNDS = 5

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from gateway.auth.passwords import Passwords
-from tests import wire_format as mqtt
-from tests.bench.applications import live
+from tests.bench.extended.applications import live
 from tests.bench.measuring import Bench, Figures, cores, pinned
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import Broker
 
 P99_US_MAX: Final = 5000
 WRONG: Final = mqtt.connect("guess", 5, username="operator", password="wrong")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, SAVE_CHANGES, Row
-from tests.harness import Broker, Mosquitto, Server, build_c, gateway_root, modules_to_compile
+from tests.support.process.harness import Broker, Mosquitto, Server, build_c, gateway_root, modules_to_compile
 
 Figures = dict[str, Any]
 NICE: Final = -20

@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.bench import micro_codec, micro_core, micro_sparkplug
 from tests.bench.measuring import interpreted_copy, interpreted_modules
-from tests.harness import REPO, gateway_root
+from tests.support.process.harness import REPO, gateway_root
 
 
 def rows() -> list[tuple[str, float]]:

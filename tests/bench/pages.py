@@ -20,8 +20,8 @@ from typing import Final
 
 from tests.bench.measuring import Bench, Figures
 from tests.bench.workloads import FOREBAY, ROWS, Row
-from tests.harness import Server, free_port, process_cpu_s
-from tests.page import Page
+from tests.support.process.harness import Server, free_port, process_cpu_s
+from tests.support.process.status_page import Page
 
 PAGES: Final = 20
 MEASURED: Final = ("W1", "W4/20", "on/20x20")

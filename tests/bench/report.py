@@ -2,7 +2,7 @@
 
 from typing import TextIO
 
-from tests.bench import applications, sweep, uplinks
+from tests.bench.extended import applications, sweep, uplinks
 from tests.bench.measuring import Figures
 from tests.bench.targets import paired, verdicts
 from tests.bench.workloads import DURABILITY, GROUPS, MOSQUITTO, ROWS

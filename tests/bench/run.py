@@ -14,13 +14,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tests.bench import applications, engines, replay, scale, sweep, uplinks
+from tests.bench.extended import applications, engines, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench, Figures, interpreted_modules
 from tests.bench.plant import report as plant_report
 from tests.bench.plant import run as plant
 from tests.bench.report import show
 from tests.bench.workloads import AUTOSAVE, FOREBAY, INTERPRETED, MOSQUITTO, PAYLOAD_BYTES, Row, selected
-from tests.harness import REPO, beside_env, mosquitto_version
+from tests.support.process.harness import REPO, beside_env, mosquitto_version
 
 SCALES = (
     "connections",

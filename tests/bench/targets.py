@@ -5,7 +5,7 @@ from functools import partial
 from statistics import median
 from typing import Any, Final, NamedTuple
 
-from tests.bench.applications import harm
+from tests.bench.extended.applications import harm
 from tests.bench.micro_sparkplug import SCAN, STATE
 from tests.bench.workloads import FOREBAY, INTERPRETED, MOSQUITTO
 

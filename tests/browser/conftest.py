@@ -12,8 +12,8 @@ from gateway.auth.policy import Access
 from gateway.core.base.acl import OPERATOR
 from tests.browser import chromium
 from tests.browser.plant import Plant
-from tests.harness import Broker, free_port
-from tests.page import Page, broker_with_page
+from tests.support.process.harness import Broker, free_port
+from tests.support.process.status_page import Page, broker_with_page
 
 WIDTHS = (360, 1280)
 USER, PASSWORD = "ann", "correct horse"

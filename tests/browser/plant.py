@@ -5,10 +5,10 @@ import threading
 import time
 from typing import Final, final
 
-from tests import spb_bytes as spb
-from tests import wire_format as mqtt
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
+from tests.support.sparkplug import spb_bytes as spb
 
 NODE: Final = "presses/press 7"
 _PATH: Final = "spBv1.0/presses/{}/press 7"

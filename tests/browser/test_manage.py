@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from gateway.appliance.journal import Version
+from gateway.appliance.update_history import Version
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.browser import chromium
 from tests.browser.conftest import visit
 from tests.browser.test_page import see, serious
-from tests.harness import Broker
-from tests.managed import PASSWORD, managed
-from tests.page import status_of, wait_for
-from tests.signed import authority, bundle, needs_rauc
-from tests.wire import Wire
+from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.managed_gateway import PASSWORD, managed
+from tests.support.process.status_page import status_of, wait_for
 
 
 @needs_rauc

@@ -10,7 +10,7 @@ import pytest
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, Stand, sign_in, visit
 from tests.browser.plant import NODE
-from tests.page import wait_for
+from tests.support.process.status_page import wait_for
 
 NODE_PAGE = "/node?id=presses/press%207"
 PAGES = (
@@ -131,7 +131,7 @@ def test_the_log_tells_what_was_done_here(visitor: Any, stand: Stand) -> None:
 
 
 def test_a_broker_that_is_gone_is_seen_and_so_is_its_return(browser: Any, tmp_path: Path) -> None:
-    from tests.page import broker_with_page
+    from tests.support.process.status_page import broker_with_page
 
     broker, page = broker_with_page(tmp_path / "data")
     pages = visit(browser, 360, None)

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from tests.browser.conftest import Stand
+from tests.support.mqtt.wire import Wire
 from tests.system.drivers import NODE, install_npm
-from tests.wire import Wire
 
 PAGE = '<!doctype html><title>loading</title><script src="mqtt.min.js"></script>'
 TALK = """

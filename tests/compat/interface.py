@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.compat.release import extract
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 
 def pinned_file(version: str) -> Path:

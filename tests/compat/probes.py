@@ -25,10 +25,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from gateway.cli.main import app, main
 from gateway.consumer.app import Consumer
-from tests.command import Result
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import birth, fill
-from tests.harness import free_port, gateway_root
+from tests.support.process.command import Result
+from tests.support.process.harness import free_port, gateway_root
 
 # "*" is everything public that the module defines.
 PYTHON: Final = {

@@ -12,8 +12,8 @@ import pytest
 import trustme
 
 from tests.conformance.peer import Peer, TcpHost
-from tests.harness import REPO, Broker, free_port
-from tests.page import Page
+from tests.support.process.harness import REPO, Broker, free_port
+from tests.support.process.status_page import Page
 
 RELEASES: Final = {
     "0.1.0": "bfbcfc2da2eb865de1d4c37a55550ef5bb99dadd",

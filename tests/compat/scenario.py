@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from tests import spb_bytes
 from tests.compat.release import Gateway
 from tests.conformance.client import Client, Got
 from tests.conformance.peer import Peer, TcpHost
-from tests.harness import Broker
-from tests.page import wait_for
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import wait_for
+from tests.support.sparkplug import spb_bytes
 
 COUNT: Final = 50  # more than the inflight window
 DELAY_S: Final = 8  # long enough for the writer to stop first

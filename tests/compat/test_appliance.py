@@ -17,7 +17,7 @@ from gateway.provisioning.network import Network, Wifi
 from gateway.settings.table import Sources, load
 from gateway.store.admin.backup import take
 from gateway.store.db.migrations import create
-from tests.harness import gateway_root
+from tests.support.process.harness import gateway_root
 
 BOOT = """
 import contextlib, json, pathlib, time

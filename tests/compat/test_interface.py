@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.interface import broken, describe, pinned_file
-from tests.harness import REPO, gateway_root
+from tests.support.process.harness import REPO, gateway_root
 
 
 def test_released_interface_still_exists(released: Path, version: str) -> None:

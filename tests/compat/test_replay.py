@@ -2,12 +2,12 @@
 
 from pathlib import Path
 
-from tests.harness import Broker
-from tests.page import wait_for
-from tests.replay_rig import Source, StrictHost, control
-from tests.sparkplug_relay import utc_ms
-from tests.wire import Wire
-from tests.wire_format import PUBLISH, SESSION_EXPIRY, USER_PROPERTY, Will
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import PUBLISH, SESSION_EXPIRY, USER_PROPERTY, Will
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import wait_for
+from tests.support.sparkplug.checking_relay import utc_ms
+from tests.support.sparkplug.replay_rig import Source, StrictHost, control
 
 
 def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_path: Path) -> None:

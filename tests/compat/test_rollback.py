@@ -10,7 +10,7 @@ from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.compat.test_appliance import run
-from tests.harness import gateway_root
+from tests.support.process.harness import gateway_root
 from tests.unit.gateway.store.plant import query, reading
 
 SOCKETS = shutil.ignore_patterns("*.sock")

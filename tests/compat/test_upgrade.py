@@ -7,8 +7,8 @@ import pytest
 
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import DELAY_S, assert_receives, fill, put, resume, session, subscribe_and_leave, verify
-from tests.harness import gateway_root
-from tests.page import wait_for
+from tests.support.process.harness import gateway_root
+from tests.support.process.status_page import wait_for
 
 
 @pytest.mark.parametrize("stop", ["kill", pytest.param("sigterm", marks=pytest.mark.slow)])

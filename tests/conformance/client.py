@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Any, Protocol, final
 
-from tests import wire_format as mqtt
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire_format import WireError
 
 WAIT_S = 30.0
 QUIET_S = 0.06  # how long nothing must come to count as nothing

@@ -13,8 +13,8 @@ from typing import final
 import pytest
 
 from tests.conformance.peer import Host, MemoryHost, Peer, TcpHost
-from tests.harness import Broker, Mosquitto
-from tests.memory import MemoryBroker
+from tests.support.core.memory import MemoryBroker
+from tests.support.process.harness import Broker, Mosquitto
 
 MOSQUITTO = os.environ.get("MQTT_TARGET") == "mosquitto"
 _numbers = itertools.count(1)

@@ -10,8 +10,8 @@ from typing import Any, Protocol, final
 import pytest
 
 from tests.conformance.client import Client, Link
-from tests.harness import Broker, Mosquitto
-from tests.memory import MemoryBroker
+from tests.support.core.memory import MemoryBroker
+from tests.support.process.harness import Broker, Mosquitto
 
 
 class Host(Protocol):

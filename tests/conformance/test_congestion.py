@@ -4,7 +4,7 @@ import pytest
 
 from tests.conformance.client import Client, Got
 from tests.conformance.peer import Peer
-from tests.memory import MemoryLink
+from tests.support.core.memory import MemoryLink
 
 PRIORITIES = "+/high=2,+/low=1"
 SIZE = 100_000  # ten make a megabyte, the mark; a stalled socket swallows some megabytes more

@@ -9,7 +9,7 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.peer import MemoryHost, Peer
-from tests.memory import MemoryBroker
+from tests.support.core.memory import MemoryBroker
 
 
 @pytest.fixture

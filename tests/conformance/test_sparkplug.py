@@ -4,7 +4,7 @@ import pytest
 
 from tests.conformance.client import Client, Got
 from tests.conformance.peer import Peer
-from tests.spb_bytes import data, metric, nbirth, ndeath, payload, varint
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payload, varint
 
 T = 1_700_000_000_000
 

@@ -11,7 +11,7 @@ import pytest
 from gateway.system.clock import Reading, offset_at_start, stamp
 from tests.conformance.client import Client
 from tests.conformance.peer import MemoryHost, Peer
-from tests.memory import MemoryBroker
+from tests.support.core.memory import MemoryBroker
 
 SECOND = 1000
 HOUR = 3600 * SECOND

@@ -17,13 +17,13 @@ from gateway.store.db import journal_record
 from gateway.store.db.connection import DATABASE
 from gateway.store.db.journal import ENDING, read_position
 from gateway.store.read_only import ReadOnlyStore
-from tests import spb_bytes
-from tests import wire_format as mqtt
-from tests.harness import Broker
-from tests.memory import entries
+from tests.support.core.memory import entries
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.sparkplug import spb_bytes
 from tests.system.disks import leave_behind
 from tests.unit.gateway.store.plant import reading
-from tests.wire import Wire
 
 BLOCK = 4096
 QUEUES = {"historian": "plant/#", "alarms": "plant/alarm", "host": "spBv1.0/g/NDATA/#"}

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import wire_format as mqtt
-from tests.harness import build_c
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import build_c
 
 SHIM_SOURCE = Path(__file__).with_name("shim.c")
 

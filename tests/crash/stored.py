@@ -8,9 +8,9 @@ from pathlib import Path
 from gateway.store.db.connection import DATABASE
 from gateway.store.db.journal import ENDING
 from gateway.store.read_only import ReadOnlyStore
-from tests import wire_format as mqtt
 from tests.crash.powercut import Disk
 from tests.crash.shimlog import ANSWERS, Record
+from tests.support.mqtt import wire_format as mqtt
 
 
 def synced_records(disk: Disk) -> bytes:

@@ -19,17 +19,17 @@ from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import DATABASE
 from gateway.store.db.journal import ENDING
 from gateway.store.db.migrations import versions
-from tests import spb_bytes
-from tests import wire_format as mqtt
 from tests.crash.powercut import MODES, rebuild
 from tests.crash.shimlog import Record, build_shim, early_acknowledgements, read_log, shim_env
 from tests.crash.stored import unsynced_messages
 from tests.crash.traffic import Traffic, deliveries, join, payload, verify
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
+from tests.support.process.harness import Broker
+from tests.support.sparkplug import spb_bytes
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.plant import downgrade
-from tests.wire import Wire
-from tests.wire_format import WireError
 
 CUTS = int(os.environ.get("FOREBAY_CUTS", "8"))
 FAILS = int(os.environ.get("FOREBAY_FAILS", "6"))

@@ -14,12 +14,12 @@ import pytest
 from gateway.store.admin.queue_reader import waiting
 from gateway.store.db.connection import DATABASE
 from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
-from tests import wire_format as mqtt
 from tests.crash.blocks import BLOCK, JOURNAL, QUEUES, Risk, Sent, populate, risks
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 from tests.system.disks import collector, drain, status, until
 from tests.unit.gateway.store.opened import Opened
-from tests.wire import Wire
 
 BLOCKS = os.environ.get("FOREBAY_BLOCKS", "3")
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))

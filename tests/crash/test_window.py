@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import wire_format as mqtt
 from tests.crash.powercut import MODES, rebuild
 from tests.crash.shimlog import Record, build_shim, read_log, shim_env
 from tests.crash.window import Window, kill_after
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import Broker
 
 ROUNDS = int(os.environ.get("FOREBAY_WINDOWS", "3"))
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))

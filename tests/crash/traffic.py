@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from tests import wire_format as mqtt
 from tests.crash.shimlog import Record
-from tests.harness import Broker
-from tests.settled import until_settled
-from tests.wire import Wire
+from tests.support.core.delivery_wait import until_settled
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 
 BATCH = 8
 PUBLISHERS = {"p1": 1, "p2": 2}  # client id and QoS

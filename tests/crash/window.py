@@ -6,12 +6,12 @@ import threading
 from collections.abc import Callable
 from typing import final
 
-from tests import wire_format as mqtt
 from tests.crash.shimlog import Record
 from tests.crash.traffic import deliveries, join, said
-from tests.harness import Broker
-from tests.wire import Wire
-from tests.wire_format import Packet
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import Packet
+from tests.support.process.harness import Broker
 
 COLLECTORS = ("c1", "c2")
 BURST = 4

@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
-from tests import wire_format as mqtt
 from tests.drill.record import LATE, RECORD, digest
+from tests.support.mqtt import wire_format as mqtt
 
 RETRY_S = 0.05
 

@@ -21,8 +21,8 @@ from gateway.manage.errors import NoBrokerError
 from tests.drill.node import Node, utc_ms
 from tests.drill.record import RECORD, first, read
 from tests.drill.verdict import Told
-from tests.harness import Broker, beside_env
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker, beside_env
 
 HOUR_MS: Final = 3_600_000
 WAIT_S: Final = 120.0

@@ -11,8 +11,8 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Value
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.topic import NodeId
-from tests import wire_format as mqtt
 from tests.drill.record import HISTORICAL, NBIRTH, SKIPPED, Sent, Session, digest
+from tests.support.mqtt import wire_format as mqtt
 
 GROUP: Final = "Drill"
 KINDS: Final = (DataType.Int64, DataType.Double, DataType.Int32, DataType.Boolean, DataType.String)

@@ -20,8 +20,8 @@ with atheris.instrument_imports(include=["gateway.mqtt"]):
     from gateway.mqtt.packets import Connect, Packet, Publish
     from gateway.mqtt.reasons import NAMES
 
-from tests import wire_format
-from tests.plain import plain
+from tests.support.mqtt import wire_format
+from tests.support.mqtt.packet_data import plain
 
 VERSIONS = (0, 3, 4, 5)
 LIMITS = (16, 100, 1000, 1_000_000)

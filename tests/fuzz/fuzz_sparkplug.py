@@ -14,11 +14,11 @@ from typing import Any
 import atheris
 
 with atheris.instrument_imports(include=["sparkplug"], exclude=["sparkplug.sparkplug_b_pb2"]):
-    import sparkplug.reading
-    import sparkplug.writing  # noqa: F401 -- the two that payload loads late
+    import sparkplug._codec.decoder
+    import sparkplug._codec.encoder  # noqa: F401 -- the two that payload loads late
+    from sparkplug._codec.json_values import plain
     from sparkplug.model import Payload, PayloadError
     from sparkplug.payload import decode, encode
-    from sparkplug.plain import plain
 
 from tests.unit.sparkplug.vectors import EVERY
 

@@ -9,12 +9,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from tests import wire_format as mqtt
 from tests.image.agent import Agent, Done
 from tests.image.bundles import Bundles
 from tests.image.machine import Machine, machine
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
 
 START_S: Final = 420
 USER, PASSWORD = "admin", "correct horse"

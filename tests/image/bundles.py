@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.appliance.journal import Version
-from gateway.appliance.sources import write_index
-from gateway.image.booting import loader_entry
+from gateway.appliance.update_history import Version
+from gateway.appliance.update_sources import write_index
+from gateway.image.boot_partition import loader_entry
 from gateway.image.bundling import ROOT, manifest, pack
 from gateway.image.plan import read_plan
 from gateway.image.signing import Signing, open_signing

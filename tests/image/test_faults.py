@@ -14,15 +14,15 @@ from typing import Any, Final, final
 
 import pytest
 
-from tests import wire_format as mqtt
-from tests.harness import free_port
 from tests.image.agent import Agent, with_agent
 from tests.image.conftest import Built
 from tests.image.machine import BOOT_S, KINDS, Machine, machine
 from tests.image.timeserver import time_server
-from tests.webhook import webhook
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
+from tests.support.process.harness import free_port
+from tests.support.process.webhook import webhook
 
 pytestmark = pytest.mark.timeout(2400)
 REPO: Final = Path(__file__).parents[2]
@@ -35,8 +35,15 @@ password = "{PASSWORD}"
 address = "dhcp"
 ntp = ["10.0.2.2"]
 """  # the address by which QEMU's network has the loopback of its host
-IN_GUEST: Final = ("tests/__init__.py", "tests/faults.py", "tests/wire.py", "tests/wire_format.py")
-FAULTS: Final = f"cd /etc/agent && python3 -m tests.faults --data /var --user {USER} --password '{PASSWORD}' "
+IN_GUEST: Final = (
+    "tests/__init__.py",
+    "tests/support/appliance/faults.py",
+    "tests/support/mqtt/wire.py",
+    "tests/support/mqtt/wire_format.py",
+)
+FAULTS: Final = (
+    f"cd /etc/agent && python3 -m tests.support.appliance.faults --data /var --user {USER} --password '{PASSWORD}' "
+)
 DISK_BYTES: Final = 2 << 30
 READY: Final = "Enter: refresh"
 DAY: Final = [(mqtt.SESSION_EXPIRY, 86_400)]

@@ -8,7 +8,7 @@ from tests.image.agent import HANDOVER, Agent, with_agent
 from tests.image.conftest import Built
 from tests.image.laptop import boot, setup_code_on
 from tests.image.machine import BOOT_S, Machine
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
 
 pytestmark = pytest.mark.timeout(2400)
 REPO = Path(__file__).parents[2]

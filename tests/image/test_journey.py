@@ -18,13 +18,13 @@ from pathlib import Path
 import pytest
 import trustme
 
-from tests import wire_format as mqtt
-from tests.harness import Mosquitto
 from tests.image.conftest import Built
 from tests.image.laptop import READY, Laptop, boot, fingerprint_on, setup_code_on
 from tests.image.machine import BOOT_S, Machine, free_port
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
+from tests.support.process.harness import Mosquitto
 
 pytestmark = pytest.mark.timeout(2400)
 REPO = Path(__file__).parents[2]

@@ -10,12 +10,12 @@ import time
 
 import pytest
 
-from tests import wire_format as mqtt
 from tests.image.conftest import Built
 from tests.image.laptop import READY, allow_ssh, boot, setup_code_on, ssh
 from tests.image.machine import MIB, Machine
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
 
 pytestmark = pytest.mark.timeout(2400)
 USER, PASSWORD = "admin", "correct horse"

@@ -17,7 +17,7 @@ from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, Machine, free_port
 from tests.image.timeserver import SINCE_1900_S
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
 
 pytestmark = pytest.mark.timeout(3600)
 PASSWORD = "correct horse"

@@ -12,8 +12,8 @@ import pytest
 from gateway.auth.passwords import Passwords
 from tests.image.laptop import READY, Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, Machine
-from tests.mosquitto_db import Writer
-from tests.wire import Wire
+from tests.support.mqtt.mosquitto_db import Writer
+from tests.support.mqtt.wire import Wire
 
 pytestmark = pytest.mark.timeout(2400)
 PASSWORD = "correct horse"

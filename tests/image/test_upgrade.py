@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import wire_format as mqtt
 from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, KINDS, machine
-from tests.wire import Wire
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
 
 pytestmark = pytest.mark.timeout(3 * 3600)  # the USB network of an emulated Pi carries about 100 kB/s
 REPO = Path(__file__).parents[2]

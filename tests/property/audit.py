@@ -8,7 +8,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASING, STAGED
 from gateway.core.model.record_format import Entry
 from gateway.core.model.session import Backlog, Delivery
-from tests.memory import DictStore, entries
+from tests.support.core.memory import DictStore, entries
 
 Place = tuple[int, int, int]  # position, segment, size
 

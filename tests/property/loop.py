@@ -9,9 +9,9 @@ from gateway.core.model.session import Client
 from gateway.core.router import Router
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Packet, Publish
-from tests import wire_format as mqtt
-from tests.memory import DictStore, entries
 from tests.property.peers import Link, Receiver, Sender
+from tests.support.core.memory import DictStore, entries
+from tests.support.mqtt import wire_format as mqtt
 
 
 class Loop:

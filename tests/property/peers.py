@@ -4,7 +4,7 @@ import random
 from typing import final
 
 from gateway.core.model.session import Client
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 PERSISTENT_S = 1000
 

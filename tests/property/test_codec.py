@@ -12,7 +12,7 @@ from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import V5, V31, Packet, Properties
 from gateway.mqtt.properties import decode_properties, encode_properties
 from gateway.mqtt.property_table import CARRIES, WILL
-from tests.plain import plain
+from tests.support.mqtt.packet_data import plain
 
 U16 = st.integers(0, 0xFFFF)
 U32 = st.integers(0, 0xFFFFFFFF)

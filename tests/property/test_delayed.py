@@ -10,9 +10,9 @@ from typing import final
 
 import pytest
 
-from tests import wire_format as mqtt
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 WALKS = int(os.environ.get("FOREBAY_WALKS", "40"))
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))

@@ -14,16 +14,16 @@ from typing import Any
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
-from gateway.doctor.answer import report
+from gateway.doctor.diagnostics import told
 from gateway.doctor.finding import ALWAYS, AWAY_TOO_LONG, COLLECTOR_AWAY, GATEWAY_KILLED, YES
+from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
-from gateway.doctor.telling import told
 from gateway.manage.control import ask
 from gateway.settings.table import Sources, load
-from tests import wire_format as mqtt
-from tests.harness import Broker
-from tests.memory import MemoryBroker, MemoryLink
-from tests.uplink_rig import configure, dial
+from tests.support.core.memory import MemoryBroker, MemoryLink
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import Broker
+from tests.support.uplink.uplink_rig import configure, dial
 
 PLANTS = 400
 OUTAGE_S, SHORT, LONG = 120, 30, 100_000

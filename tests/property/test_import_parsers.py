@@ -20,8 +20,8 @@ from gateway.settings.table import Settings
 from gateway.system.clock import read_clocks
 from gateway.util import pem, typed_toml
 from gateway.util.text import TextError, decode
-from tests.mosquitto_db import sample
-from tests.mosquitto_files import hashed
+from tests.support.mqtt.mosquitto_db import sample
+from tests.support.mqtt.mosquitto_files import hashed
 
 SEED = os.environ.get("FOREBAY_SEED", "1")
 ROUNDS = int(os.environ.get("FOREBAY_MUTATIONS", "300"))

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from gateway.core.base.topics import check_filter, matches
 from gateway.core.model.message import Message
 from gateway.core.model.retained import Retained
-from tests.core_rig import retained_levels
+from tests.support.core.core_rig import retained_levels
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=4).map("/".join).filter(bool)

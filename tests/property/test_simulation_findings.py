@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests import wire_format as mqtt
-from tests.core_rig import broker, connect, pretend_usage
-from tests.pressure_rig import break_reads, collect, drops, numbers, offline, payload, send, status
+from tests.support.core.core_rig import broker, connect, pretend_usage
+from tests.support.core.pressure_rig import break_reads, collect, drops, numbers, offline, payload, send, status
+from tests.support.mqtt import wire_format as mqtt
 
 
 def test_a_retried_commit_stores_no_cursor_without_its_drop_count():

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.core.base.topics import Subscription, Trie, check_filter, matches, split_share
-from tests.core_rig import trie_nodes
+from tests.support.core.core_rig import trie_nodes
 
 LEVEL = st.sampled_from(["", "a", "b", "$", "$SYS", "ä"])
 TOPIC = st.lists(LEVEL, min_size=1, max_size=5).map("/".join).filter(bool)

@@ -12,10 +12,10 @@ from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.base.topics import matches, split_share
 from gateway.core.base.uplink_config import OUT, Login, Rule, Uplink
 from gateway.core.router import Router
-from tests import wire_format as mqtt
 from tests.property.audit import audit, audit_idle
 from tests.property.peers import PERSISTENT_S, Life, Link, Post, Receiver, Sender
 from tests.property.witness import SHARE, Witness
+from tests.support.mqtt import wire_format as mqtt
 
 TOPICS = ["t/a", "t/b", "t/c", "r/a"]
 

@@ -4,9 +4,9 @@ from gateway.core.base.limits import Limits
 from gateway.core.log.priority_queues import drops
 from gateway.core.model.record_format import unpack_state
 from gateway.core.model.session import Session
-from tests import wire_format as mqtt
 from tests.property.loop import Loop
 from tests.property.peers import Life, Link, Post, Receiver, Sender
+from tests.support.mqtt import wire_format as mqtt
 
 SHARE = "$share/g/t/#"
 

@@ -12,8 +12,9 @@ from paho.mqtt import client as paho
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
-from tests import spb_bytes, wire_format
-from tests.page import wait_for
+from tests.support.mqtt import wire_format
+from tests.support.process.status_page import wait_for
+from tests.support.sparkplug import spb_bytes
 
 TCP_ESTABLISHED: Final = 1
 

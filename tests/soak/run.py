@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Final
 
 from tests.conformance.peer import TcpHost
-from tests.harness import Broker, build_c, free_port
 from tests.soak.clients import Publisher, Receiver, StalledSubscriber
 from tests.soak.memory import LIMIT, MemoryCap, peak_rss
 from tests.soak.stalls import Interval, longest
+from tests.support.process.harness import Broker, build_c, free_port
 
 STALLED: Final = 200
 STALL_S: Final = 2.0

@@ -5,14 +5,14 @@ import re
 
 from gateway.mqtt.packets import V5, Will
 from gateway.mqtt.user_properties import encode_pair
+from sparkplug._replay.node_replay import LIVE_MS
+from sparkplug._replay.outbound_session import node_death
 from sparkplug.actions import Publish, Refused
-from sparkplug.announcer import node_death
-from sparkplug.node_replay import LIVE_MS
 from sparkplug.republish import Republisher
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId
-from tests.replay_rig import StrictHost, rebirth_request
 from tests.sparkplug_model.peer import Peer
+from tests.support.sparkplug.replay_rig import StrictHost, rebirth_request
 
 LATE = encode_pair(b"forebay-late", b"1")
 REPEATED = encode_pair(b"forebay-repeated", b"1")

@@ -9,19 +9,19 @@ import functools
 import random
 from types import SimpleNamespace
 
-from gateway.bridge.bridge import Bridge
-from gateway.bridge.decoded.keys import POSITION_KEY
-from gateway.bridge.decoded.service import Decoding
-from gateway.bridge.replay.checkpoint import prefix_of
-from gateway.bridge.replay.direct import Direct
-from gateway.bridge.replay.pump import Options, Pump, Site
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
+from gateway.services.decoded.keys import POSITION_KEY
+from gateway.services.decoded.service import Decoding
+from gateway.services.nodes.bridge import Bridge
+from gateway.services.replay.checkpoint import prefix_of
+from gateway.services.replay.direct import Direct
+from gateway.services.replay.pump import Options, Pump, Site
 from gateway.settings.table import Sources, load
-from sparkplug.lineage import AMBIGUOUS
+from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from tests.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
 from tests.sparkplug_model.edge import Edge
 from tests.sparkplug_model.receivers import CentralHost, Collector, DirectHost, JsonReader
+from tests.support.core.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
 
 SETTINGS = {"primary_host.id": "scada", "decoded.enabled": "true", "decoded.retain": "true"}
 WINDOW_MS = 8000

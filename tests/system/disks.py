@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from gateway.manage.control import ask
-from tests import wire_format as mqtt
-from tests.harness import Broker
-from tests.settled import PATIENCE_S, until_settled
-from tests.wire import Wire
-from tests.wire_format import Packet
+from tests.support.core.delivery_wait import PATIENCE_S, until_settled
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import Packet
+from tests.support.process.harness import Broker
 
 MIB = 1_048_576
 FOREVER = [(mqtt.SESSION_EXPIRY, 0xFFFFFFFF)]

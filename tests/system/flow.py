@@ -8,9 +8,9 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Final, Self, final
 
-from tests import wire_format as mqtt
-from tests.wire import Wire
-from tests.wire_format import WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import WireError
 
 TICK_S: Final = 0.005
 WINDOW: Final = 500  # unacknowledged messages of the publisher

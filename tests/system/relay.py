@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Final, NamedTuple, Self, final
 
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 _READ_BYTES: Final = 262_144
 _PATIENCE_S: Final = 30.0

@@ -8,7 +8,7 @@ import pytest
 from typer.main import get_command
 
 from gateway.cli.main import app
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 DOCS = REPO / "docs"
 PAGES = [REPO / "README.md", REPO / "CHANGELOG.md", *sorted(DOCS.rglob("*.md"))]

@@ -3,7 +3,7 @@
 import importlib
 import re
 
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 
 def test_the_page_lists_exactly_the_declared_names() -> None:

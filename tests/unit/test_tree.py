@@ -19,7 +19,7 @@ def modules(*folders: str) -> list[str]:
 
 def test_init_files_hold_no_code() -> None:
     for module in modules(*PACKAGES):
-        if module.endswith("__init__.py") and module != "gateway/client/__init__.py":  # the public API
+        if module.endswith("__init__.py") and module not in ("gateway/client/__init__.py", "sparkplug/__init__.py"):
             text = (ROOT / module).read_text().strip()
             assert not text or re.fullmatch(r'__version__ = "\d+\.\d+\.\d+"', text)
 

@@ -27,7 +27,7 @@ def stdout() -> Console:
 
 
 def metric_value(metric: dict[str, Any]) -> str:
-    """The value of a metric as ``sparkplug.plain`` gives it."""
+    """The value of a metric as ``sparkplug._codec.json_values`` gives it."""
     value = metric.get("value")
     if value is None:
         return "null"

@@ -14,7 +14,7 @@ from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import print_error
 from gateway.cli.config import edit
 from gateway.cli.config.import_broker import import_settings
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import config as operations
 from gateway.provisioning import card_check
 from gateway.settings.file import create

@@ -6,9 +6,9 @@ from typing import Annotated
 import typer
 
 from gateway import __version__
-from gateway.appliance.journal import Version
+from gateway.appliance.update_history import Version
 from gateway.cli.common.options import UsageError
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import RefusedError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 

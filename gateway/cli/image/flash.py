@@ -9,8 +9,8 @@ import typer
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 
-from gateway.appliance.blocks import Bmap, BmapError, beside, read_bmap
-from gateway.appliance.disks import (
+from gateway.appliance.flashing.block_map import Bmap, BmapError, beside, read_bmap
+from gateway.appliance.flashing.disks import (
     Disk,
     DiskError,
     ask_lsblk,
@@ -21,12 +21,12 @@ from gateway.appliance.disks import (
     refuse,
     unmount,
 )
-from gateway.appliance.flash import Flashed, FlashError, flash, require_room
-from gateway.appliance.unpack import ImageError, Unpacked
+from gateway.appliance.flashing.flash import Flashed, FlashError, flash, require_room
+from gateway.appliance.flashing.unpack import ImageError, Unpacked
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import answer, print_error
-from gateway.cli.status import JsonOption, span
-from gateway.cli.status import size as shown_size
+from gateway.cli.monitor.status import JsonOption, span
+from gateway.cli.monitor.status import size as shown_size
 from gateway.provisioning import card_check, card_writing
 from gateway.provisioning.network import CardError
 

@@ -9,7 +9,7 @@ from rich.table import Table
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import stdout
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import acl
 from gateway.settings.rule_kinds import AclRules
 

@@ -14,7 +14,7 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, read_passwor
 from gateway.cli.common.target import Local, Target, gateway_at, is_remote
 from gateway.cli.common.terminal import json_text, stdout
 from gateway.cli.common.transfer import create, open_upload, require_new
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import UsageError
 from gateway.manage.operations import certificates
 from gateway.util import pem

@@ -8,7 +8,7 @@ import typer
 from gateway.auth.tokens import READ_ONLY, ROLES
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import gateway_at
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import tokens
 
 app = typer.Typer(

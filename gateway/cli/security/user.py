@@ -15,7 +15,7 @@ from gateway.cli.common.options import (
 )
 from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.common.terminal import json_text, print_error, shown
-from gateway.cli.status import JsonOption, say, span
+from gateway.cli.monitor.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
 from gateway.manage.operations import users
 from gateway.settings.sources import Sources

@@ -19,6 +19,7 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, LostError, Subscription
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.checker import Checker
 from sparkplug.check.observed import Published
@@ -26,7 +27,6 @@ from sparkplug.check.verdicts import Finding, Outcome
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
-from sparkplug.source import REBIRTH
 from sparkplug.topic import COMMANDS, NAMESPACE, MessageType, NodeId, TopicError, build, parse
 
 _ROLES: Final = ("edge node", "device", "payload")

@@ -7,7 +7,6 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from gateway.bridge.inflating import inflated
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, time_of
 from gateway.cli.sparkplug.check import check
@@ -17,10 +16,11 @@ from gateway.cli.sparkplug.probe import probe
 from gateway.cli.sparkplug.republish import republish
 from gateway.cli.sparkplug.simulate import simulate
 from gateway.cli.sparkplug.watch import watch
+from gateway.services.nodes.compressed_payloads import inflated
+from sparkplug._codec.anomalies import remarks
+from sparkplug._codec.json_values import plain
 from sparkplug.model import Payload, PayloadError
 from sparkplug.payload import decode
-from sparkplug.plain import plain
-from sparkplug.remarks import remarks
 
 app = typer.Typer(help="Inspect, test, simulate and republish Sparkplug B nodes.", no_args_is_help=True)
 

@@ -7,14 +7,14 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from gateway.bridge.facts import NodeFacts
-from gateway.bridge.ladder import outcome
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import confirm, json_text, shown, stdout
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
+from gateway.commission.guarantee_levels import outcome
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import nodes
+from gateway.services.nodes.facts import NodeFacts
 
 POLL_S = 1.0
 

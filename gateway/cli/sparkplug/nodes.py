@@ -8,7 +8,7 @@ from rich.table import Table
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout, time_of
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import nodes as operations
 
 

@@ -12,13 +12,13 @@ from typing import Annotated, Any
 
 import typer
 
-from gateway.bridge.probe import STEPS, Ask, Do, Plan, Probe, Tell
-from gateway.bridge.profiles import as_toml, schema
-from gateway.bridge.sightings import Eyes
-from gateway.bridge.verdict import Judged, draft, judge, name_of
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
+from gateway.commission.probe import STEPS, Ask, Do, Plan, Probe, Tell
+from gateway.commission.probe_events import Eyes
+from gateway.commission.probe_verdict import Judged, draft, judge, name_of
+from gateway.commission.profiles import as_toml, schema
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import probes, profiles
 from gateway.util.json_schema import check

@@ -7,12 +7,12 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from gateway.bridge import profiles
-from gateway.bridge.profiles import ProfileError
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import say, stdout
-from gateway.cli.status import JsonOption
+from gateway.cli.monitor.status import JsonOption
+from gateway.commission import profiles
+from gateway.commission.profiles import ProfileError
 from gateway.manage.operations import profiles as operations
 from gateway.util import typed_toml
 

@@ -12,8 +12,6 @@ from typing import Annotated, Final
 
 import typer
 
-from gateway.bridge.republish_state import StateFileError, load
-from gateway.bridge.republishing import Place, Republishing
 from gateway.cli.common import completion
 from gateway.cli.common.mqtt_options import (
     HostOption,
@@ -27,6 +25,8 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageError, settings_from
 from gateway.core.base.limits import NEVER
 from gateway.manage.operations.uplinks import uplink_named
+from gateway.republish.driver import Place, Republishing
+from gateway.republish.state_file import StateFileError, load
 from gateway.settings.kinds import Duration
 from sparkplug.actions import Refused
 from sparkplug.model import PayloadError
@@ -151,8 +151,8 @@ def republish(
 
 def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
     """Build destinations from an uplink's addresses and credentials. Raises UsageError and SettingsError."""
-    from gateway.uplink.dial import DialError, tls_context
-    from gateway.uplink.login import password_of as uplink_password
+    from gateway.services.uplink.connect import DialError, tls_context
+    from gateway.services.uplink.core_config import password_of as uplink_password
 
     row = uplink_named(settings_from(config, None).uplink, name)
     for remote in row.addresses:

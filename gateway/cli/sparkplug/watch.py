@@ -5,7 +5,6 @@ from typing import Annotated, Any, final
 
 import typer
 
-from gateway.bridge.naming import Names
 from gateway.cli.common.mqtt_options import (
     HostOption,
     PortOption,
@@ -18,8 +17,9 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import json_text, metric_value, shown, time_of
 from gateway.client import Client, Delivery, LostError, Subscription
+from gateway.services.nodes.metric_names import Names
+from sparkplug._codec.json_values import plain
 from sparkplug.model import PayloadError
-from sparkplug.plain import plain
 from sparkplug.topic import CERTIFICATES, MessageType, TopicError, check_id
 
 

@@ -13,7 +13,7 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFile
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.transfer import open_upload
-from gateway.cli.status import JsonOption, say
+from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import certificates, uplinks
 from gateway.settings.replay import KEYS

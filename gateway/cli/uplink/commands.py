@@ -11,7 +11,7 @@ from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
-from gateway.cli.status import JsonOption, say, size, span
+from gateway.cli.monitor.status import JsonOption, say, size, span
 from gateway.cli.uplink.add import add
 from gateway.cli.uplink.check import check_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay

@@ -11,8 +11,8 @@ from gateway.cli.common import completion
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout
-from gateway.cli.queue import PositionsOption, reason_of
-from gateway.cli.status import size
+from gateway.cli.delivery.queue import PositionsOption, reason_of
+from gateway.cli.monitor.status import size
 from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
 from gateway.manage.errors import NoBrokerError
 from gateway.manage.operations import queues, sessions, uplinks

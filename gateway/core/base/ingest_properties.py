@@ -8,7 +8,7 @@ from gateway.mqtt.user_properties import encode_pair
 
 PREFIX: Final = b"forebay-"
 
-# The origin of a late message, as in sparkplug.record.Origin. See gateway.core.sparkplug.origin.
+# The origin of a late message, as in sparkplug._cache.stored_message.Origin. See gateway.core.sparkplug.origin.
 UNKNOWN: Final = 0
 CURRENT: Final = 1
 EARLIER: Final = 2

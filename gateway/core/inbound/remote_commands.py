@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.packets import Publish
 
 QUIET_MS: Final = 200  # without messages, before a PINGREQ tests for the end of the backlog

@@ -10,7 +10,7 @@ from gateway.core.inbound.publisher_acks import acknowledge, repeat_pubrec
 from gateway.core.inbound.remote_commands import is_fresh
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.client_policy import replayed_by_uplink
 from gateway.core.outbound.uplink_nack import too_large
 from gateway.mqtt.packets import Publish

@@ -23,7 +23,7 @@ from gateway.core.model.retained import Retained
 from gateway.core.model.session import Backlog, Client, Group, Paused, Route, Session
 from gateway.core.model.sparkplug_nodes import Nodes
 from gateway.core.model.store_health import StoreHealth
-from gateway.core.model.uplink_state import Uplinks
+from gateway.core.model.uplink.state import Uplinks
 from gateway.core.model.write_coalescer import FlushCache
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
 

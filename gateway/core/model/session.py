@@ -23,7 +23,7 @@ from gateway.core.model.replay_filter import History
 from gateway.core.model.retained import Scan
 from gateway.core.model.session_queue import SessionQueue
 from gateway.core.model.sparkplug_nodes import Node, Source
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish, Will

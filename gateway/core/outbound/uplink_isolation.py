@@ -15,8 +15,8 @@ from gateway.core.log.durable_queue import forget_inflight, recall, requeue
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.core.outbound import uplink_rate
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump

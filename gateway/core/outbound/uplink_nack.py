@@ -7,8 +7,8 @@ from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, THROTTLED, Progress
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, THROTTLED, Progress
 from gateway.core.outbound import uplink_isolation, uplink_rate
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_isolation import PAUSE_MS

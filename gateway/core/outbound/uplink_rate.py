@@ -6,7 +6,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.model.session import Session
-from gateway.core.model.uplink_progress import AdaptiveRate
+from gateway.core.model.uplink.progress import AdaptiveRate
 
 FIRST_MIN: Final = 20  # messages/s after the first sign of throttling; a quiet uplink has measured too little
 LIFTED: Final = 20_000  # messages/s above which the limit ends

@@ -9,8 +9,8 @@ from gateway.core.base.topics import matches
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_state import DeadLetter
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
 

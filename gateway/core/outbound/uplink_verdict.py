@@ -6,8 +6,8 @@ It is to blame if it keeps failing while others are accepted. Without other mess
 from typing import Final
 
 from gateway.core.model.message import Message
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.mqtt.reasons import (
     IMPLEMENTATION_SPECIFIC_ERROR,
     MESSAGE_RATE_TOO_HIGH,

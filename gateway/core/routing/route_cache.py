@@ -13,7 +13,7 @@ from gateway.core.log.priority_queues import backlog_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Group, Route, Session, Target
 from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.client_policy import withholds
 from gateway.core.routing.authorize import is_uplink_status
 from gateway.mqtt.decode import check_topic_name

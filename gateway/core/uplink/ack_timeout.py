@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.uplink_isolation import blocked_text
 
 STUCK_MS: Final = 2000  # of failures without an acceptance, before the uplink counts as stalled

@@ -18,7 +18,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Session, Target
-from gateway.core.model.uplink_state import DeadLetter
+from gateway.core.model.uplink.state import DeadLetter
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_nack import remove_inflight
 from gateway.core.outbound.uplink_send import dead_letter

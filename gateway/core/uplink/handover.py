@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.core.model.broker_state import Core
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Client, Session
-from gateway.core.model.uplink_peer import Leaving, Remote
+from gateway.core.model.uplink.peer import Leaving, Remote
 from gateway.core.uplink import ack_timeout, subscriptions
 from gateway.mqtt.packets import PINGRESP, Packet
 

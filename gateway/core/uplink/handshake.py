@@ -27,8 +27,8 @@ from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import APPLICATION, Client, Session
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import SILENT
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.progress import SILENT
 from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.uplink_verdict import kind_of_disconnect

@@ -17,9 +17,9 @@ from gateway.core.log.durable_queue import forget_id, requeue, restore_released
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Client, Delivery, Session
-from gateway.core.model.uplink_peer import Remote
-from gateway.core.model.uplink_progress import Progress
-from gateway.core.model.uplink_sessions import ADDRESSES_MAX, RemoteSessions
+from gateway.core.model.uplink.peer import Remote
+from gateway.core.model.uplink.progress import Progress
+from gateway.core.model.uplink.sessions import ADDRESSES_MAX, RemoteSessions
 from gateway.mqtt.packets import V5
 
 META_KEY: Final = "uplink.sessions"  # older versions ignore this row

@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.core.uplink import ack_timeout, remote_session, side_traffic
 from gateway.mqtt.packets import PINGRESP, PUBLISH, PUBREL, Connack
 

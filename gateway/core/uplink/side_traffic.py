@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.core.base.uplink_config import HEARTBEAT, STATUS, UNWELCOME, Event
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.core.uplink import subscriptions
 from gateway.mqtt.encode import encode_publish
 

@@ -5,7 +5,7 @@ from typing import Final
 from gateway.core.base.uplink_config import DENIED, Event, Uplink
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Client, Session
-from gateway.core.model.uplink_peer import Remote
+from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import V5, Filter, Subscribe, Unsubscribe
 from gateway.mqtt.reasons import PACKET_TOO_LARGE

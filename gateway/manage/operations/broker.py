@@ -26,7 +26,7 @@ def facts(gateway: Gateway) -> Any:
 @operation("GET", "/doctor", READ_ONLY)
 def doctor(gateway: Gateway, outage_s: Seconds = 28_800) -> Any:
     """Check that each flow is buffered for an outage of this length."""
-    from gateway.doctor.answer import report
+    from gateway.doctor.report import report
     from gateway.doctor.snapshot import Ask
 
     return report(gateway.ask("doctor"), Ask(outage_s=outage_s))

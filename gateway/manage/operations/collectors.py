@@ -5,12 +5,12 @@ from typing import Annotated, Any
 from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
+from gateway.commission.collector_config import PAYLOADS, WITHOUT_SPARKPLUG, client_config
+from gateway.commission.collector_presets import Wanted, is_ours, rows
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import check_filter, split_share
 from gateway.core.outbound.client_policy import rule_of
-from gateway.doctor.client_config import PAYLOADS, WITHOUT_SPARKPLUG, client_config
-from gateway.doctor.presets import Wanted, is_ours, rows
 from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway

@@ -4,12 +4,12 @@ import dataclasses
 from typing import Any
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
-from gateway.bridge.facts import NodeFacts
-from gateway.bridge.standing import standing
+from gateway.commission.node_level import standing
 from gateway.manage.errors import RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.profiles import known
+from gateway.services.nodes.facts import NodeFacts
 
 
 @operation("GET", "/sparkplug/nodes", READ_ONLY, control="sparkplug_nodes")

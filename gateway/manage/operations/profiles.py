@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
-from gateway.bridge import profiles
-from gateway.bridge.profiles import Profile, ProfileError
-from gateway.bridge.verdict import name_of
+from gateway.commission import profiles
+from gateway.commission.probe_verdict import name_of
+from gateway.commission.profiles import Profile, ProfileError
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation

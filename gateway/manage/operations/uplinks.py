@@ -13,12 +13,12 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import save
+from gateway.services.uplink.orphans import ORPHANED
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink import UplinkRow, parsed
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
-from gateway.uplink.orphans import ORPHANED
 from gateway.util.masking import mask_urls_in
 
 
@@ -165,7 +165,7 @@ def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
 
 
 def _rule_problem(row: UplinkRow) -> str:
-    from gateway.uplink.login import rule_problem  # imported on demand
+    from gateway.services.uplink.core_config import rule_problem  # imported on demand
 
     return rule_problem(row)
 
@@ -211,16 +211,16 @@ def _has_one_session(row: UplinkRow) -> bool:
 
 def _derived_client_id(gateway: Gateway, row: UplinkRow) -> str:
     """Return the client id that a stopped gateway would use, "" if it has never run an uplink."""
-    from gateway.uplink.login import client_id_of
-    from gateway.uplink.remembered import stored_id
+    from gateway.services.uplink.core_config import client_id_of
+    from gateway.services.uplink.saved_state import stored_id
 
     gateway_id = stored_id(gateway.settings.data_dir)
     return client_id_of(row, gateway_id) if gateway_id else ""
 
 
 def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: list[str]) -> dict[str, Any]:
-    from gateway.uplink.dial import DialError
-    from gateway.uplink.trial import trial
+    from gateway.services.uplink.connect import DialError
+    from gateway.services.uplink.connection_test import trial
 
     remote = row.addresses[number]
     steps: list[dict[str, str]] = []

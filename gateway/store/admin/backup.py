@@ -18,9 +18,9 @@ from typing import IO, Any, Final, Literal, NamedTuple, final
 
 from gateway.store.admin.online_copy import Progress, copy_database
 from gateway.store.db.connection import DATABASE, beside, connect_read_only, file_bytes, one_line
+from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, Position, apply_replay, read_position
 from gateway.store.db.migrations import SCHEMA, versions
-from gateway.store.db.read_errors import reading, retrying
 from gateway.store.space import NoRoomError, Room
 from gateway.util.files import lock_now, sync_folder
 

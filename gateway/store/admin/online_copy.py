@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.store.db.connection import PAGE_BYTES, beside, connect_read_only, file_bytes
-from gateway.store.db.read_errors import reading, retrying
+from gateway.store.db.damage.read_errors import reading, retrying
 
 Progress = Callable[[int, int], None]
 """(done, total)"""

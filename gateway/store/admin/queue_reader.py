@@ -20,9 +20,9 @@ from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Corrupt, SessionState, StoredTarget, unpack_segment_targets, unpack_state
 from gateway.core.model.session import LANE
 from gateway.store.db.connection import connect_read_only, one_line
+from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.pending import Pending
-from gateway.store.db.read_errors import reading, retrying
 from gateway.store.db.records import intact, read_records
 
 GROUP: Final = 1

@@ -23,9 +23,9 @@ from gateway.store.admin.backup import (
     verify,
 )
 from gateway.store.db.connection import DATABASE, beside, is_damage
+from gateway.store.db.damage.read_errors import READ_CODES, ReadError
 from gateway.store.db.journal import ENDING as JOURNAL
 from gateway.store.db.lock import DirectoryLock
-from gateway.store.db.read_errors import READ_CODES, ReadError
 from gateway.store.salvage.rebuild import set_aside_damaged_log, undo_patches
 from gateway.store.space import Room
 from gateway.util.files import copy_owner, sync_folder

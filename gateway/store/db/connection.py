@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, final
 
-from gateway.store.db.read_errors import reading
+from gateway.store.db.damage.read_errors import reading
 
 Connect = Callable[[], sqlite3.Connection]
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Final, NamedTuple, final
 
 from gateway.store.db.compression import Compressor, Dictionary, decompress, dictionary_of, needs_dictionary, unseal
+from gateway.store.db.damage.read_errors import reading
 from gateway.store.db.migrations import has_table
-from gateway.store.db.read_errors import reading
 
 _log: Final = logging.getLogger("forebay.store")
 

@@ -17,9 +17,9 @@ from zlib import crc32
 
 from gateway.store.db import journal_record, write_batch
 from gateway.store.db.connection import PAGE_BYTES, beside, file_bytes, transaction
+from gateway.store.db.damage.read_errors import ReadError
 from gateway.store.db.migrations import has_table
 from gateway.store.db.pending import Pending
-from gateway.store.db.read_errors import ReadError
 from gateway.store.db.segment_row import deliveries
 from gateway.util.files import sync_folder
 

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.store.db.connection import StoreError, beside, connect, connect_read_only
+from gateway.store.db.damage.read_errors import retrying
 from gateway.store.db.lock import DirectoryLock
-from gateway.store.db.read_errors import retrying
 
 if TYPE_CHECKING:
     from sqlite_utils import Database

@@ -8,9 +8,9 @@ from gateway.core.base.store_batch import PARTIAL
 from gateway.core.log.checksums import intact_records
 from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import is_damage
+from gateway.store.db.damage.read_errors import ReadError, raise_if_unreadable, reading
 from gateway.store.db.dictionaries import DictionaryReader, LiveDictionaries
 from gateway.store.db.parity import repair
-from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
 from gateway.store.db.segment_row import SegmentRow
 
 _PIECE_BYTES: Final = 512

@@ -8,7 +8,7 @@ from typing import final, overload
 
 from gateway.core.base.store_batch import SegmentRow
 from gateway.store.db.connection import StoreError
-from gateway.store.db.read_errors import retrying
+from gateway.store.db.damage.read_errors import retrying
 
 
 @final

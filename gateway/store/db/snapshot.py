@@ -8,10 +8,10 @@ from gateway.core.base.counters import DAMAGED, DROPPED
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.record_format import Corrupt, Reader, read_message
 from gateway.store.db import retained_log
+from gateway.store.db.damage.read_errors import reading
+from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.migrations import COMPRESSED, JOURNALED, has_format
-from gateway.store.db.read_errors import reading
 from gateway.store.db.records import intact
-from gateway.store.db.repairs import Repairs
 from gateway.store.db.rows import BridgeRows
 from gateway.store.db.sessions import load_sessions
 from gateway.store.db.targets import load_targets

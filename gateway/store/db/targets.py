@@ -9,10 +9,10 @@ from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.checksums import targets_from
 from gateway.core.model.record_format import Corrupt, unpack_segment_targets
 from gateway.store.db import spans
+from gateway.store.db.damage.read_errors import ReadError, reading
+from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.migrations import COMPRESSED, has_format
-from gateway.store.db.read_errors import ReadError, reading
 from gateway.store.db.records import intact, read_records
-from gateway.store.db.repairs import Repairs
 from gateway.store.db.rows import SegmentRows
 from gateway.system.clock import KEY_GATEWAY_MS
 

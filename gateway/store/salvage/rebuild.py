@@ -16,11 +16,11 @@ from typing import Final
 
 from gateway.store import space
 from gateway.store.db.connection import PAGE_BYTES, SUSPECT, beside, connect, file_bytes
+from gateway.store.db.damage.page_scan import each_leaf
+from gateway.store.db.damage.read_errors import ReadError, raise_if_unreadable, reading
+from gateway.store.db.damage.sectors import BadSectors, copy_readable
 from gateway.store.db.journal import ENDING as JOURNAL
 from gateway.store.db.migrations import migrate
-from gateway.store.db.page_scan import each_leaf
-from gateway.store.db.read_errors import ReadError, raise_if_unreadable, reading
-from gateway.store.db.sectors import BadSectors, copy_readable
 from gateway.store.salvage import write_ahead_log
 from gateway.store.salvage.row_scan import TABLES, RowCopier, Table
 from gateway.util.files import replace_durably, sync_folder

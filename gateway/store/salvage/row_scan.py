@@ -10,8 +10,8 @@ from zlib import crc32
 from gateway.core.model.record_format import Corrupt, unpack_segment_targets
 from gateway.store.db.compression import is_compressed
 from gateway.store.db.connection import PAGE_BYTES
+from gateway.store.db.damage.read_errors import raise_if_unreadable
 from gateway.store.db.migrations import COMPRESSED, JOURNALED, KEY_MIN_READER, optional_column
-from gateway.store.db.read_errors import raise_if_unreadable
 from gateway.store.db.records import intact, read_column, read_records
 from gateway.store.db.segment_row import NO_CRC, deliveries
 from gateway.store.db.sessions import IDENTITY, INSERT_SESSION, KEY_SALVAGED, READ_INDEX, SUBSCRIPTIONS

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
-from gateway.bridge.facts import NodeFacts
-from gateway.bridge.ladder import Step
-from gateway.bridge.profiles import Profile
-from gateway.bridge.standing import standing
+from gateway.commission.guarantee_levels import Step
+from gateway.commission.node_level import standing
+from gateway.commission.profiles import Profile
+from gateway.services.nodes.facts import NodeFacts
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 

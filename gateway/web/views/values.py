@@ -5,10 +5,10 @@ import binascii
 import json
 from typing import Any, Final, final
 
-from gateway.bridge.naming import Names
+from gateway.services.nodes.metric_names import Names
 from gateway.web.views.times import clock_of
+from sparkplug._codec.json_values import plain
 from sparkplug.model import PayloadError
-from sparkplug.plain import plain
 from sparkplug.topic import TopicError
 
 METRICS_MAX: Final = 500  # shown of one node

@@ -10,9 +10,9 @@ import time
 from pathlib import Path
 
 from gateway.auth.passwords import Passwords, generate
-from tests import wire_format as mqtt
 from tests.bench.plant.load import connect
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import Broker
 
 
 def tree_cpu_s(pid: int) -> float:

@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
-from tests import wire_format as mqtt
 from tests.bench.plant.sensors import Sensors
+from tests.support.mqtt import wire_format as mqtt
 
 UNPACED_FRAMES: Final = 20_000  # prepared for a load without a rate, and then repeated
 PATIENCE_S: Final = 60.0

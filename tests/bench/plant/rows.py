@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from tests.bench.measuring import Figures, cores, pinned
 from tests.bench.plant.load import Load, Shape
 from tests.bench.workloads import FOREBAY, MOSQUITTO
-from tests.engines import NatsServer
-from tests.harness import Broker, Mosquitto, Server, free_port
+from tests.support.peers.engines import NatsServer
+from tests.support.process.harness import Broker, Mosquitto, Server, free_port
 
 PI: Final = "pi-4"
 SPENT: Final = "pi-4, spent"

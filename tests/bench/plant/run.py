@@ -12,8 +12,8 @@ from tests.bench.measuring import Figures, interpreted_modules
 from tests.bench.plant import chores
 from tests.bench.plant.rows import BROKERS, NATS, ROWS, measure
 from tests.bench.workloads import FOREBAY, MOSQUITTO
-from tests.engines import NATS_VERSION, nats_binary
-from tests.harness import mosquitto_version
+from tests.support.peers.engines import NATS_VERSION, nats_binary
+from tests.support.process.harness import mosquitto_version
 
 NAMES: Final = (*(row.name for row in ROWS), "logins", "status", "sync")
 QUICK_S: Final = 2.0

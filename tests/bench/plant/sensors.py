@@ -7,7 +7,7 @@ import random
 import struct
 from typing import Final, final
 
-from tests import spb_bytes
+from tests.support.sparkplug import spb_bytes
 
 _FLOAT: Final = spb_bytes.number(4, 9) + b"\x65"  # the data type, and the tag of float_value
 # name, typical value, noise

@@ -8,10 +8,10 @@ from gateway.core.base.store_batch import Batch
 from gateway.core.base.uplink_config import Login
 from gateway.core.router import Router
 from gateway.net.connection import Connection, Turn
-from tests.memory import UTC_OFFSET_MS
 from tests.property.simulation.disk import Disk
 from tests.property.simulation.history import numbers_in
 from tests.property.simulation.scenario import Scenario
+from tests.support.core.memory import UTC_OFFSET_MS
 
 START_MS = 10_000_000
 TICK_MS_MIN = 100

@@ -3,11 +3,11 @@
 import random
 
 from gateway.core.base.uplink_config import Login
-from tests import spb_bytes
-from tests import wire_format as mqtt
 from tests.property.simulation.broker import Broker, Socket
 from tests.property.simulation.history import Account, History, Message
 from tests.property.simulation.scenario import GROUP, Role
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.sparkplug import spb_bytes
 
 INFLIGHT_MAX = 10
 NOT_AUTHORIZED, QUOTA_EXCEEDED = 0x87, 0x97

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from gateway.core.base.store_batch import Batch, Snapshot
 from gateway.store.db import spans, write_batch
+from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.migrations import COMPRESSED, KEY_MIN_READER, migrate
-from gateway.store.db.repairs import Repairs
 from gateway.store.db.targets import load_targets
 from tests.property.simulation.disk import Disk
 from tests.unit.gateway.store.segments import write_plain

@@ -7,19 +7,19 @@ import selectors
 from pathlib import Path
 from unittest import mock
 
-from gateway.alarms.conditions import Conditions, Observed
 from gateway.core.router import Router
 from gateway.net.connection import Connection, Turn
+from gateway.services.alarms.conditions import Conditions, Observed
+from gateway.services.uplink.connect import OpenConnection
+from gateway.services.uplink.health import Traffic
+from gateway.services.uplink.uplinks import Uplinks
 from gateway.settings.table import Sources, load
 from gateway.settings.uplink import parsed
-from gateway.uplink.dial import OpenConnection
-from gateway.uplink.health import Traffic
-from gateway.uplink.uplinks import Uplinks
 from gateway.util.log import Log
-from tests.memory import UTC_OFFSET_MS, DictStore, entries
 from tests.property.uplinks.network import Route
 from tests.property.uplinks.peers import ModelBroker, now
 from tests.property.uplinks.scenario import COMMAND_EXPIRY_S, OFFLINE_AFTER_S
+from tests.support.core.memory import UTC_OFFSET_MS, DictStore, entries
 
 COMMIT_S = 0.01
 SETTINGS = load(
@@ -240,9 +240,9 @@ class MemoryWorld(contextlib.AsyncExitStack):
         async def at_once(work):
             return work()
 
-        self.enter_context(mock.patch("gateway.uplink.supervisor.dial", self._dial))
-        self.enter_context(mock.patch("gateway.uplink.remembered.in_thread", at_once))
-        self.enter_context(mock.patch("gateway.uplink.remembered.replace_durably", Path.write_bytes))
+        self.enter_context(mock.patch("gateway.services.uplink.supervisor.dial", self._dial))
+        self.enter_context(mock.patch("gateway.services.uplink.saved_state.in_thread", at_once))
+        self.enter_context(mock.patch("gateway.services.uplink.saved_state.replace_durably", Path.write_bytes))
         self._gateway = Gateway(self._folder / "edge", uplink)
         self.callback(lambda: self._gateway.process.kill())
         return self._gateway

@@ -8,9 +8,9 @@ import tomlkit
 
 from gateway.manage.control import ask
 from gateway.store.admin.queue_reader import waiting
-from tests.harness import Broker, Mosquitto, Server
 from tests.property.uplinks.network import Route
 from tests.property.uplinks.scenario import COMMAND_EXPIRY_S, OFFLINE_AFTER_S
+from tests.support.process.harness import Broker, Mosquitto, Server
 
 
 async def connect(server: Server, client) -> None:

@@ -12,10 +12,10 @@ import textwrap
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gateway.core.model.uplink_sessions import RemoteSessions
+from gateway.core.model.uplink.sessions import RemoteSessions
 from gateway.core.outbound.subscriber_acks import on_pubrec
 from gateway.core.uplink import handover, handshake, remote_session
-from gateway.uplink.health import Health
+from gateway.services.uplink.health import Health
 from tests.property.uplinks.run import in_memory
 from tests.property.uplinks.scenario import Scenario
 

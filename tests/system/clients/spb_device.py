@@ -22,7 +22,7 @@ from paho.mqtt.enums import CallbackAPIVersion
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import decode, encode
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 RETRY_S = 0.2
 

@@ -16,14 +16,14 @@ from typing import Any, final
 
 import pytest
 
-from gateway.doctor.size import Load, size
+from gateway.commission.sizing import Load, size
 from gateway.manage.control import ask
 from gateway.system.boards import board
-from tests import wire_format as mqtt
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 from tests.system.doctor.drivers import wait_until
 from tests.system.loops import MIB, CountedDisk, counted_disk
-from tests.wire import Wire
 
 SECONDS = float(os.environ.get("FOREBAY_FLASH_S", "10"))
 RATE = 1000

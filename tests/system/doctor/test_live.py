@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 
 from gateway.auth.passwords import Passwords
-from gateway.doctor.answer import report
+from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
 from gateway.manage.control import ask
-from tests.harness import Broker
-from tests.page import status_of
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import status_of
 from tests.system.disks import MIB, fill, small_disk
 from tests.system.doctor.drivers import Paho, wait_until
-from tests.wire import Wire
 
 AGES_S = 3000 * 365 * 86_400  # in which any rate fills any disk, but not the budget
 DEVICE = "mqtt.persistent-session.device.persisted-messages"

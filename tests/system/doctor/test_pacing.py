@@ -8,12 +8,12 @@ import pytest
 from gateway.doctor import pacing
 from gateway.manage.control import ask
 from gateway.system.commit_pacer import KEY_ALLOWANCE
-from tests import wire_format as mqtt
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.system.broker.test_pressure import forebay
 from tests.system.disks import leave_behind, until
-from tests.system.test_pressure import forebay
 from tests.unit.gateway.store.plant import query
-from tests.wire import Wire
 
 
 def store_of(broker: Broker) -> dict[str, Any]:

@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.answer import report
+from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
 from gateway.manage.control import ask
-from tests.harness import Broker
+from tests.support.process.harness import Broker
 from tests.system.doctor.drivers import Loop, Node, wait_until
 from tests.system.doctor.planted import CASES, COMMON, Case, Plant, Site
 from tests.system.drivers import install_npm

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.size import (
+from gateway.commission.sizing import (
     DICTIONARY,
     FRAME,
     PAGE,
@@ -25,13 +25,13 @@ from gateway.doctor.size import (
 )
 from gateway.manage.control import ask
 from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
-from tests import wire_format as mqtt
 from tests.bench.plant.sensors import Sensors
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 from tests.system.disks import leave_behind, status
 from tests.system.doctor.drivers import wait_until
 from tests.unit.gateway.store.plant import reading
-from tests.wire import Wire
 
 TOPIC = "t/line1/data"
 NEAR = 0.2

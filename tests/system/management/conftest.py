@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.managed import PASSWORD, Managed, managed
+from tests.support.process.command import Forebay
+from tests.support.process.managed_gateway import PASSWORD, Managed, managed
 from tests.unit.gateway.cli.conftest import forebay as forebay
 
 

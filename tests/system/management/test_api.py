@@ -11,9 +11,9 @@ import pytest
 from gateway.cli.common import logins
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import topics
-from tests.command import Forebay
-from tests.managed import PASSWORD, Managed, managed
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.managed_gateway import PASSWORD, Managed, managed
 
 
 @pytest.mark.timeout(900)

@@ -11,17 +11,17 @@ from pathlib import Path
 import pytest
 from typer.main import get_command
 
-from gateway.appliance.journal import Version
+from gateway.appliance.update_history import Version
+from gateway.cli.local_only import LOCAL
 from gateway.cli.main import app
-from gateway.cli.reach import LOCAL
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
-from tests.command import Forebay, commands
-from tests.harness import REPO, beside_env, free_port
-from tests.managed import PASSWORD, Managed
-from tests.root_service import commands as system_commands
-from tests.root_service import wait_for
-from tests.signed import bundle, needs_rauc
-from tests.wire import Wire
+from tests.support.appliance.root_service import commands as system_commands
+from tests.support.appliance.root_service import wait_for
+from tests.support.appliance.signed_bundles import bundle, needs_rauc
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay, commands
+from tests.support.process.harness import REPO, beside_env, free_port
+from tests.support.process.managed_gateway import PASSWORD, Managed
 
 LOCAL_BY_NATURE = {
     "init", "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
@@ -213,7 +213,7 @@ def test_the_client_needs_nothing_of_linux(gateway: Managed, tmp_path: Path) -> 
         f"--gateway other collect line/# --into line.jsonl --count 0 {AS_ADMIN}",
     ):
         done = subprocess.run(
-            [sys.executable, "-P", str(REPO / "tests/not_linux.py"), *shlex.split(line)], input=PASSWORD, cwd=tmp_path,
-            capture_output=True, text=True, env=beside_env(), check=False,
+            [sys.executable, "-P", str(REPO / "tests/support/process/not_linux.py"), *shlex.split(line)],
+            input=PASSWORD, cwd=tmp_path, capture_output=True, text=True, env=beside_env(), check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"{line}: {done.stderr}"

@@ -4,10 +4,10 @@ import json
 import stat
 from pathlib import Path
 
-from tests.command import Forebay
-from tests.harness import free_port
-from tests.managed import PASSWORD, Managed, managed
-from tests.page import wait_for
+from tests.support.process.command import Forebay
+from tests.support.process.harness import free_port
+from tests.support.process.managed_gateway import PASSWORD, Managed, managed
+from tests.support.process.status_page import wait_for
 
 SECRET = PASSWORD.encode()
 

@@ -18,8 +18,8 @@ from gateway.settings.kinds import Addresses, FilePath
 from gateway.settings.ports import MQTT_KEYS
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
-from tests.harness import answers, free_port
-from tests.supervised import Supervised, supervised, toml
+from tests.support.process.harness import answers, free_port
+from tests.support.process.supervised_gateway import Supervised, supervised, toml
 
 EVERYTHING = bool(os.environ.get("SWEEP_ALL"))
 SAMPLE = 2

@@ -3,9 +3,9 @@
 import dataclasses
 
 from gateway.cli.common import logins
-from tests.command import Forebay
-from tests.harness import free_port
-from tests.managed import PASSWORD, managed
+from tests.support.process.command import Forebay
+from tests.support.process.harness import free_port
+from tests.support.process.managed_gateway import PASSWORD, managed
 
 SECRET = PASSWORD.encode()
 PUB = ("--gateway", "gw", "pub", "line/1", "21.5", "--user", "admin", "--password-file", "-")

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from gateway.bridge import profiles
+from gateway.commission import profiles
 from sparkplug.payload import decode
-from tests.command import Forebay
-from tests.managed import PASSWORD, Managed
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.managed_gateway import PASSWORD, Managed
 from tests.system import peers
-from tests.system.test_probe import HERE, environment, online, until
-from tests.wire import Wire
+from tests.system.sparkplug.test_probe import HERE, environment, online, until
 
 NODE = "plant/press"
 PROBE = "--yes --json --step acknowledge --step outage --reconnect 60 --settle 1.5 --outage 3".split()

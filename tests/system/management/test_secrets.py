@@ -9,9 +9,9 @@ from gateway.manage.catalog import catalog
 from gateway.settings.file import edited
 from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
-from tests.harness import free_port
-from tests.page import Page
-from tests.supervised import PASSWORD, Supervised, supervised
+from tests.support.process.harness import free_port
+from tests.support.process.status_page import Page
+from tests.support.process.supervised_gateway import PASSWORD, Supervised, supervised
 
 MARK = "m4rker"
 PAGES = ("/", "/sessions", "/flows", "/uplinks", "/collectors", "/users", "/system", "/settings", "/log", "/metrics")

@@ -22,9 +22,9 @@ from gateway.root_service import backup_settings
 from gateway.server import last_good
 from gateway.settings.file import edited
 from gateway.settings.table import Settings, Sources, load
-from tests.harness import answers, free_port
-from tests.page import Page
-from tests.supervised import PASSWORD, Supervised, supervised
+from tests.support.process.harness import answers, free_port
+from tests.support.process.status_page import Page
+from tests.support.process.supervised_gateway import PASSWORD, Supervised, supervised
 
 
 @pytest.fixture

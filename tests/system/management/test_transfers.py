@@ -8,14 +8,14 @@ import tarfile
 import threading
 from pathlib import Path
 
-from gateway.appliance.journal import Version
+from gateway.appliance.update_history import Version
 from gateway.cli.common import logins
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
-from tests.command import Forebay
-from tests.managed import PASSWORD, Managed
-from tests.root_service import commands, wait_for
-from tests.signed import authority, bundle, needs_rauc
-from tests.wire import Wire
+from tests.support.appliance.root_service import commands, wait_for
+from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.managed_gateway import PASSWORD, Managed
 
 NEW = Version("1.3.0", SCHEMA, MIGRATIONS[-1][1])
 

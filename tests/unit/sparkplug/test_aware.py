@@ -2,11 +2,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sparkplug._metrics.metric_table import bd_seq_of
 from sparkplug.aware import certificate, may_publish, original, stamp_death
 from sparkplug.model import Payload
 from sparkplug.payload import decode, encode
-from sparkplug.source import bd_seq_of
-from tests.sparkplug_rig import T0, dbirth, nbirth, ndeath, topic
+from tests.support.sparkplug.messages import T0, dbirth, nbirth, ndeath, topic
 
 
 def test_births_have_a_certificate_and_nothing_else_has() -> None:

@@ -1,15 +1,15 @@
 import pytest
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import asks_rebirth
 from sparkplug.actions import Action, Data, Disconnect, Offline, Online, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.host import Host
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode
-from sparkplug.source import asks_rebirth
 from sparkplug.state import State
 from sparkplug.topic import NodeId, TopicError
-from tests.sparkplug_rig import ID, T0, Message, data, dbirth, metric, nbirth, ndeath, topic
+from tests.support.sparkplug.messages import ID, T0, Message, data, dbirth, metric, nbirth, ndeath, topic
 
 STATE = "spBv1.0/STATE/h"
 

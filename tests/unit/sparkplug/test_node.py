@@ -3,12 +3,12 @@ from collections.abc import Sequence
 import pytest
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import REBIRTH, bd_seq_of
 from sparkplug.actions import Action, Command, Connect, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError, PropertySet, PropertyValue, Template
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.payload import decode, encode
-from sparkplug.source import REBIRTH, bd_seq_of
 from sparkplug.state import State
 from sparkplug.topic import NodeId, TopicError
 

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from sparkplug._codec.json_values import plain
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import ITEMS_MAX, decode, encode
-from sparkplug.plain import plain
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.unit.sparkplug.vectors import CASES, EDGE, TAHU_C, Case
 

@@ -3,21 +3,21 @@ from collections.abc import Sequence
 
 import pytest
 
+from sparkplug._cache.late_messages import AMBIGUOUS
+from sparkplug._codec.compression import COMPRESSED
+from sparkplug._metrics.metric_table import REBIRTH
+from sparkplug._republish.sources import Told, ToSource
 from sparkplug.actions import Publish, Refused
-from sparkplug.compression import COMPRESSED
 from sparkplug.datatypes import DataType
-from sparkplug.lineage import AMBIGUOUS
 from sparkplug.model import Metric, Payload, Template
 from sparkplug.node import Phase
-from sparkplug.origin import Told, ToSource
 from sparkplug.payload import decode, encode
 from sparkplug.republish import Republisher
-from sparkplug.source import REBIRTH
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.state import State
 from sparkplug.state import encode as encode_state
 from sparkplug.topic import NodeId
-from tests.sparkplug_rig import T0, Message, data, dbirth, ddeath, metric, nbirth, ndeath, topic
+from tests.support.sparkplug.messages import T0, Message, data, dbirth, ddeath, metric, nbirth, ndeath, topic
 
 OWN = NodeId("G", "E")
 

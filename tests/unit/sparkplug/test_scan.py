@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sparkplug.scan import Scan
-from tests.spb_bytes import chunk, metric, nbirth, number, payload
+from tests.support.sparkplug.spb_bytes import chunk, metric, nbirth, number, payload
 
 
 def scanned(data: bytes, names: bool = False) -> Scan:

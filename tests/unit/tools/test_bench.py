@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.limits import Limits
-from tests.bench import applications, commits, dressed, logins, micro_core, replay, scale, sweep, uplinks
+from tests.bench import dressed, logins, micro_core
 from tests.bench.core_rig import Rig
+from tests.bench.extended import applications, commits, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench
 from tests.bench.report import show
 from tests.bench.run import compare, main, summary

@@ -10,7 +10,7 @@ from tests.bench.plant import chores, report
 from tests.bench.plant.rows import BROKERS, ROWS, measure
 from tests.bench.plant.sensors import METRICS, Sensors
 from tests.bench.workloads import FOREBAY
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 try:
     from compression import zstd

@@ -7,7 +7,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 TOOL = runpy.run_path(str(REPO / "tools" / "compiled.py"))
 FILES = {

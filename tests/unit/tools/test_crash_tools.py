@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import wire_format as mqtt
 from tests.crash.powercut import MODES, Disk, lose, rebuild
 from tests.crash.shimlog import Record, build_shim, early_acknowledgements, read_log, shim_env
+from tests.support.mqtt import wire_format as mqtt
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="the shim needs a C compiler")
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import Mosquitto, mosquitto_version
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Mosquitto, mosquitto_version
 
 pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="tries the harness with mosquitto")
 

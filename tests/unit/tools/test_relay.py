@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 from tests.system.flow import numbered
 from tests.system.relay import Passed, faults, taken_apart
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests import tiers
-from tests.harness import REPO
+from tests.support.process.harness import REPO
 
 
 @pytest.mark.parametrize("pattern", [*tiers.SLOW, *tiers.SMOKE, *tiers.BOTH_BUILDS])
@@ -21,7 +21,7 @@ def test_pattern_names_existing_tests(pattern: str) -> None:
         ("conformance/test_wills.py::test_new[memory-5]", ["both_builds"]),
         ("conformance/test_wills.py::test_new[tcp-5]", ["slow"]),
         ("system/test_new.py::test_new", ["slow"]),
-        ("system/test_readme.py::test_new", []),
+        ("system/install/test_readme.py::test_new", []),
         ("new/test_new.py::test_new", []),
     ],
 )

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import wire_format as mqtt
-from tests.harness import Mosquitto
-from tests.wire import Wire
-from tests.wire_format import Will, WireError
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import Will, WireError
+from tests.support.process.harness import Mosquitto
 
 pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="tries the test client against mosquitto")
 

@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.bootfiles import put_file, put_folder, remove, rename, require_kernel
-from tests.machine_root import kernel
+from tests.support.appliance.machine_root import kernel
 
 
 def test_files(tmp_path: Path) -> None:

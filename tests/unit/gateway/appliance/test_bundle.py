@@ -4,8 +4,8 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.bundle import Bundle, BundleError, read_bundle, require_fit
-from gateway.appliance.journal import Version
-from tests.signed import authority, bundle, needs_rauc
+from gateway.appliance.update_history import Version
+from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
 
 NEW = Version("1.3.0", 4, 3)
 

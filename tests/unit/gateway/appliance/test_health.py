@@ -10,10 +10,10 @@ import pytest
 from gateway.appliance.health import UnhealthyError, round_trip, wait_for_health
 from gateway.manage.control import ask
 from gateway.net.control import elsewhere, listen
-from tests import wire_format as mqtt
-from tests.harness import Broker
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 from tests.system.disks import MIB, fill, small_disk
-from tests.wire import Wire
 
 
 def control(folder: Path) -> Path:

@@ -3,9 +3,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.loader import LoaderError
 from gateway.appliance.piboot import BEFORE, CONFIG, TRIAL, PiBoot
 from gateway.appliance.slots import TRIAL as FLAG
+from gateway.appliance.systemd_boot import LoaderError
 
 INIT = Path(__file__).parents[4] / "images/initramfs/init"
 SHIPPED = "arm_64bit=1\nos_prefix=a/\nkernel=vmlinuz\n"

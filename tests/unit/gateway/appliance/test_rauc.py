@@ -7,7 +7,7 @@ import pytest
 from gateway.appliance.bundle import BundleError
 from gateway.appliance.rauc import MOUNTS, install, write_conf
 from gateway.appliance.slots import appliance
-from tests.machine_root import machine_root
+from tests.support.appliance.machine_root import machine_root
 
 
 def test_slots_are_devices_of_the_disk_that_was_booted_from(tmp_path: Path) -> None:

@@ -4,8 +4,8 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.slots import NoApplianceError, appliance, other, require_data, require_own_disk, writable
-from tests.loops import loop_device
-from tests.machine_root import machine_root
+from tests.support.appliance.loop_devices import loop_device
+from tests.support.appliance.machine_root import machine_root
 
 
 def test_what_the_initramfs_told(tmp_path: Path) -> None:

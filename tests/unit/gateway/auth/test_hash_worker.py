@@ -12,7 +12,7 @@ from argon2 import PasswordHasher
 
 from gateway.auth import hash_worker
 from gateway.auth.hash_worker import NICENESS, HashWorkers, matches
-from tests.harness import beside_env
+from tests.support.process.harness import beside_env
 
 CHEAP = PasswordHasher(time_cost=1, memory_cost=8, parallelism=1)
 RIGHT = CHEAP.hash(b"right")

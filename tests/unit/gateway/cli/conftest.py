@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.cli.main import main
-from tests.command import Forebay, Result
+from tests.support.process.command import Forebay, Result
 
 
 @pytest.fixture

@@ -18,10 +18,10 @@ from gateway.settings.table import TABLE
 from gateway.settings.uplink import FIELDS
 from gateway.store.admin import backup as store
 from gateway.store.db.migrations import create
-from tests import wire_format as mqtt
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 PADDING = 20_000  # so that the copy takes many steps, with commits between them
 RETAINED = 100

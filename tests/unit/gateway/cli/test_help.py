@@ -8,7 +8,7 @@ from typer.main import get_command
 
 from gateway.cli.help import EXAMPLES, GROUPS
 from gateway.cli.main import app
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 ROOT: Any = get_command(app)
 

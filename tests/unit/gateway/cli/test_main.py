@@ -13,8 +13,8 @@ import gateway
 from gateway import __version__
 from gateway.cli.main import app
 from gateway.server.status import compiled
-from tests.command import Forebay, commands
-from tests.harness import REPO
+from tests.support.process.command import Forebay, commands
+from tests.support.process.harness import REPO
 
 WITHOUT_JSON = {
     "forebay run": "serves",

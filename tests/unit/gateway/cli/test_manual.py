@@ -10,8 +10,8 @@ from typer.main import get_command
 
 from gateway.cli.main import app
 from gateway.cli.manual import EXIT, lines
-from tests.command import commands
-from tests.harness import REPO
+from tests.support.process.command import commands
+from tests.support.process.harness import REPO
 
 PAGE = "".join(line + "\n" for line in lines())
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import gateway
-from tests.harness import Broker
+from tests.support.process.harness import Broker
 
 
 def run(*arguments: str) -> tuple[int, str]:

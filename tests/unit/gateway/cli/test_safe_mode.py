@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from tests.command import Forebay
-from tests.harness import Broker
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 
 def test_shown_and_left(forebay: Forebay, tmp_path: Path) -> None:

@@ -6,9 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.command import Forebay
-from tests.harness import Broker, free_port, gateway_root
-from tests.page import Page
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port, gateway_root
+from tests.support.process.status_page import Page
 
 
 def test_it_needs_an_address(forebay: Forebay) -> None:

@@ -12,7 +12,7 @@ import trustme
 
 from gateway.client import Client, Delivery, LostError, Properties, RefusedError, Subscription, Will
 from gateway.client import client as module
-from tests.scripted import (
+from tests.support.mqtt.scripted_broker import (
     CONNECT,
     DISCONNECT,
     PINGREQ,

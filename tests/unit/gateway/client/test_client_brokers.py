@@ -9,7 +9,7 @@ import pytest
 
 from gateway.client import Client, Delivery, LostError, Properties, RefusedError, Subscription
 from gateway.client.sqlite_outbox import SqliteOutbox
-from tests.harness import Broker, Mosquitto, Server
+from tests.support.process.harness import Broker, Mosquitto, Server
 
 WAIT_S = 60.0
 

@@ -5,7 +5,17 @@ import asyncio
 import pytest
 
 from gateway.client import Client, Delivery, LostError, Subscription
-from tests.scripted import CONNACK, CONNECT, DISCONNECT, PUBACK, PUBLISH, SUBSCRIBE, WAIT_S, Peer, Scripted
+from tests.support.mqtt.scripted_broker import (
+    CONNACK,
+    CONNECT,
+    DISCONNECT,
+    PUBACK,
+    PUBLISH,
+    SUBSCRIBE,
+    WAIT_S,
+    Peer,
+    Scripted,
+)
 
 QOS_1 = "32 07 00 01 74 00 01 00 78"
 

@@ -3,7 +3,7 @@
 import asyncio
 
 from gateway.client import Client
-from tests.scripted import PUBLISH, WAIT_S, Peer, Scripted
+from tests.support.mqtt.scripted_broker import PUBLISH, WAIT_S, Peer, Scripted
 
 QOS_1 = "32 07 00 01 74 00 01 00 78"
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.client.outbox import Change
 from gateway.client.sqlite_outbox import OutboxError, SqliteOutbox
-from tests.forced import needs_root, read_only_by_force
+from tests.support.appliance.read_only_mount import needs_root, read_only_by_force
 
 A, B = b"\x32\x07\x00\x01t\x00\x01\x00a", b"\x34\x07\x00\x01t\x00\x02\x00b"
 

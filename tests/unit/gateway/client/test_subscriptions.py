@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.client import LostError, RefusedError, Subscription
-from tests.scripted import PUBLISH, RESUMED, SUBSCRIBE, WAIT_S, Peer, Scripted
+from tests.support.mqtt.scripted_broker import PUBLISH, RESUMED, SUBSCRIBE, WAIT_S, Peer, Scripted
 from tests.unit.gateway.client.test_client import ours
 
 

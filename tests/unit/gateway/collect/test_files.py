@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.collect.files import Database, FileError, Lines, Row, file_at
-from tests.forced import needs_root, read_only_by_force
+from tests.support.appliance.read_only_mount import needs_root, read_only_by_force
 
 ROWS = [
     Row("a/b", b"text", 1, False, 1_000, {}),

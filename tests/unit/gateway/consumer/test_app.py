@@ -18,9 +18,9 @@ from gateway.consumer.app import (
     RefusedError,
 )
 from gateway.consumer.message import Outgoing
-from tests.harness import Broker
-from tests.waiting import until
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.waiting import until
 
 
 @pytest.mark.parametrize(

@@ -17,8 +17,8 @@ from gateway.mqtt import packets
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import Ack, Connack, Properties, Suback, Subscribe
+from tests.support.process.waiting import until
 from tests.unit.gateway.consumer.rig import said
-from tests.waiting import until
 
 
 class Scripted:

@@ -12,8 +12,8 @@ from gateway.consumer.copies import DELAYED_MAX_S, Copies
 from gateway.consumer.journal import Journal
 from gateway.consumer.message import Outgoing
 from gateway.mqtt.packets import Properties
+from tests.support.process.waiting import until
 from tests.unit.gateway.consumer.rig import Peer, said
-from tests.waiting import until
 
 COPY = Outgoing("t", b"x", 1)
 

@@ -14,8 +14,8 @@ from gateway.consumer.message import Message
 from gateway.consumer.outcome import Outcome, let_go, retry
 from gateway.consumer.settlement import RETRY_COUNT
 from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic
+from tests.support.process.waiting import until
 from tests.unit.gateway.consumer.rig import Given, Peer, said
-from tests.waiting import until
 
 
 class Bench:

@@ -17,8 +17,8 @@ from gateway.consumer.settlement import RETRY_COUNT
 from gateway.consumer.settling import Settler
 from gateway.consumer.source import MqttTopic
 from gateway.consumer.stats import HandlerStats
+from tests.support.process.waiting import until
 from tests.unit.gateway.consumer.rig import Given, Peer, said
-from tests.waiting import until
 
 
 class Bench:

@@ -8,7 +8,7 @@ import pytest
 from gateway.consumer.journal import Journal, JournalError, has_wal_reset_bug
 from gateway.consumer.message import Outgoing
 from gateway.mqtt.packets import Properties
-from tests.forced import needs_root, read_only_by_force
+from tests.support.appliance.read_only_mount import needs_root, read_only_by_force
 
 
 def opened(path: Path, boot: str = "b1", now_ms: int = 0) -> Journal:

@@ -16,8 +16,8 @@ from gateway.consumer.settling import Settler
 from gateway.consumer.source import MqttFilter, MqttTopic, Source
 from gateway.consumer.stats import HandlerStats
 from gateway.mqtt.packets import Properties
+from tests.support.process.waiting import until
 from tests.unit.gateway.consumer.rig import Given, Peer, said
-from tests.waiting import until
 
 
 async def handler(message: object) -> None:

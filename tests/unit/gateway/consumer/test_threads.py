@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from gateway.consumer.threads import Threads
-from tests.waiting import until
+from tests.support.process.waiting import until
 
 
 async def test_what_a_function_returns_or_raises_comes_back() -> None:

@@ -1,10 +1,10 @@
 """What an engine takes: publishers wait for it while it is up, and for the disk here while it is not."""
 
 from gateway.core.model.engine_state import CLOSED, ENDED, ENGINE_ID, FILTERS, KNOWN, OPENED
-from tests import wire_format as mqtt
-from tests.engine_rig import application, come_up, keep, payloads, port_of, taken, with_engine
-from tests.memory import MemoryBroker, entries
-from tests.station import Station
+from tests.support.core.engine_rig import application, come_up, keep, payloads, port_of, taken, with_engine
+from tests.support.core.memory import MemoryBroker, entries
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 
 def publisher(broker: MemoryBroker) -> Station:

@@ -1,7 +1,7 @@
 """The replay's access to a directly connected primary host."""
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
-from tests.core_rig import broker, connect
+from tests.support.core.core_rig import broker, connect
 
 STATE = "spBv1.0/STATE/scada"
 WILL = (STATE, b"{}", 1, True)

@@ -68,11 +68,11 @@ def test_a_foreign_change_is_found(code: str) -> None:
 
 
 def modules_with(pattern: str, *folders: str) -> list[str]:
-    return [p.name for folder in folders for p in (GATEWAY / folder).glob("*.py") if re.search(pattern, p.read_text())]
+    return [p.name for folder in folders for p in (GATEWAY / folder).rglob("*.py") if re.search(pattern, p.read_text())]
 
 
 def test_drivers_reach_the_core_only_through_the_router() -> None:
-    assert modules_with(r"router\.core\b", "net", "server", "store", "uplink", "engine", "bridge") == []
+    assert modules_with(r"router\.core\b", "net", "server", "store", "services", "commission") == []
 
 
 def test_the_engine_attaches_to_the_publish_path_in_the_route() -> None:

@@ -6,10 +6,10 @@ from gateway.core.base.store_batch import Batch
 from gateway.core.base.uplink_config import OUT, Rule
 from gateway.mqtt.packets import Publish
 from gateway.store.driver import STAMP_ALONE
-from tests.core_rig import connect, fill, session_of
-from tests.memory import MemoryBroker
-from tests.scripted_remote import ScriptedRemote
-from tests.uplink_rig import configure, gateway, uplink
+from tests.support.core.core_rig import connect, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.uplink.scripted_remote import ScriptedRemote
+from tests.support.uplink.uplink_rig import configure, gateway, uplink
 
 
 def finished(b: MemoryBroker, refusal: str) -> int:

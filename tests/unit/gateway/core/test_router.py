@@ -6,7 +6,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.router import Router
 from gateway.mqtt.packets import Pingreq
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
 def test_what_is_taken_is_taken_once() -> None:

@@ -1,7 +1,7 @@
 """The way back from the disk, also from a damaged one: what can be read lives on, the rest is said."""
 
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 
 def filled() -> MemoryBroker:

@@ -1,8 +1,8 @@
 """What waits for a commit goes on when it is on disk, and not before."""
 
-from tests import wire_format as mqtt
-from tests.core_rig import broker, connect, core_of, session_of
-from tests.station import Station
+from tests.support.core.core_rig import broker, connect, core_of, session_of
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 
 def test_acknowledgements_leave_with_their_commit_and_in_order() -> None:

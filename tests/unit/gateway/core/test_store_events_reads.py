@@ -1,8 +1,8 @@
 """Segments that were read go to whom they were asked for, once."""
 
-from tests.core_rig import backlog_of, broker, connect, core_of, fill
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
 
 
 def rig(*names: str) -> MemoryBroker:

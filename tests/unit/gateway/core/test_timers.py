@@ -4,8 +4,8 @@ import pytest
 
 from gateway.core.model.record_format import unpack_state
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, session_of, unaccounted
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, session_of, unaccounted
+from tests.support.core.memory import MemoryBroker
 
 
 def test_the_tick_says_what_is_due_next() -> None:

@@ -3,10 +3,10 @@
 import dataclasses
 from typing import Any
 
-from gateway.doctor.case import Case
 from gateway.doctor.doctor import examine
 from gateway.doctor.finding import Finding, Report
 from gateway.doctor.snapshot import Ask, Client, Gateway, Route, Session, Snapshot
+from gateway.doctor.snapshot_index import Case
 
 PLC, HISTORIAN = "plc", "historian"
 

@@ -1,5 +1,5 @@
 from gateway.doctor.replays import check
-from tests.replay_rig import status_row
+from tests.support.sparkplug.replay_rig import status_row
 
 
 def found(**changes: object) -> dict[str, str]:

@@ -4,7 +4,7 @@ from typing import Any
 
 from gateway.core.status.diagnostics import facts
 from gateway.doctor.snapshot import Client, clients_of, routes_of, sessions_of
-from tests.core_rig import broker, connect, core_of, fill
+from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
 def test_all_rows_of_the_core_are_understood() -> None:

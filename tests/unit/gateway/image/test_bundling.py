@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.bundle import read_bundle
-from gateway.appliance.journal import Version
-from gateway.appliance.sources import newest
+from gateway.appliance.update_history import Version
+from gateway.appliance.update_sources import newest
 from gateway.image.bundling import make_bundle
 from gateway.image.plan import BuildError, read_plan
 from gateway.image.signing import open_signing
-from tests.signed import needs_rauc
+from tests.support.appliance.signed_bundles import needs_rauc
 
 IMAGES = Path(__file__).parents[4] / "images"
 VERSION = Version("1.3.0", 4, 3)

@@ -7,7 +7,7 @@ import pytest
 from gateway.imports import mosquitto
 from gateway.imports.mosquitto_db import Queued, parse
 from gateway.imports.table import ImportFileError
-from tests.mosquitto_db import sample
+from tests.support.mqtt.mosquitto_db import sample
 
 
 @pytest.mark.parametrize(("order", "padding"), [("little", True), ("little", False), ("big", True)])

@@ -6,8 +6,8 @@ from gateway.mqtt import packets
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError
-from tests import wire_format
-from tests.plain import plain
+from tests.support.mqtt import wire_format
+from tests.support.mqtt.packet_data import plain
 
 
 def decode(raw: bytes, version: int) -> packets.Packet:

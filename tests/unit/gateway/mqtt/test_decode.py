@@ -9,9 +9,9 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import make_publish
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Publish
-from tests import wire_format
-from tests.plain import plain
-from tests.wire_format import frame, publish
+from tests.support.mqtt import wire_format
+from tests.support.mqtt.packet_data import plain
+from tests.support.mqtt.wire_format import frame, publish
 
 
 def fed(raw: bytes, version: int = 0, limit: int = 0) -> Decoder:

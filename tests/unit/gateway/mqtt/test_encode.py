@@ -13,8 +13,8 @@ from gateway.mqtt.encode import (
     publish_properties,
 )
 from gateway.mqtt.packets import Ack, Connack, Disconnect, Packet, Properties, Publish, Suback, Unsuback
-from tests import wire_format
-from tests.plain import plain
+from tests.support.mqtt import wire_format
+from tests.support.mqtt.packet_data import plain
 
 
 def test_publish_head_and_properties_make_a_publish() -> None:

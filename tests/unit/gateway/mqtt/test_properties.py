@@ -5,8 +5,8 @@ from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Properties
 from gateway.mqtt.properties import decode_properties, encode_properties, scan_message
 from gateway.mqtt.property_table import WILL
-from tests import wire_format
-from tests.plain import plain
+from tests.support.mqtt import wire_format
+from tests.support.mqtt.packet_data import plain
 
 CONNECT, CONNACK, PUBLISH, SUBSCRIBE = packets.CONNECT, packets.CONNACK, packets.PUBLISH, packets.SUBSCRIBE
 

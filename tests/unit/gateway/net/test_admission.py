@@ -14,8 +14,8 @@ from gateway.net.admission import THREADS, Admission
 from gateway.net.connection import Connection, Turn
 from gateway.net.flapping import Flapping
 from gateway.net.throttle import Failures
-from tests import wire_format as mqtt
-from tests.waiting import until
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.waiting import until
 
 
 class Rig:

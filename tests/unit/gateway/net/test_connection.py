@@ -18,8 +18,8 @@ from gateway.net.connection import (
 )
 from gateway.settings.table import Sources, load
 from gateway.system.clock import boottime_ms
-from tests import wire_format as mqtt
-from tests.memory import DictStore
+from tests.support.core.memory import DictStore
+from tests.support.mqtt import wire_format as mqtt
 
 PING = b"\xc0\0"
 PONG = b"\xd0\0"

@@ -19,7 +19,7 @@ from gateway.net.control import (
     ShortPath,
     elsewhere,
 )
-from tests.waiting import until
+from tests.support.process.waiting import until
 
 
 def answer(command: dict[str, Any], _peer: ControlProtocol) -> Any:

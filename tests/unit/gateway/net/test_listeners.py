@@ -15,7 +15,7 @@ from gateway.net.connection import Turn
 from gateway.net.listeners import TLS, UNIX, WS, Listener, ListenError, address_text, bind, bind_unix, is_loopback
 from gateway.net.websocket import dial
 from gateway.util.log import Log
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 
 @pytest.mark.parametrize(

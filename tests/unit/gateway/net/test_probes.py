@@ -16,7 +16,7 @@ from gateway.net.admission import Admission
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol, ControlServer
 from gateway.net.probes import Probes
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 WILL = mqtt.Will("spBv1.0/g/NDEATH/e", b"\x01\x02", 1)
 PING = b"\xc0\0"

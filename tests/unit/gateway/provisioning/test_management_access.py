@@ -16,7 +16,7 @@ from gateway.provisioning.effects import Places
 from gateway.provisioning.firewall import Listener, ruleset
 from gateway.provisioning.network import MANAGEMENT, MQTT, SSH, Network
 from gateway.settings.table import Sources
-from tests.system.test_tls_lockouts import EARLY, MIDDLE, OLD, ROOT, Party
+from tests.system.security.test_tls_lockouts import EARLY, MIDDLE, OLD, ROOT, Party
 
 ADMIN = '[[user]]\nname = "admin"\nrole = "admin"\npassword = "{}"\n'
 

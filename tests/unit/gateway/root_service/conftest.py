@@ -12,8 +12,8 @@ from gateway.appliance.privileged import SOCKET_VARIABLE, socket_path
 from gateway.provisioning.applying import apply
 from gateway.root_service.call import System
 from gateway.system.clock import read_clocks
-from tests.machine_root import machine_root
-from tests.root_service import root_service, system_in
+from tests.support.appliance.machine_root import machine_root
+from tests.support.appliance.root_service import root_service, system_in
 from tests.unit.gateway.cli.conftest import forebay  # noqa: F401
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.appliance import privileged
 from gateway.appliance.privileged import PrivilegedError, socket_path
-from gateway.cli.network import _entries
+from gateway.cli.system.network import _entries
 from gateway.provisioning.applying import apply
 from gateway.provisioning.host import read_files, read_host
 from gateway.provisioning.network import CardError
@@ -15,8 +15,8 @@ from gateway.root_service import network
 from gateway.root_service.call import System
 from gateway.system.addresses import Address
 from gateway.system.clock import read_clocks
-from tests.command import Forebay
-from tests.root_service import commands, root_service, wait_for
+from tests.support.appliance.root_service import commands, root_service, wait_for
+from tests.support.process.command import Forebay
 
 RELOAD = ["systemctl restart forebay-firewall.service", "networkctl reload"]
 CHANGES = {

@@ -26,8 +26,8 @@ from gateway.settings.file import edited
 from gateway.settings.table import Sources, load
 from gateway.store.db.migrations import COMPRESSED, create
 from gateway.system.clock import read_clocks
-from tests.command import Forebay
-from tests.root_service import commands, system_in, wait_for
+from tests.support.appliance.root_service import commands, system_in, wait_for
+from tests.support.process.command import Forebay
 
 OLD_CARD = """hostname = "old-unit"
 [network]

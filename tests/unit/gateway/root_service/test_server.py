@@ -12,7 +12,7 @@ from gateway.appliance.privileged import PrivilegedError, UnavailableError, sock
 from gateway.root_service.call import System
 from gateway.root_service.server import serve
 from gateway.system.impersonate import as_owner_of
-from tests.root_service import commands, wait_for
+from tests.support.appliance.root_service import commands, wait_for
 
 
 def test_without_a_service(top: Path) -> None:

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance import privileged, usb
-from gateway.appliance.journal import Version
 from gateway.appliance.privileged import PrivilegedError, socket_path
+from gateway.appliance.update_history import Version
 from gateway.root_service.call import System
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
-from tests.rauc_stand_in import put_on_path
-from tests.root_service import root_service
-from tests.signed import authority, bundle, needs_rauc
+from tests.support.appliance.rauc_stand_in import put_on_path
+from tests.support.appliance.root_service import root_service
+from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
 
 pytestmark = needs_rauc
 NEW = Version("1.3.0", SCHEMA, MIGRATIONS[-1][1])

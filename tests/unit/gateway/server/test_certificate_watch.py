@@ -16,8 +16,8 @@ from gateway.server.certificate_watch import CertificateWatch
 from gateway.settings.table import Settings
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
-from tests.harness import Broker, free_port
-from tests.root_service import wait_for
+from tests.support.appliance.root_service import wait_for
+from tests.support.process.harness import Broker, free_port
 
 DAY_MS = 86_400_000
 

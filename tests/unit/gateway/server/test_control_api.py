@@ -7,8 +7,8 @@ import pytest
 
 from gateway.manage.control import ask
 from gateway.manage.errors import RefusedError
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 
 
 @pytest.fixture(scope="module")

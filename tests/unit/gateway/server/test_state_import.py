@@ -12,7 +12,7 @@ from gateway.settings.table import Settings
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.sqlite import Store
 from gateway.util.log import Log
-from tests.mosquitto_db import Writer
+from tests.support.mqtt.mosquitto_db import Writer
 
 LOG = Log(io.StringIO(), "info", "console")
 

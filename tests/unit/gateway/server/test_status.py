@@ -7,9 +7,9 @@ import pytest
 from gateway.manage.control import ask
 from gateway.manage.errors import RefusedError
 from gateway.server.status import SESSIONS_MAX, compiled
-from tests.harness import Broker
-from tests.page import status_of
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import status_of
 
 
 def test_a_report_holds_the_status_and_what_was_before(tmp_path: Path) -> None:

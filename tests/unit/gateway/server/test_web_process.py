@@ -12,7 +12,7 @@ from gateway.server import web_process
 from gateway.server.web_process import ChildProcess, StatusPage
 from gateway.settings.table import Sources, load
 from gateway.util.log import Log
-from tests.page import until
+from tests.support.process.status_page import until
 
 WAITS = "import sys; sys.stdin.read()"
 

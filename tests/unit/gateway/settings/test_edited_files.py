@@ -11,7 +11,7 @@ from gateway.imports.table import ImportFileError
 from gateway.settings import file
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.util.text import first_line
-from tests.mosquitto_files import hashed
+from tests.support.mqtt.mosquitto_files import hashed
 
 SAVED = pytest.mark.parametrize(
     ("encoding", "newline"), [("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-16-be", "\n"), ("cp1252", "\r")]

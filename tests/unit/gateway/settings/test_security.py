@@ -6,8 +6,8 @@ import pytest
 
 from gateway.core.base.acl import READ, Rule
 from gateway.settings.table import SettingsError, Sources, as_toml, load
-from tests.harness import REPO
-from tests.security_table import markdown
+from tests.support.process.harness import REPO
+from tests.support.process.security_table import markdown
 
 
 def test_rules_come_from_file_environment_and_set(tmp_path: Path) -> None:

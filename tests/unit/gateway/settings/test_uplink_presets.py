@@ -4,12 +4,12 @@ import tomllib
 
 import pytest
 
+from gateway.services.uplink import connect
+from gateway.services.uplink.core_config import uplink_of
 from gateway.settings.entry import RowError
 from gateway.settings.uplink import FIELDS, Uplinks, parsed
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import PRESETS
-from gateway.uplink import dial
-from gateway.uplink.login import uplink_of
 
 ROW = {"name": "u", "addresses": ["mqtts://h"], "rules": [{"direction": "out", "filter": "#"}]}
 
@@ -51,5 +51,5 @@ def test_aws_topics(topic: str, allowed: bool) -> None:
 
 @pytest.mark.parametrize(("port", "alpn"), [(443, ("x-amzn-mqtt-ca",)), (8883, ())])
 def test_aws_gets_its_alpn_on_port_443(monkeypatch: pytest.MonkeyPatch, port: int, alpn: tuple[str, ...]) -> None:
-    monkeypatch.setattr(dial, "client_context", lambda *_, **options: options["alpn"])
-    assert dial.tls_context(parsed(ROW | {"preset": "aws-iot"}, ""), Remote("mqtts", "h", port, "")) == alpn
+    monkeypatch.setattr(connect, "client_context", lambda *_, **options: options["alpn"])
+    assert connect.tls_context(parsed(ROW | {"preset": "aws-iot"}, ""), Remote("mqtts", "h", port, "")) == alpn

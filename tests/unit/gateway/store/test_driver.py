@@ -14,7 +14,7 @@ from gateway.store.driver import STAMP_ALONE, STAMP_MS, StoreDriver
 from gateway.store.sqlite import Store
 from gateway.system.clock import KEY_BOOT_ID, KEY_GATEWAY_MS, boottime_ms
 from gateway.util.log import Log
-from tests import wire_format as mqtt
+from tests.support.mqtt import wire_format as mqtt
 
 
 class Rig:

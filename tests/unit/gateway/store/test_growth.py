@@ -10,7 +10,7 @@ from gateway.core.base.store_batch import Batch
 from gateway.store import writer
 from gateway.store.admin.online_copy import copy_database
 from gateway.store.admin.queue_reader import waiting
-from gateway.store.db import quarantine
+from gateway.store.db.damage import quarantine
 from tests.system.disks import MIB, until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.segments import segment

@@ -16,12 +16,12 @@ from gateway.store import deferred_deletes
 from gateway.store.committer import Committer
 from gateway.store.db import write_batch
 from gateway.store.db.connection import connect
+from gateway.store.db.damage.read_errors import ReadError
 from gateway.store.db.journal import Position, Replay
 from gateway.store.db.pending import Pending
-from gateway.store.db.read_errors import ReadError
 from gateway.store.reserve_file import ReserveFile
 from gateway.store.writer import Writer
-from tests.forced import force_read_only, give_back, needs_root
+from tests.support.appliance.read_only_mount import force_read_only, give_back, needs_root
 from tests.unit.gateway.store.opened import WAIT_S, Opened
 from tests.unit.gateway.store.test_sqlite import full_batch
 

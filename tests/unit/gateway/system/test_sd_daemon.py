@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from gateway.system.sd_daemon import BEATS, InheritedSockets, Systemd
-from tests.harness import beside_env
-from tests.waiting import until
+from tests.support.process.harness import beside_env
+from tests.support.process.waiting import until
 
 Heard = Callable[[dict[str, str]], Systemd]
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from gateway.util.files import synced
-from tests.forced import force_read_only, give_back, needs_root, read_only_by_force
+from tests.support.appliance.read_only_mount import force_read_only, give_back, needs_root, read_only_by_force
 
 
 @needs_root

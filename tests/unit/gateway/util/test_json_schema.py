@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.bridge import profiles
+from gateway.commission import profiles
 from gateway.util.json_schema import check
 
 SCHEMA: dict[str, Any] = {

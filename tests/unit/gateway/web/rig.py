@@ -17,7 +17,7 @@ from gateway.web.control import Control
 from gateway.web.poll import Poll
 from gateway.web.roles import Roles
 from gateway.web.site import Site
-from tests.asgi import Said, called
+from tests.support.process.asgi import Said, called
 from tests.unit.gateway.web.reports import part, report
 
 FAR = {"client": "10.0.0.5", "server": "10.0.0.1"}

@@ -19,10 +19,10 @@ from gateway.web.access import (
     is_local,
     read_key,
 )
-from gateway.web.guesses import FAILURES_MAX, FAILURES_S, BusyError
+from gateway.web.login_lockout import FAILURES_MAX, FAILURES_S, BusyError
 from gateway.web.roles import Roles
-from tests import asgi
-from tests.page import basic
+from tests.support.process import asgi
+from tests.support.process.status_page import basic
 
 KEY = b"k" * 32
 FAR = {"client": "10.0.0.5", "server": "10.0.0.1"}

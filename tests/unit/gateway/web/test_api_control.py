@@ -9,8 +9,8 @@ import pytest
 from gateway.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.net.control import CommandError
 from gateway.web.api import BYTES_MAX
-from gateway.web.guesses import FAILURES_MAX
-from tests.asgi import Said, called
+from gateway.web.login_lockout import FAILURES_MAX
+from tests.support.process.asgi import Said, called
 from tests.unit.gateway.web.rig import FAR, Rig
 
 QUESTIONS = {"status", "sessions", "session", "uplinks", "doctor", "settings", "sparkplug_nodes"}

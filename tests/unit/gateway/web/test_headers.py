@@ -5,7 +5,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from gateway.web.headers import HEADERS, Headers
-from tests.asgi import call
+from tests.support.process.asgi import call
 
 
 def test_every_answer_carries_them_and_is_kept_by_no_cache() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.web.health import not_ready
-from tests.page import basic
+from tests.support.process.status_page import basic
 from tests.unit.gateway.web.rig import FAR, Rig
 
 

@@ -10,7 +10,7 @@ from starlette.responses import StreamingResponse
 
 from gateway.web import live as module
 from gateway.web.live import event, live
-from tests import asgi
+from tests.support.process import asgi
 from tests.unit.gateway.web.rig import FAR, Rig
 
 

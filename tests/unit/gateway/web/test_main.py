@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 from gateway.web.main import NICENESS
-from tests.harness import free_port, gateway_root
-from tests.page import Page, broker_with_page, wait_for
+from tests.support.process.harness import free_port, gateway_root
+from tests.support.process.status_page import Page, broker_with_page, wait_for
 
 
 def start(*sets: str) -> "subprocess.Popen[str]":

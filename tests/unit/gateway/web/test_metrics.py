@@ -10,7 +10,7 @@ from prometheus_client.openmetrics import parser as openmetrics
 
 from gateway.web.metrics import ACKS, encode
 from gateway.web.views.status import REASONS
-from tests.replay_rig import status_row
+from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web.reports import engine, report, session, uplink
 
 ROOT = Path(__file__).parents[4]

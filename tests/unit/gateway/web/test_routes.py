@@ -10,8 +10,8 @@ from gateway.auth.policy import Access
 from gateway.auth.tokens import ROLES, Tokens
 from gateway.manage.catalog import catalog
 from gateway.web.manage_pages import ACTIONS
-from tests.asgi import called
-from tests.page import basic
+from tests.support.process.asgi import called
+from tests.support.process.status_page import basic
 from tests.unit.gateway.web.rig import FAR, Rig
 
 OPEN = {"/healthz", "/readyz", "/login", "/logout", "/setup"}

@@ -17,8 +17,8 @@ from gateway.settings.table import Settings, Sources, load
 from gateway.util.log import Log
 from gateway.web import connections, serving
 from gateway.web.serving import Serving
-from tests.harness import free_port
-from tests.page import Page, until
+from tests.support.process.harness import free_port
+from tests.support.process.status_page import Page, until
 
 APP = Starlette(routes=[Route("/healthz", PlainTextResponse("up"))])
 

@@ -15,7 +15,7 @@ from gateway.web.render import HERE
 from gateway.web.site import VIEWS
 from gateway.web.views.history import POINTS, History
 from gateway.web.views.status import REASONS
-from tests import spb_bytes as spb
+from tests.support.sparkplug import spb_bytes as spb
 from tests.unit.gateway.web.reports import report, session, uplink
 from tests.unit.gateway.web.rig import Rig
 from tests.unit.gateway.web.views.test_nodes import row

@@ -6,8 +6,8 @@ from sparkplug.actions import Publish
 from sparkplug.aware import stamp_death
 from sparkplug.check.observed import Connected, Delivered, Disconnected, Observation, Published
 from sparkplug.check.verdicts import Outcome
-from tests.sparkplug_judged import failed, judged, published, will
-from tests.sparkplug_rig import T0, dbirth, nbirth
+from tests.support.sparkplug.checked_traffic import failed, judged, published, will
+from tests.support.sparkplug.messages import T0, dbirth, nbirth
 
 PLAIN = "conformance-mqtt"
 AWARE = "conformance-mqtt-aware"

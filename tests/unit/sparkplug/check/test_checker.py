@@ -16,8 +16,8 @@ from sparkplug.model import Metric, Template
 from sparkplug.node import EdgeNode
 from sparkplug.state import State
 from sparkplug.topic import NodeId
-from tests.sparkplug_net import Net, Peer, Server, Watcher
-from tests.sparkplug_rig import UNDECIDED, rich_metrics
+from tests.support.sparkplug.memory_network import Net, Peer, Server, Watcher
+from tests.support.sparkplug.messages import UNDECIDED, rich_metrics
 
 N1, N2 = NodeId("g", "n1"), NodeId("g", "n2")
 

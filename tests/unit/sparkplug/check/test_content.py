@@ -2,8 +2,8 @@ import pytest
 
 from sparkplug.check.content import read
 from sparkplug.model import Metric
-from tests.sparkplug_judged import changed, delivered, failed, published, session, written
-from tests.sparkplug_rig import T0, Message, data, dbirth, metric, nbirth, topic
+from tests.support.sparkplug.checked_traffic import changed, delivered, failed, published, session, written
+from tests.support.sparkplug.messages import T0, Message, data, dbirth, metric, nbirth, topic
 
 DATA = "timestamp: 1700000000000 seq: 2 "
 AT = "timestamp: 1700000000000"

@@ -3,15 +3,15 @@ from dataclasses import replace
 import pytest
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.observed import Observation, Subscribed
 from sparkplug.check.verdicts import Outcome
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
-from sparkplug.source import REBIRTH
 from sparkplug.state import State
-from tests.sparkplug_judged import (
+from tests.support.sparkplug.checked_traffic import (
     DCMD,
     NCMD,
     changed,
@@ -25,7 +25,7 @@ from tests.sparkplug_judged import (
     will,
     written,
 )
-from tests.sparkplug_rig import T0, Message, data, dbirth, ddeath, nbirth, ndeath, topic
+from tests.support.sparkplug.messages import T0, Message, data, dbirth, ddeath, nbirth, ndeath, topic
 
 WILL = "message-flow-edge-node-birth-publish-will-message"
 FLOW = "message-flow-edge-node-birth-publish"

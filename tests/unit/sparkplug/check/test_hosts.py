@@ -3,16 +3,16 @@ from dataclasses import replace
 import pytest
 
 from sparkplug import state
+from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.observed import Connected, Delivered, Disconnected, Marked, Observation, Published, Subscribed
 from sparkplug.check.verdicts import Outcome
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
-from sparkplug.source import REBIRTH
 from sparkplug.state import State
-from tests.sparkplug_judged import failed, judged, published
-from tests.sparkplug_rig import ID, T0, Message, data, dbirth, ddeath, nbirth, ndeath, topic
+from tests.support.sparkplug.checked_traffic import failed, judged, published
+from tests.support.sparkplug.messages import ID, T0, Message, data, dbirth, ddeath, nbirth, ndeath, topic
 
 STATE = "spBv1.0/STATE/h"
 TOPIC = "host-topic-phid"

@@ -1,7 +1,7 @@
 import pytest
 
-from tests.sparkplug_judged import changed, failed, published, session, written
-from tests.sparkplug_rig import nbirth
+from tests.support.sparkplug.checked_traffic import changed, failed, published, session, written
+from tests.support.sparkplug.messages import nbirth
 
 HEAD = 'name: "m" timestamp: 1700000000000'
 DEFINITION = """metrics { name: "T" timestamp: 1700000000000 datatype: 19 template_value { is_definition: true

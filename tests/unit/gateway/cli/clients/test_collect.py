@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from gateway.client import Client
-from tests.command import Forebay
-from tests.harness import Broker, free_port
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
 
 WAIT_S = 60.0
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker, free_port
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
 
 PROGRAM = """
 from gateway.consumer.app import Consumer, MqttFilter, retry

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import gateway
-from tests.command import Forebay
-from tests.harness import Broker, free_port
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
 
 
 @pytest.fixture

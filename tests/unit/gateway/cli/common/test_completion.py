@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 Complete = Callable[[str], list[str]]
 

@@ -5,8 +5,8 @@ import pytest
 from gateway.cli.common.notify import tell_broker
 from gateway.manage.errors import RefusedError
 from gateway.settings.table import Sources, load
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 
 
 def test_a_running_broker_takes_changes_over(tmp_path: Path) -> None:

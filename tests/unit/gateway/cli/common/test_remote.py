@@ -13,10 +13,10 @@ import pytest
 import trustme
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY, Tokens
-from tests.command import Forebay, Result
-from tests.harness import Broker, beside_env, free_port
-from tests.page import Page
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay, Result
+from tests.support.process.harness import Broker, beside_env, free_port
+from tests.support.process.status_page import Page
 
 
 class Far(NamedTuple):

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 
 
 def watched(broker: Broker, *words: str) -> tuple[list[str], int]:

@@ -4,7 +4,7 @@ import tomllib
 from pathlib import Path
 
 from gateway.settings.table import TABLE
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 
 def test_init_writes_what_check_accepts_and_show_shows(forebay: Forebay, tmp_path: Path) -> None:

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.core.base.limits import NEVER
 from gateway.settings.table import Sources, load
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 _TBMQ_ENV = """# tuned for the plant
 MQTT_MSG_WRITE_AND_FLUSH=false

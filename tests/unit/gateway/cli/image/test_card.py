@@ -11,7 +11,7 @@ import trustme
 
 from gateway.provisioning.card_check import is_card, problems, warnings
 from gateway.provisioning.card_files import CardFile
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 SHIPPED = Path(__file__).parents[5] / "images/fat/forebay.toml"
 CARD = """hostname = "any"
@@ -86,7 +86,14 @@ def test_a_webhook_file_is_erased_from_the_card() -> None:
 
 
 def test_config_check_reads_a_card_on_windows(card: Path) -> None:
-    command = [sys.executable, Path(__file__).parents[4] / "not_linux.py", "config", "check", "--config", card]
+    command = [
+        sys.executable,
+        Path(__file__).parents[4] / "support/process/not_linux.py",
+        "config",
+        "check",
+        "--config",
+        card,
+    ]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.stdout.startswith("Card file is valid"), done.stderr
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from gateway.image.manifest import describe
 from gateway.image.plan import read_plan
 from gateway.image.signing import open_signing, sign
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 TOP = Path(__file__).parents[5]
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from gateway.appliance.blocks import write_bmap
-from gateway.appliance.flash import HEAD_BYTES
-from tests.command import Forebay
-from tests.loops import loop_device, mounted
-from tests.unit.gateway.appliance.test_disks import part, row
+from gateway.appliance.flashing.block_map import write_bmap
+from gateway.appliance.flashing.flash import HEAD_BYTES
+from tests.support.appliance.loop_devices import loop_device, mounted
+from tests.support.process.command import Forebay
+from tests.unit.gateway.appliance.flashing.test_disks import part, row
 
 MIB = 1 << 20
 

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.auth.policy import Access
 from gateway.core.base.acl import READ, WRITE, Rule
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 
 def test_allow_deny_list_remove(forebay: Forebay, tmp_path: Path) -> None:

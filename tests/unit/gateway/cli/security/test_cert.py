@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 
 def test_an_authority_from_start_to_end(forebay: Forebay, tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from gateway.auth.tokens import Tokens
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 
 
 def test_made_listed_revoked(forebay: Forebay, tmp_path: Path) -> None:

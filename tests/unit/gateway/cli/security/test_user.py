@@ -8,10 +8,10 @@ import pytest
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
-from tests import wire_format as mqtt
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 
 def test_add_list_remove(forebay: Forebay, tmp_path: Path) -> None:

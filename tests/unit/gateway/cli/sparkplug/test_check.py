@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from gateway.client import Client, Delivery, Subscription
-from tests.command import Forebay
-from tests.harness import Broker, free_port
-from tests.sparkplug_rig import Message, data, dbirth, metric, nbirth
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
+from tests.support.sparkplug.messages import Message, data, dbirth, metric, nbirth
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
-from tests.command import Forebay
+from tests.support.process.command import Forebay
 from tests.unit.sparkplug.vectors import CASES, EDGE, Case
 
 

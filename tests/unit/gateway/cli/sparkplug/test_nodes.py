@@ -3,12 +3,12 @@
 import json
 from pathlib import Path
 
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.plant import TOPIC
-from tests.spb_bytes import data, metric, nbirth, ndeath
-from tests.wire import Wire
-from tests.wire_format import PUBLISH, Will
+from tests.support.mqtt.wire import Wire
+from tests.support.mqtt.wire_format import PUBLISH, Will
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+from tests.support.sparkplug.memory_plant import TOPIC
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath
 
 REBIRTH = metric("Node Control/Rebirth", 0, datatype=11)
 

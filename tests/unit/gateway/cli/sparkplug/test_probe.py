@@ -1,4 +1,4 @@
-"""``forebay sparkplug probe``: what it refuses, and that it asks first. What it finds: tests/system/test_probe.py."""
+"""``forebay sparkplug probe``: what it refuses, and that it asks first. What it finds: tests/system/sparkplug/test_probe.py."""
 
 import json
 from collections.abc import Iterator
@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from gateway.bridge.probe import Findings
-from gateway.bridge.profiles import read
-from gateway.bridge.verdict import draft, judge
 from gateway.cli.sparkplug.probe import _write
+from gateway.commission.probe import Findings
+from gateway.commission.probe_verdict import draft, judge
+from gateway.commission.profiles import read
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
-from tests import wire_format as mqtt
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.wire import Wire
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 
 WILL = mqtt.Will("spBv1.0/plant/NDEATH/press", encode(Payload(1, [Metric("bdSeq", None, None, DataType.Int64, 0)])), 1)
 

@@ -4,8 +4,8 @@ import json
 import tomllib
 from pathlib import Path
 
-from gateway.bridge.profiles import DEVICES, as_toml
-from tests.command import Forebay
+from gateway.commission.profiles import DEVICES, as_toml
+from tests.support.process.command import Forebay
 
 OWN = {
     "name": "acme-press",

@@ -3,10 +3,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker, free_port
-from tests.sparkplug_rig import T0, data
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
+from tests.support.sparkplug.messages import T0, data
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from gateway.client import Client, Delivery, Subscription
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import decode, encode
-from tests.command import Forebay
-from tests.harness import Broker, free_port
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker
-from tests.plant import TOPIC
-from tests.spb_bytes import data, metric, nbirth
-from tests.wire import Wire
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+from tests.support.sparkplug.memory_plant import TOPIC
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth
 
 
 def test_values_have_the_names_of_the_birth(forebay: Forebay, tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from gateway.settings.table import Sources, load
-from tests.command import Forebay
-from tests.harness import Broker
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 from tests.system.disks import until
 
 

@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from tests.command import Forebay
-from tests.harness import Broker, free_port
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker, free_port
 
 
 def settings(tmp_path: Path, *addresses: str, **keys: object) -> tuple[str, str]:

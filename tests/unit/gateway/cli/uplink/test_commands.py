@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.command import Forebay
-from tests.harness import Broker
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
 from tests.system.disks import until
-from tests.wire import Wire
 
 Pair = tuple[Broker, Broker]
 

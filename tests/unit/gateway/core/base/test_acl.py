@@ -8,8 +8,8 @@ from gateway.core.base.acl import READ, ROLES, WRITE, Acl, Rights, Rule, covers,
 from gateway.core.base.limits import ClientRule
 from gateway.core.base.topics import matches, overlap
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 BOTH = READ | WRITE
 

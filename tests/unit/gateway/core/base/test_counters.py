@@ -1,6 +1,6 @@
 from gateway.core.base import counters
 from gateway.core.base.counters import Ledger
-from tests.core_rig import unaccounted
+from tests.support.core.core_rig import unaccounted
 
 
 def test_drops_count_for_the_session_and_in_total() -> None:

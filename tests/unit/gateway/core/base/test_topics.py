@@ -1,7 +1,7 @@
 import pytest
 
 from gateway.core.base.topics import Subscription, Trie, check_filter, check_name_levels, matches, split_share
-from tests.core_rig import trie_nodes
+from tests.support.core.core_rig import trie_nodes
 
 
 def found(trie: Trie, topic: str) -> list[tuple[str, int]]:

@@ -1,8 +1,8 @@
 """Backpressure pauses PUBLISH only, and whatever it discards is counted."""
 
 from gateway.core.base.limits import PUSH_BACK
-from tests.core_rig import broker, connect
-from tests.pressure_rig import MIB, collect, numbers, offline, payload, send, status
+from tests.support.core.core_rig import broker, connect
+from tests.support.core.pressure_rig import MIB, collect, numbers, offline, payload, send, status
 
 
 def full():

@@ -8,8 +8,8 @@ from gateway.core.inbound.delayed import BURST
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_delayed
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, pretend_usage, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, pretend_usage, session_of
+from tests.support.core.memory import MemoryBroker
 
 TOPIC_NAME_INVALID = 0x90
 NOT_AUTHORIZED = 0x87

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.base.limits import PUSH_BACK
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, pretend_usage, session_of
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, pretend_usage, session_of
 
 
 @pytest.mark.parametrize("version", [4, 5])

@@ -10,8 +10,8 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.message import PendingAck
 from gateway.core.model.session import Client
 from gateway.mqtt.packets import PUBACK, PUBREC
-from tests.core_rig import broker, connect
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect
+from tests.support.core.memory import MemoryBroker
 
 
 def waiting(c: Client, type: int, *ids: int) -> list[PendingAck]:

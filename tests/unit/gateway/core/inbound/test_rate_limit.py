@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.core_rig import broker, connect, core_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.core.memory import MemoryBroker
 
 
 def limited(**limits: object) -> MemoryBroker:

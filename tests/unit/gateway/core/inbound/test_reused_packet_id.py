@@ -3,9 +3,9 @@
 import pytest
 
 from gateway.core.log import awaiting_content
-from tests.core_rig import connect
+from tests.support.core.core_rig import connect
+from tests.support.uplink.uplink_rig import dial, gateway
 from tests.unit.gateway.core.uplink.test_remote_session import UP, finish, restart
-from tests.uplink_rig import dial, gateway
 
 
 def publish_unreleased(b, payload: bytes, packet_id: int = 1, dup: bool = False, device=None):

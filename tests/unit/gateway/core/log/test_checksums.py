@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.log.checksums import intact_records, record_checksums, targets_from
-from tests.memory import entries
+from tests.support.core.memory import entries
 from tests.unit.gateway.store.segments import segment
 
 

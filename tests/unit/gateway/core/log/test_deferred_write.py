@@ -6,9 +6,9 @@ import pytest
 
 from gateway.core.log.deferred_write import PROMPT
 from gateway.core.model.record_format import unpack_segment_targets
-from tests import wire_format as mqtt
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 WINDOW_MS = 20
 

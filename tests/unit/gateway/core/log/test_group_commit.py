@@ -9,8 +9,8 @@ from gateway.core.log.group_commit import pack_targets
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.record_format import unpack_segment_targets, unpack_state, unpack_targets
 from gateway.core.model.session import Session, Target
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
-from tests.memory import entries
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.memory import entries
 
 
 def test_a_target_set_is_written_once_however_many_messages_it_has() -> None:

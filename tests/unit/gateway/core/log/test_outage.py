@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.core.log.outage import OUTAGE_MS
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
 
 
 def is_outage(broker: MemoryBroker) -> bool:

@@ -4,8 +4,8 @@ from gateway.core.base.limits import ClientRule
 from gateway.core.log.priority_queues import META_CHANGES, META_TABLE, drops, idle, in_memory, restored, sids
 from gateway.core.model.session import LANE, ZERO
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 TABLE = [("high", 9), ("low", 1)]
 

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect
-from tests.pressure_rig import MIB, collect, numbers, offline, payload, send, status
-from tests.spb_bytes import metric, nbirth
+from tests.support.core.core_rig import broker, connect
+from tests.support.core.pressure_rig import MIB, collect, numbers, offline, payload, send, status
+from tests.support.sparkplug.spb_bytes import metric, nbirth
 
 
 def until_refused(client, topic, size, **options):

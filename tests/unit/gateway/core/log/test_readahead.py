@@ -10,9 +10,9 @@ from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import TargetSet, number, pack_message, pack_segment_records, pack_target
 from gateway.core.model.session import Backlog, Delivery
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
 
 
 def test_offline_nothing_stays_in_ram_and_all_comes_back_in_order() -> None:

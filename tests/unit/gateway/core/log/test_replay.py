@@ -3,11 +3,11 @@
 import pytest
 
 from gateway.core.base.limits import ClientRule
-from tests import wire_format as mqtt
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
-from tests.memory import MemoryBroker
 from tests.property.audit import audit, audit_idle
-from tests.station import Station
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 
 def rig(**limits: object) -> MemoryBroker:

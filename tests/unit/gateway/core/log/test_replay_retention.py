@@ -1,11 +1,11 @@
 """What stays of the log when all of it is settled."""
 
 from gateway.core.base.limits import ClientRule
-from tests import wire_format as mqtt
-from tests.core_rig import broker, connect, core_of, fill
-from tests.memory import MemoryBroker
 from tests.property.audit import audit
-from tests.station import Station
+from tests.support.core.core_rig import broker, connect, core_of, fill
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 
 def rig(**limits: object) -> MemoryBroker:

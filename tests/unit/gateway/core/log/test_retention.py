@@ -1,9 +1,9 @@
 """What an APPLICATION has not read falls off its log by bytes and by age, counted; all else stays."""
 
 from gateway.core.base.limits import ClientRule
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
 from tests.property.audit import audit
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 SIZE = 2  # of a message of fill(): topic and one digit
 

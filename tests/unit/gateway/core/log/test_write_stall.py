@@ -3,9 +3,9 @@
 import pytest
 
 from gateway.core.model.record_format import unpack_state
-from tests import wire_format as mqtt
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from gateway.core.model.message import PendingAck
 from gateway.core.model.read_gate import PENDING_MAX
 from gateway.core.model.session import Session
 from gateway.mqtt.packets import PUBACK
-from tests.core_rig import broker, connect, core_of, session_of
+from tests.support.core.core_rig import broker, connect, core_of, session_of
 
 
 def core() -> Core:

@@ -11,7 +11,7 @@ from gateway.core.model.client_history import (
     names_each,
     remember,
 )
-from tests.core_rig import broker, connect, core_of
+from tests.support.core.core_rig import broker, connect, core_of
 
 
 def test_connect_subscribe_publish_leave() -> None:

@@ -2,7 +2,7 @@ import pytest
 
 from gateway.core.model.message import Message
 from gateway.core.model.retained import Retained
-from tests.core_rig import retained_levels
+from tests.support.core.core_rig import retained_levels
 
 
 def message(topic: str, payload: bytes = b"x", deadline: int = 0, props: bytes = b"") -> Message:

@@ -5,9 +5,9 @@ import pytest
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.sparkplug.births import SUPERSEDED_BYTES_MAX
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of
-from tests.memory import MemoryBroker
-from tests.spb_bytes import data, metric, nbirth, payload
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, payload
 
 NBIRTH, DBIRTH, DDATA = "spBv1.0/g/NBIRTH/e", "spBv1.0/g/DBIRTH/e/d", "spBv1.0/g/DDATA/e/d"
 T = 1_700_000_000_000

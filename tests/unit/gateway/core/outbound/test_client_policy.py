@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.outbound.client_policy import rule_of
-from tests.core_rig import broker, connect, core_of, session_of
+from tests.support.core.core_rig import broker, connect, core_of, session_of
 
 
 @pytest.mark.parametrize(

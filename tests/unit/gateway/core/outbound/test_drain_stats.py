@@ -1,9 +1,9 @@
 """A paced drain, and how long it still takes."""
 
 from gateway.core.base.limits import ClientRule
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
 
 
 def rig(rate: int) -> MemoryBroker:

@@ -8,11 +8,11 @@ from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import APPLICATION, Client
 from gateway.core.outbound.flush_policy import add_to_batch, configure, flush_cache
-from tests import wire_format as mqtt
-from tests.core_rig import core_of, session_of
-from tests.memory import MemoryBroker
-from tests.station import Station
-from tests.wire_format import Packet
+from tests.support.core.core_rig import core_of, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire_format import Packet
 
 DIRECT = {"mqtt.write-and-flush": False}
 DEVICE = {"mqtt.persistent-session.device.persisted-messages.write-and-flush": False}

@@ -5,7 +5,7 @@ import pytest
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.log.priority_queues import in_memory
 from gateway.core.outbound.memory_queue import SHARE_BYTES
-from tests.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
 def test_the_queue_of_a_memory_session_drops_qos_0_first() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.model.broker_state import Core
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["memory", "persistent"])

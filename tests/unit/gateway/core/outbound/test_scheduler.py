@@ -4,8 +4,8 @@ import pytest
 
 from gateway.core.log.priority_queues import in_memory
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, fill, session_of
-from tests.memory import MemoryLink
+from tests.support.core.core_rig import broker, connect, fill, session_of
+from tests.support.core.memory import MemoryLink
 
 
 def test_qos_1_does_not_overtake_a_qos_2_that_is_on_its_way_to_the_disk() -> None:

@@ -2,7 +2,7 @@
 
 from gateway.core.model.packet_ids import ID_BLOCK, ID_BLOCK_MAX
 from tests.conformance.client import Client
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 
 def test_the_window_is_the_smaller_of_both_maxima() -> None:

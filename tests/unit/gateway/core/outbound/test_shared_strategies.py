@@ -6,8 +6,8 @@ import pytest
 
 from gateway.core.base.limits import HASH_TOPIC, LEAST_INFLIGHT, ROUND_ROBIN, STICKY
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of, fill
+from tests.support.core.memory import MemoryBroker
 
 SHARE = "$share/g/t/#"
 

@@ -1,7 +1,7 @@
 """Shared groups: who gets what when members come, go and end."""
 
-from tests.core_rig import broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 SHARE = "$share/g/t"
 

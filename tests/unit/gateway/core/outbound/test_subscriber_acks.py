@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.model.inflight import RELEASED, RELEASING
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 
 def test_pubrel_leaves_when_the_pubrec_is_on_disk() -> None:

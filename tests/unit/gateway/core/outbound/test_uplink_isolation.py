@@ -8,10 +8,10 @@ import pytest
 
 from gateway.core.base.uplink_config import HEARTBEAT, OUT, STATUS, UNWELCOME, Rule, TopicLimits
 from gateway.mqtt.packets import Publish
-from tests.core_rig import connect, fill, session_of
-from tests.memory import MemoryBroker
-from tests.scripted_remote import CLOSE, IGNORE, ScriptedRemote, Verdict
-from tests.uplink_rig import Peer, dial, events, gateway, login, uplink
+from tests.support.core.core_rig import connect, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.uplink.scripted_remote import CLOSE, IGNORE, ScriptedRemote, Verdict
+from tests.support.uplink.uplink_rig import Peer, dial, events, gateway, login, uplink
 
 NACKS = [("nack", code) for code in (0x80, 0x83, 0x87, 0x90, 0x95, 0x97, 0x99, 0xEE)]
 DISCONNECTS = [("disconnect", code) for code in (0x00, 0x82, 0x83, 0x87, 0x90, 0x95, 0x97, 0x98)]

@@ -7,9 +7,9 @@ import pytest
 from gateway.core.base.uplink_config import OUT, Rule
 from gateway.core.outbound.uplink_isolation import PAUSE_MS, PAUSE_MS_MAX
 from gateway.mqtt.packets import Disconnect, Publish
-from tests.core_rig import fill, session_of
-from tests.scripted_remote import ScriptedRemote
-from tests.uplink_rig import Peer, dial, gateway, uplink
+from tests.support.core.core_rig import fill, session_of
+from tests.support.uplink.scripted_remote import ScriptedRemote
+from tests.support.uplink.uplink_rig import Peer, dial, gateway, uplink
 
 SESSION = "$uplink/up"
 

@@ -4,9 +4,9 @@ from gateway.core.base.loop_prevention import add_hop, first_mark
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.user_properties import encode_pair
-from tests.core_rig import connect, session_of
-from tests.memory import MemoryBroker
-from tests.uplink_rig import Peer, dial, gateway, uplink
+from tests.support.core.core_rig import connect, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.uplink.uplink_rig import Peer, dial, gateway, uplink
 
 MARK = first_mark("g1")
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.core_rig import backlog_of, broker, connect, core_of
-from tests.pressure_rig import MIB, break_reads, collect, drops, numbers, offline, payload, send, status
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of
+from tests.support.core.pressure_rig import MIB, break_reads, collect, drops, numbers, offline, payload, send, status
 
 
 def small(**limits):

@@ -1,8 +1,8 @@
 """Eviction among more queues than it takes samples of."""
 
 from gateway.core.pressure.eviction import SAMPLED_MAX, victims
-from tests.core_rig import broker, core_of
-from tests.pressure_rig import MIB, offline, send
+from tests.support.core.core_rig import broker, core_of
+from tests.support.core.pressure_rig import MIB, offline, send
 
 
 def test_the_largest_queue_is_first_and_equal_ones_stay_equal():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.core_rig import broker, connect
-from tests.pressure_rig import break_reads, numbers, offline, payload, send, status
+from tests.support.core.core_rig import broker, connect
+from tests.support.core.pressure_rig import break_reads, numbers, offline, payload, send, status
 
 
 def queued(filter="t", size=20_000):

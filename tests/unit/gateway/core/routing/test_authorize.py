@@ -17,7 +17,7 @@ from gateway.core.model.record_format import (
 from gateway.core.routing.authorize import connect_refusal, may_publish_now
 from gateway.mqtt.packets import Connect
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 ALL = Rule(True, READ | WRITE, "#")
 

@@ -10,8 +10,8 @@ from gateway.core.model.session import Route
 from gateway.core.routing.fanout import deliver_all, deliver_durable, deliver_rest
 from gateway.core.routing.route_cache import route_of
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.core.memory import MemoryBroker
 
 TOPIC = "plant/line"
 

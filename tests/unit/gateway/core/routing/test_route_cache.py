@@ -15,7 +15,7 @@ from gateway.core.routing.route_cache import (
     route_of,
 )
 from gateway.mqtt.errors import PacketError
-from tests.core_rig import broker, connect, core_of, fill
+from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
 def core_with(*subs: Subscription) -> Core:

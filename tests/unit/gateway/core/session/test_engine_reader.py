@@ -1,8 +1,8 @@
 """An APPLICATION that reads from an engine: what it gets, what it settles, and what is forgotten when it goes."""
 
 from gateway.core.model.engine_state import ENDED, Arrived
-from tests.core_rig import backlog_of, connect, session_of
-from tests.engine_rig import application, bring, port_of, taken, with_engine
+from tests.support.core.core_rig import backlog_of, connect, session_of
+from tests.support.core.engine_rig import application, bring, port_of, taken, with_engine
 
 
 def test_it_gets_captured_topics_from_the_engine_alone() -> None:

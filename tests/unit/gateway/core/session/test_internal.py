@@ -4,8 +4,8 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.uplink_config import Uplink
 from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
 from gateway.mqtt.packets import Filter
-from tests.core_rig import broker, connect, core_of, fill, session_of
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.memory import MemoryBroker
 
 
 def filters(b: MemoryBroker) -> list[tuple[str, int]]:

@@ -7,7 +7,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.session.lifecycle import expiry_of
 from gateway.mqtt.packets import Connect, Properties
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
 def asked(version: int, clean: bool, seconds: int | None) -> Connect:

@@ -4,9 +4,9 @@ import pytest
 
 from gateway.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, Watch
 from gateway.core.session import probe
-from tests import wire_format as mqtt
-from tests.memory import MemoryBroker
-from tests.station import Station
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import Station
+from tests.support.mqtt import wire_format as mqtt
 
 WILL = "spBv1.0/g/NDEATH/e"
 

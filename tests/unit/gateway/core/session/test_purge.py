@@ -3,10 +3,10 @@
 import pytest
 
 from gateway.core.session.purge import NO_QUEUE, PRESENT
-from tests.core_rig import backlog_of, broker, connect, core_of, fill
-from tests.memory import MemoryBroker
-from tests.pressure_rig import numbers as received
 from tests.property.audit import audit
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.pressure_rig import numbers as received
 
 
 def away(b: MemoryBroker, name: str, qos: int = 1) -> None:

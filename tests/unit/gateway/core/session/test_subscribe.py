@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.core.log.durable_queue import drop_entry
-from tests import wire_format
-from tests.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
+from tests.support.mqtt import wire_format
 
 
 def test_suback_waits_for_the_disk_and_retained_messages_follow_it() -> None:

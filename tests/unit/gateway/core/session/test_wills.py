@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.core_rig import backlog_of, broker, connect, core_of, fill
-from tests.memory import MemoryBroker
+from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
+from tests.support.core.memory import MemoryBroker
 
 
 def watcher() -> MemoryBroker:

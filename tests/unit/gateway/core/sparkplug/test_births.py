@@ -6,9 +6,9 @@ from gateway.core.model.sparkplug_nodes import EARLY, Source
 from gateway.core.sparkplug.births import row_key
 from gateway.settings.table import Sources, load
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of
-from tests.memory import MemoryBroker
-from tests.spb_bytes import data, metric, nbirth, payload
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, payload
 
 NBIRTH, DBIRTH = "spBv1.0/g/NBIRTH/e", "spBv1.0/g/DBIRTH/e/d"
 T = 1_700_000_000_000

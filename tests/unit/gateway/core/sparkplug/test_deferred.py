@@ -7,10 +7,10 @@ import pytest
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.sparkplug.ingest import ID_BLOCK
-from tests.core_rig import connect, core_of
-from tests.memory import UTC_OFFSET_MS
-from tests.plant import TOPIC, Plant
-from tests.spb_bytes import data
+from tests.support.core.core_rig import connect, core_of
+from tests.support.core.memory import UTC_OFFSET_MS
+from tests.support.sparkplug.memory_plant import TOPIC, Plant
+from tests.support.sparkplug.spb_bytes import data
 
 NDATA = TOPIC.format("NDATA")
 

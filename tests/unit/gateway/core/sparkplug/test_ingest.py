@@ -7,9 +7,9 @@ import pytest
 from gateway.core.model import sparkplug_nodes
 from gateway.core.sparkplug.ingest import ID_BLOCK, IDS_KEY
 from gateway.mqtt.user_properties import without_prefix
-from tests.core_rig import broker, connect, core_of
-from tests.plant import TOPIC, Plant, T, envelope, late
-from tests.spb_bytes import data, metric, nbirth, ndeath, payload
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.sparkplug.memory_plant import TOPIC, Plant, T, envelope, late
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payload
 
 
 def test_the_envelope() -> None:

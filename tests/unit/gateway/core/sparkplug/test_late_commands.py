@@ -7,10 +7,10 @@ from gateway.core.base.uplink_config import IN, OUT, Rule
 from gateway.mqtt.packets import PINGREQ, Publish
 from gateway.settings.table import SettingsError, Sources, load
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, core_of, fill, session_of
-from tests.memory import UTC_OFFSET_MS, MemoryBroker
-from tests.spb_bytes import payload
-from tests.uplink_rig import Peer, dial, gateway, uplink
+from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
+from tests.support.core.memory import UTC_OFFSET_MS, MemoryBroker
+from tests.support.sparkplug.spb_bytes import payload
+from tests.support.uplink.uplink_rig import Peer, dial, gateway, uplink
 
 DCMD = "spBv1.0/g/DCMD/e/d"
 

@@ -1,11 +1,11 @@
-"""Single cases of telling live data from a backlog. tests/property/test_sparkplug_model.py combines them."""
+"""Single cases of telling live data from a backlog. tests/property/sparkplug/test_sparkplug_model.py combines them."""
 
 import pytest
 
 from gateway.core.model import sparkplug_nodes
 from gateway.core.sparkplug.order import PACE_MS
-from tests.plant import TOPIC, Plant, T, late
-from tests.spb_bytes import data, nbirth
+from tests.support.sparkplug.memory_plant import TOPIC, Plant, T, late
+from tests.support.sparkplug.spb_bytes import data, nbirth
 
 HOUR = 3_600_000
 

@@ -1,9 +1,9 @@
 """What the bridge has of the core."""
 
 from gateway.core.model.sparkplug_nodes import BORN
-from tests.core_rig import broker, connect
-from tests.plant import TOPIC, T
-from tests.spb_bytes import nbirth
+from tests.support.core.core_rig import broker, connect
+from tests.support.sparkplug.memory_plant import TOPIC, T
+from tests.support.sparkplug.spb_bytes import nbirth
 
 
 def test_events_are_taken_once() -> None:

@@ -4,7 +4,7 @@ from typing import Any
 
 from gateway.core.model.client_history import ClientHistory
 from gateway.core.status.diagnostics import TOPICS_MAX, facts
-from tests.core_rig import broker, connect, core_of, fill
+from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
 def rows(b: Any, name: str) -> dict[str, dict[str, Any]]:

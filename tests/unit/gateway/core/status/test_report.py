@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.core.status.report import sys_values
-from tests.core_rig import broker, connect, core_of, fill
-from tests.pressure_rig import offline, status
+from tests.support.core.core_rig import broker, connect, core_of, fill
+from tests.support.core.pressure_rig import offline, status
 
 
 def test_status_counts_what_is_there() -> None:

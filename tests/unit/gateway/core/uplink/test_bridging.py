@@ -7,9 +7,9 @@ from gateway.core.routing.authorize import is_bridge_state
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import Connect, Subscribe
-from tests.core_rig import connect
-from tests.scripted_remote import CLOSE, ScriptedRemote
-from tests.uplink_rig import dial, gateway, uplink
+from tests.support.core.core_rig import connect
+from tests.support.uplink.scripted_remote import CLOSE, ScriptedRemote
+from tests.support.uplink.uplink_rig import dial, gateway, uplink
 
 
 @pytest.mark.parametrize("present", [False, True])

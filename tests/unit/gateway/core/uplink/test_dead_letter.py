@@ -7,10 +7,10 @@ from gateway.core.pressure.eviction import is_declared
 from gateway.core.routing.authorize import connect_refusal
 from gateway.mqtt.packets import Connect, Publish
 from gateway.mqtt.user_properties import encode_pair
-from tests.core_rig import backlog_of, broker, connect, fill, session_of
-from tests.memory import MemoryBroker
-from tests.scripted_remote import ScriptedRemote
-from tests.uplink_rig import Peer, configure, dial, gateway, uplink
+from tests.support.core.core_rig import backlog_of, broker, connect, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.uplink.scripted_remote import ScriptedRemote
+from tests.support.uplink.uplink_rig import Peer, configure, dial, gateway, uplink
 
 SESSION = "$uplink/up"
 

@@ -18,8 +18,8 @@ from gateway.mqtt.packets import (
     Unsuback,
     Unsubscribe,
 )
-from tests.core_rig import connect, fill, session_of
-from tests.uplink_rig import Joined, Peer, configure, dial, events, gateway, kinds, login, settle, uplink
+from tests.support.core.core_rig import connect, fill, session_of
+from tests.support.uplink.uplink_rig import Joined, Peer, configure, dial, events, gateway, kinds, login, settle, uplink
 
 SESSION = "$uplink/up"
 ALL = Rule(OUT, "#", "", "site/")

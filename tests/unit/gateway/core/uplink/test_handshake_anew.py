@@ -5,8 +5,8 @@ import pytest
 from gateway.core.base.uplink_config import IN, OUT, Rule
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack
-from tests.core_rig import connect, fill, session_of
-from tests.uplink_rig import dial, gateway, uplink
+from tests.support.core.core_rig import connect, fill, session_of
+from tests.support.uplink.uplink_rig import dial, gateway, uplink
 
 SESSION = "$uplink/up"
 

@@ -5,9 +5,9 @@ import pytest
 from gateway.core.base.uplink_config import BOTH, CONNECTED, FORGOTTEN, IN, LOST, OUT, Rule, Uplink
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Disconnect, Unsuback, Unsubscribe
 from tests.conformance.client import Client
-from tests.core_rig import broker, connect, fill, session_of
-from tests.memory import MemoryBroker
-from tests.uplink_rig import Joined, configure, dial, events, gateway, kinds, login, settle, uplink
+from tests.support.core.core_rig import broker, connect, fill, session_of
+from tests.support.core.memory import MemoryBroker
+from tests.support.uplink.uplink_rig import Joined, configure, dial, events, gateway, kinds, login, settle, uplink
 
 SESSION = "$uplink/up"
 

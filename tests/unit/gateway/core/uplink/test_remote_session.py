@@ -6,8 +6,8 @@ from gateway.core.base.uplink_config import OUT, Rule
 from gateway.core.uplink.remote_session import META_KEY
 from gateway.core.uplink.session_probe import FAILURES_MAX
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Connack, Connect, Disconnect, Pingreq, Pingresp, Publish
-from tests.core_rig import fill, session_of
-from tests.uplink_rig import Peer, configure, dial, gateway, login, uplink
+from tests.support.core.core_rig import fill, session_of
+from tests.support.uplink.uplink_rig import Peer, configure, dial, gateway, login, uplink
 
 UP = uplink(Rule(OUT, "t", qos=2))
 

@@ -6,9 +6,9 @@ import pytest
 
 from gateway.core.model.record_format import SessionState, pack_state
 from gateway.store.admin.queue_reader import QueueError, waiting
-from tests.harness import Broker
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
 from tests.unit.gateway.store.segments import segment
-from tests.wire import Wire
 
 DATABASE = "forebay.db"
 

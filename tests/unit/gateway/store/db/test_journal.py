@@ -21,7 +21,7 @@ from gateway.store.db import journal
 from gateway.store.db.connection import DATABASE, beside
 from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.store.read_only import ReadOnlyStore
-from tests.memory import DictStore
+from tests.support.core.memory import DictStore
 from tests.system.disks import until
 from tests.unit.gateway.store.opened import Opened
 from tests.unit.gateway.store.plant import content, crashed, journaled, query, reading, readings, retained, settle

@@ -1,5 +1,5 @@
 from gateway.web.views.replays import card, problem
-from tests.replay_rig import status_row
+from tests.support.sparkplug.replay_rig import status_row
 
 
 def test_a_card_shows_the_state_and_the_backlog() -> None:

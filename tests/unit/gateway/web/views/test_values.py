@@ -3,7 +3,7 @@
 import base64
 
 from gateway.web.views.values import CHARS_MAX, METRICS_MAX, NodeValues
-from tests import spb_bytes as spb
+from tests.support.sparkplug import spb_bytes as spb
 
 BIRTH = spb.nbirth(0, 0, 1_700_000_000_000, spb.metric("Strokes", 5, alias=1), spb.metric("Oil", 60, alias=2))
 

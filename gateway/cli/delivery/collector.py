@@ -1,0 +1,97 @@
+"""``forebay collector``: set up a collector and print its configuration."""
+
+import enum
+import json
+from typing import Annotated
+
+import typer
+from rich.table import Table
+
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import stdout
+from gateway.cli.monitor.doctor import OutageOption, seconds_of
+from gateway.cli.monitor.status import JsonOption, say
+from gateway.manage.operations import collectors
+from gateway.settings.collector import PRODUCTS
+
+app = typer.Typer(
+    help="Set up collectors: subscribers such as Telegraf that must not miss messages.", no_args_is_help=True
+)
+
+Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
+
+
+@app.command()
+def add(
+    product: Annotated[Product, typer.Argument(help="Collector software.")],
+    name: Annotated[str, typer.Argument(help="Collector name, used as the user name and default client id.")],
+    topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
+    client_id: Annotated[
+        str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the collector generates it.")
+    ] = "",
+    host: Annotated[str, typer.Option("--host", help="Address at which the collector reaches this gateway.")] = "",
+    host_id: Annotated[
+        str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
+    ] = "",
+    stand_in: Annotated[
+        bool, typer.Option("--stand-in", help="Keep the nodes of this primary host publishing while it is away.")
+    ] = False,
+    decoded: Annotated[
+        bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
+    ] = False,
+    payload: Annotated[
+        str, typer.Option(metavar="json|number|text", help="What Telegraf parses the payloads as.")
+    ] = "json",
+    tls: Annotated[
+        bool | None,
+        typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener."),
+    ] = None,
+    max_inflight: Annotated[
+        int | None, typer.Option(min=1, max=65_535, help="Messages that this collector may leave unacknowledged.")
+    ] = None,
+    drain_rate: Annotated[
+        int | None, typer.Option(min=0, max=1_000_000, help="Messages per second while it catches up; 0 = unlimited.")
+    ] = None,
+    outage: OutageOption = "8h",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Start queueing for a collector, and print its configuration. Its password is shown once."""
+    outage_s = seconds_of("--outage", outage)
+    added = gateway_at(config, data_dir).call(
+        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
+        max_inflight, drain_rate,
+    )  # fmt: skip
+    if as_json:
+        typer.echo(json.dumps(added, indent=2, ensure_ascii=False))
+        return
+    changed = "".join(f", {key} = {json.dumps(value)}" for key, value in added.get("changed", {}).items())
+    typer.echo(f"# {added['file']}: collector {name} added{changed}")
+    since = "now on" if added.get("running", True) else "the gateway's next start"
+    typer.echo(f"# Its messages are queued from {since}. The password is shown only once.\n")
+    for line in added["set"]:
+        typer.echo(line)
+
+
+@app.command()
+def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+    """Remove a collector's user and settings. Use forebay sessions remove to delete its session."""
+    say(as_json, f"{name}: removed", **gateway_at(config, data_dir).call(collectors.remove, name))
+
+
+@app.command("list")
+def list_collectors(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+    """List the collectors that the settings declare."""
+    found = gateway_at(config, data_dir).call(collectors.list_)
+    if as_json:
+        typer.echo(json.dumps(found, indent=2, ensure_ascii=False))
+        return
+    table = Table(box=None, pad_edge=False)
+    for heading in ("name", "kind", "client id", "topics", "user"):
+        table.add_column(heading, overflow="fold")
+    for row in found:
+        user = "yes" if row["user"] else "no"
+        table.add_row(row["name"], row["product"], row["client_id"], ", ".join(row["topics"]), user)
+    stdout().print(table)

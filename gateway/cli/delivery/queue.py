@@ -1,0 +1,255 @@
+"""``forebay queue``: inspect and manage a session's queued messages."""
+
+import asyncio
+import base64
+import json
+import sys
+from collections import deque
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Any, Final, NamedTuple
+
+import typer
+from rich.console import Console
+from rich.progress import Progress
+from rich.table import Table
+
+from gateway.cli.common import completion
+from gateway.cli.common.mqtt_options import (
+    HostOption,
+    PortOption,
+    RetryOption,
+    TlsOption,
+    UserOption,
+    password_of,
+    run_client,
+    tls_with,
+    while_open,
+)
+from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import YesOption, confirm, json_text, shown, stdout
+from gateway.cli.common.transfer import create, require_new, with_progress
+from gateway.cli.monitor.status import JsonOption, say, size
+from gateway.client import Client, RefusedError
+from gateway.core.base.commands import is_command
+from gateway.core.base.ingest_properties import PREFIX
+from gateway.manage.operations import queues, sessions
+from gateway.mqtt.packets import Properties
+from gateway.store.admin.queue_reader import QueueError
+
+_OURS: Final = PREFIX.decode()
+_REASON_KEYS: Final = ("dead-letter-reason", "uplink-refused")
+
+
+class Exported(NamedTuple):
+    """A message parsed from an export."""
+
+    topic: str
+    payload: bytes
+    qos: int
+    retain: bool
+    properties: Properties
+
+
+app = typer.Typer(help="Inspect, export, drop and replay queued messages.", no_args_is_help=True)
+
+ClientArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="CLIENT",
+        help="Client id, or $share/GROUP/FILTER.",
+        show_default=False,
+        autocompletion=completion.sessions,
+    ),
+]
+PositionsOption = Annotated[
+    list[int] | None,
+    typer.Option("--position", min=1, help="Only the message at this position, as listed; may be repeated."),
+]
+
+
+@app.command()
+def peek(
+    client_id: ClientArgument,
+    count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 20,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the oldest queued messages without removing them."""
+    download = gateway_at(config, data_dir).call(queues.export, client_id, count)
+    rows = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
+    if as_json:
+        typer.echo(json_text(rows, indent=2))
+        return
+    table = Table(box=None, pad_edge=False)
+    for heading, justify in (("position", "right"), ("topic", "left"), ("qos", "right"), ("bytes", "right")):
+        table.add_column(heading, justify="right" if justify == "right" else "left", overflow="fold")
+    reasons = any(map(reason_of, rows))
+    for heading in ("reason", "payload") if reasons else ("payload",):
+        table.add_column(heading, overflow="fold")
+    for row in rows:
+        payload = row["payload"] if "payload" in row else f"base64 {row['payload_base64']}"
+        short = payload if len(payload) <= 120 else payload[:117] + "..."
+        last = [shown(reason_of(row)), shown(short)] if reasons else [shown(short)]
+        table.add_row(str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"]), *last)
+    stdout().print(table)
+
+
+def reason_of(row: dict[str, Any]) -> str:
+    """Return why an exported message was dead-lettered, or "" if it was not."""
+    pairs = row.get("properties", {}).get("user_properties", [])
+    return next((str(value) for key, value in reversed(pairs) if key in _REASON_KEYS), "")
+
+
+@app.command()
+def export(
+    client_id: ClientArgument,
+    file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Export queued messages as JSON lines without removing them."""
+    if file is not None:
+        require_new(file)
+    download = gateway_at(config, data_dir).call(queues.export, client_id)
+    count = 0
+
+    def counted() -> Iterator[bytes]:
+        nonlocal count
+        for chunk in with_progress(download, file is not None or not sys.stdout.isatty()):
+            count += chunk.count(b"\n")
+            yield chunk
+
+    if file is not None:
+        create(file, counted(), 0o666)
+        say(as_json, f"{file}: {count} messages", file=file, messages=count)
+        return
+    try:
+        for chunk in counted():
+            typer.echo(chunk, nl=False)
+    except OSError as error:
+        raise QueueError(f"the output: cannot be written: {error.strerror}") from None
+
+
+@app.command()
+def drop(
+    client_id: ClientArgument,
+    positions: PositionsOption = None,
+    yes: YesOption = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Delete an offline session's queued messages. Keeps the session and its subscriptions.
+
+    With --position, delete only those messages, even inflight ones or those of a connected client.
+    """
+    gateway = gateway_at(config, data_dir)
+    row = gateway.call(sessions.show, client_id)
+    if not yes:
+        confirm(f"Permanently drop {len(positions) if positions else row['queue_messages']} messages of {client_id}?")
+    if not positions:
+        dropped = gateway.call(queues.drop, client_id)
+    elif not (dropped := gateway.call(queues.drop_messages, client_id, positions)):
+        raise QueueError(f"{client_id}: no queued message at these positions: see forebay queue peek")
+    say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
+
+
+@app.command()
+def requeue(
+    client_id: Annotated[
+        str, typer.Argument(metavar="QUEUE", help="$dead/UPLINK or $dead/$engine.", autocompletion=completion.sessions)
+    ],
+    positions: PositionsOption = None,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Move dead letters back to the end of their uplink's or engine's queue."""
+    moved = gateway_at(config, data_dir).call(queues.requeue, client_id, positions or None)
+    say(as_json, f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
+
+
+@app.command()
+def replay(
+    file: Annotated[Path, typer.Argument(help="File written by forebay queue export.", show_default=False)],
+    prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
+    yes: YesOption = False,
+    host: HostOption = "127.0.0.1",
+    port: PortOption = 1883,
+    user: UserOption = None,
+    password_file: PasswordFileOption = None,
+    tls_ca: TlsOption = None,
+    retry: RetryOption = 60,
+    as_json: JsonOption = False,
+) -> None:
+    """Publish exported messages in order and wait for their acknowledgements. Sparkplug commands are dropped."""
+    exported = list(_messages(file, prefix))
+    messages = [one for one in exported if not is_command(one.topic.encode(errors="replace"))]
+    expired = len(exported) - len(messages)
+    if not yes:
+        confirm(f"Publish {len(messages)} messages at {host}:{port}?")
+    password = password_of(user, password_file)
+
+    async def work() -> None:
+        link = Client(host, port, username=user, password=password, tls=tls_with(tls_ca))
+        await link.open()
+        try:
+            await while_open(link, _publish_all(link, messages), retry)
+        finally:
+            await link.close(end_session=True)
+
+    run_client(work())
+    text = f"{file}: {len(messages)} messages published"
+    if expired:
+        text += f", {expired} Sparkplug commands dropped as expired"
+    say(as_json, text, file=file, published=len(messages), **({"expired": expired} if expired else {}))
+
+
+async def _publish_all(link: Client, messages: list[Exported]) -> None:
+    with Progress(console=Console(stderr=True), transient=True) as bar:
+        sent: deque[asyncio.Future[int]] = deque()
+        for one in bar.track(messages, description="published"):
+            sent.append(await link.send(one.topic, one.payload, max(one.qos, 1), one.retain, one.properties))
+            while sent and sent[0].done():
+                _check_reason_code(link, sent.popleft().result())
+        for future in sent:
+            _check_reason_code(link, await future)
+
+
+def _check_reason_code(link: Client, code: int) -> None:
+    if code >= 0x80:
+        raise RefusedError(f"{link.where}: a message was refused (reason code 0x{code:02x})")
+
+
+def _messages(file: Path, prefix: str) -> Iterator[Exported]:
+    number = 0
+    try:
+        with file.open(encoding="utf-8") as lines:
+            for line in lines:
+                number += 1
+                yield _read(json.loads(line), prefix)
+    except OSError as error:
+        raise QueueError(f"{file}: cannot be read: {error.strerror}") from None
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        raise QueueError(f"{file}: line {number}: expected a message as forebay queue export writes it") from None
+
+
+def _read(row: dict[str, Any], prefix: str) -> Exported:
+    payload = base64.b64decode(row["payload_base64"]) if "payload_base64" in row else str(row["payload"]).encode()
+    found, properties = row.get("properties", {}), Properties()
+    properties.content_type = found.get("content_type")
+    properties.response_topic = found.get("response_topic")
+    if "correlation_data_base64" in found:
+        properties.correlation_data = base64.b64decode(found["correlation_data_base64"])
+    # what the gateway added is not the publisher's
+    properties.user_properties = [
+        (str(key), str(value)) for key, value in found.get("user_properties", []) if not key.startswith(_OURS)
+    ]
+    topic, qos = prefix + row["topic"], int(row["qos"])
+    if not topic or "+" in topic or "#" in topic or qos not in (0, 1, 2):
+        raise ValueError
+    return Exported(topic, payload, qos, bool(row["retain"]), properties)

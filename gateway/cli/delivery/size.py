@@ -1,0 +1,255 @@
+"""``forebay size``: limits, disk, RAM, flash and drain time for an outage."""
+
+import dataclasses
+import json
+import time
+from collections.abc import Mapping
+from typing import Annotated, Any, Final
+
+import typer
+from rich.progress import Progress, TimeRemainingColumn
+from rich.table import Table
+
+from gateway.auth.passwords import AuthError
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import Target, gateway_at
+from gateway.cli.common.terminal import stdout
+from gateway.cli.config.edit import print_outcome
+from gateway.cli.monitor.doctor import OutageOption, seconds_of
+from gateway.cli.monitor.status import JsonOption, span
+from gateway.cli.monitor.status import size as shown_size
+from gateway.commission.queued_load import Measured, Reading, queued_load
+from gateway.commission.sizing import Load, Sized, measured_compression, size, typical_compression
+from gateway.doctor.limits import LASTS_YEARS
+from gateway.manage.errors import RefusedError
+from gateway.manage.operations import broker, collectors, machine
+from gateway.manage.operations import config as configuration
+from gateway.manage.operations import sessions as session_list
+from gateway.settings.collector import BATCHING
+from gateway.settings.kinds import Size
+from gateway.system.boards import CLASSES, NONE, Board
+from gateway.system.boards import board as board_of
+from gateway.system.boards import names as board_names
+
+_SIZE: Final = Size(1)
+_BUNDLE_BYTES: Final = 768 << 20  # that the default quota sets aside, mostly for an update
+_PAYLOAD: Final = 100.0
+_SPARKPLUG_PAYLOAD: Final = 1250.0  # 30 named metrics
+
+
+def size_command(
+    rate: Annotated[float, typer.Option("--rate", min=0, help="Total messages per second.")] = 0.0,
+    payload: Annotated[
+        float | None,
+        typer.Option("--payload", min=0, help="Average payload size in bytes (default: 100, or 1250 for Sparkplug)."),
+    ] = None,
+    topic: Annotated[float, typer.Option("--topic-bytes", min=1, help="Topic length in bytes.")] = 30.0,
+    burst: Annotated[float, typer.Option("--burst", min=1, help="Messages per burst, such as one PLC cycle.")] = 1.0,
+    sessions: Annotated[int, typer.Option("--sessions", min=1, help="Collectors that receive every message.")] = 1,
+    connections: Annotated[int, typer.Option("--connections", min=1, help="Concurrent connections.")] = 20,
+    outage: OutageOption = "8h",
+    away: Annotated[
+        float, typer.Option("--away", min=0, max=365, help="Days per year that collectors are offline.")
+    ] = 5.0,
+    batching: Annotated[
+        bool | None,
+        typer.Option(
+            "--batching/--no-batching",
+            help="The collectors acknowledge in batches, later than the commit window "
+            "(default: if the settings declare Telegraf or Redpanda Connect).",
+            show_default=False,
+        ),
+    ] = None,
+    sparkplug: Annotated[
+        bool, typer.Option("--sparkplug", help="The messages are Sparkplug at QoS 0, whose commits are batched.")
+    ] = False,
+    compression: Annotated[
+        float | None,
+        typer.Option(
+            "--compression",
+            min=1,
+            help="Compression ratio; 1 for encrypted or binary data (default: measured, or 3 to 6 by size).",
+        ),
+    ] = None,
+    drain: Annotated[
+        float, typer.Option("--drain", min=1, help="Messages per second that a collector can receive.")
+    ] = 5000.0,
+    board: Annotated[
+        str,
+        typer.Option(
+            "--board",
+            help=f"One of {', '.join(board_names())} (default: this board, or x86).",
+            show_default=False,
+            autocompletion=board_names,
+        ),
+    ] = "",
+    endurance: Annotated[str, typer.Option("--endurance", help="Write endurance of the storage, such as 40TiB.")] = "",
+    measure: Annotated[
+        str, typer.Option("--measure", metavar="TIME", help="Measure what the running broker queues for this long.")
+    ] = "",
+    do_write: Annotated[
+        bool, typer.Option("--write", help="Save the recommended settings to the settings file.")
+    ] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Estimate the limits, disk, RAM, flash wear and drain time for an outage.
+
+    Exit code 1 if the load does not fit on the board.
+    """
+    gateway = gateway_at(config, data_dir)
+    own = gateway.call(machine.board)["board"]
+    where = _board(board or (own if own != NONE else "x86"), endurance)
+    notes = {}
+    if payload is None:
+        payload = _SPARKPLUG_PAYLOAD if sparkplug else _PAYLOAD
+    if batching is None:
+        try:
+            late = [one for one in gateway.call(collectors.list_) if one["product"] in BATCHING]
+        except (AuthError, RefusedError) as error:  # an estimate needs no access to the users
+            late, notes["batching"] = [], f"not assumed, since the collectors cannot be listed: {error}"
+        if batching := bool(late):
+            notes["batching"] = "assumed for " + ", ".join(f"{one['name']} ({one['product']})" for one in late)
+    load = Load(
+        rate=rate, payload=payload, topic=topic, burst=burst, collectors=sessions, connections=connections,
+        outage_s=seconds_of("--outage", outage), away_days=away, prompt=not batching, drain=drain,
+        sparkplug=sparkplug,
+    )  # fmt: skip
+    origin = "given" if compression else "assumed; set it with --compression"
+    if measure:
+        found = _measured(load, gateway, seconds_of("--measure", measure))
+        load, notes["measured"] = found.load, found.source
+        if found.stored and not compression:
+            compression, origin = measured_compression(load, where, found.stored), "measured"
+    if load.rate <= 0:
+        raise UsageError("no rate: expected --rate MESSAGES or --measure TIME")
+    load = dataclasses.replace(load, compression=compression or typical_compression(load.payload))
+    sized = size(load, where)
+    notes["compression"] = f"{load.compression:.2g}x {origin}"
+    warnings = _warnings(load, where, sized)
+    if as_json:
+        told = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
+        typer.echo(json.dumps({**told, "longest_s": round(sized.longest_s), "warnings": warnings}, indent=2))
+    else:
+        _print(_lines(load, where, sized, notes, warnings))
+    if do_write:
+        print_outcome(gateway.call(configuration.change, dict(sized.settings)), err=as_json)
+    if not sized.fits:
+        raise typer.Exit(1)
+
+
+def _board(name: str, endurance: str) -> Board:
+    if name not in board_names():
+        raise UsageError(f"--board {name}: expected one of {', '.join(board_names())}")
+    if not endurance:
+        return board_of(name)
+    try:
+        return board_of(name, _SIZE.parse(_SIZE.from_text(endurance)))
+    except ValueError:
+        raise UsageError(f"--endurance {endurance}: expected {_SIZE.allowed}") from None
+
+
+def _measured(load: Load, gateway: Target, seconds: int) -> Measured:
+    """Measure the running broker's load."""
+
+    def read() -> Reading:
+        return Reading(gateway.call(broker.status), gateway.call(session_list.list_))
+
+    before, began = read(), time.monotonic()
+    with Progress(*Progress.get_default_columns()[:-1], TimeRemainingColumn(), transient=True) as progress:
+        for _ in progress.track(range(seconds * 10), description="measuring"):
+            time.sleep(max(0.0, min(0.1, began + seconds - time.monotonic())))
+    after, passed = read(), time.monotonic() - began
+    published = measured(load, before.status, after.status, passed)
+    return queued_load(published, before, after, gateway.call(broker.facts)["flows"], passed)
+
+
+def measured(load: Load, before: Mapping[str, Any], after: Mapping[str, Any], seconds: float) -> Load:
+    """Compute the published load between two status reports. Raises UsageError if nothing was published."""
+
+    def grown(name: str) -> int:
+        return int(after["counters"][name]) - int(before["counters"][name])
+
+    count = sum(grown(f"received_qos{qos}") for qos in (0, 1, 2))
+    if not count:
+        raise UsageError(f"nothing was published in {seconds:.0f} s: expected --rate, or another time to measure")
+    payload = sum(grown(f"received_bytes_qos{qos}") for qos in (0, 1, 2)) / count
+    sessions = after["sessions"]
+    return dataclasses.replace(
+        load,
+        rate=count / seconds,
+        payload=payload,
+        connections=max(1, after["connections"]),
+        collectors=max(1, min(load.collectors, sessions["persistent"])),
+    )
+
+
+def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
+    """Name the costs that ``fits`` does not cover."""
+    found = []
+    if sized.years < LASTS_YEARS:
+        advice = "Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."
+        cause = "" if load.prompt else ", because every message is written even while the collectors are online"
+        found.append(f"The storage wears out in about {sized.years * 12:.2g} months{cause}. {advice}")
+    if sized.fits and sized.quota > sized.default_quota:
+        left = max(0, board.disk_bytes - sized.quota)
+        cost = (
+            "With a full queue, a salvage, a restore or a local backup has no room for its second copy of the "
+            "database, and an update bundle may not fit."
+            if left < sized.quota + _BUNDLE_BYTES
+            else "With a full queue, less room is left for backups and updates, and a salvage takes longer."
+        )
+        found.append(
+            f"The quota of {shown_size(sized.quota)} exceeds the appliance default of "
+            f"{shown_size(sized.default_quota)} and leaves {shown_size(left)} free. {cost} "
+            "Use a larger disk or plan for a shorter outage."
+        )
+    if sized.drain_s is None:
+        found.append("The backlog never drains: the collector is not faster than the publishers (--drain).")
+    return found
+
+
+def _print(lines: list[tuple[str, str]]) -> None:
+    table = Table(show_header=False, box=None, pad_edge=False)
+    table.add_column(style="bold")
+    table.add_column(overflow="fold")
+    for name, text in lines:
+        table.add_row(name, text)
+    stdout().print(table)
+
+
+def _lines(
+    load: Load, board: Board, sized: Sized, notes: Mapping[str, str], warnings: list[str]
+) -> list[tuple[str, str]]:
+    drain = (
+        "never: the collector is slower than the publishers" if sized.drain_s is None else span(sized.drain_s * 1000)
+    )
+    kind = "Sparkplug messages" if load.sparkplug else "messages"
+    yes = "yes, but read the warnings" if warnings else "yes"
+    room = f"{shown_size(board.disk_bytes)} of {CLASSES[board.storage]}"
+
+    def worn(year: float) -> str:
+        return f"{shown_size(round(year))} a year, lasts {board.endurance_bytes / year:.3g} years"
+
+    return [
+        ("load", f"{load.rate:.4g} {kind}/s of {load.payload:.0f} bytes for {load.collectors} collector(s)"),
+        *notes.items(),
+        ("outage", f"{span(load.outage_s * 1000)}: {sized.messages} messages"),
+        ("board", f"{board.title}, {shown_size(board.ram_bytes)} RAM, {room}"),
+        ("on disk", f"{shown_size(round(sized.disk))}, {sized.disk_per_message:.0f} bytes a message"),
+        ("appliance quota", f"{shown_size(sized.default_quota)} by default, for {span(sized.default_s * 1000)}"),
+        ("longest outage", f"{span(sized.longest_s * 1000)} fit on this disk"),
+        ("RAM", shown_size(round(sized.ram))),
+        ("writes, offline", f"{shown_size(round(sized.written_s_away))}/s, {sized.written_per_message:.0f} a message"),
+        ("publishers paced", "no" if sized.unpaced_s >= load.outage_s else f"after {span(sized.unpaced_s * 1000)}"),
+        ("writes, online", f"{shown_size(round(sized.written_s_online))}/s"),
+        ("flash endurance", f"{shown_size(board.endurance_bytes)}, write amplification {board.amplification:g}x"),
+        ("  collectors online", worn(sized.flash_year_online)),
+        ("  collectors offline", worn(sized.flash_year_away)),
+        (f"  offline {load.away_days:g} days", worn(sized.flash_year)),
+        ("drained in", f"{drain}, at {load.drain:.4g} messages/s"),
+        *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
+        ("fits", yes if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),
+        *(("WARNING", warning) for warning in warnings),
+    ]  # fmt: skip

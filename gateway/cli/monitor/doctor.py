@@ -1,0 +1,105 @@
+"""``forebay doctor``: is every flow buffered from end to end?"""
+
+from typing import Annotated, Any, Final
+
+import typer
+from rich.table import Table
+
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import json_text, shown, stdout
+from gateway.cli.monitor.status import JsonOption, span
+from gateway.doctor.snapshot import Ask
+from gateway.manage.operations import broker
+from gateway.settings.kinds import Duration
+
+CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
+BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
+_SPAN: Final = Duration(1)
+
+OutageOption = Annotated[
+    str, typer.Option("--outage", metavar="TIME", help="Longest outage to plan for, such as 30m, 8h, 3d.")
+]
+
+
+def seconds_of(option: str, text: str) -> int:
+    """Parse a duration option into seconds. Raises UsageError."""
+    try:
+        return _SPAN.parse(int(text) if text.isdigit() else text)
+    except ValueError:
+        raise UsageError(f"{option} {text}: expected {_SPAN.allowed}") from None
+
+
+def doctor(
+    outage: OutageOption = "8h",
+    unacked: Annotated[
+        str, typer.Option("--unacked", metavar="TIME", help="Warn about messages unacknowledged for longer than this.")
+    ] = "60s",
+    keep_alive: Annotated[
+        str, typer.Option("--keep-alive", metavar="TIME", help="Warn about a keep alive longer than this.")
+    ] = "2m",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Check that each flow is buffered from publisher to collector, and suggest fixes.
+
+    Exit code 0: no problems, or only notes. 1: warnings. 4: errors, such as message loss during the outage.
+    """
+    from gateway.doctor.report import report as report_of
+
+    wanted = Ask(
+        outage_s=seconds_of("--outage", outage),
+        unacked_s=seconds_of("--unacked", unacked),
+        keep_alive_s=seconds_of("--keep-alive", keep_alive),
+    )
+    report = report_of(gateway_at(config, data_dir).call(broker.facts), wanted)
+    if as_json:
+        typer.echo(json_text(report, indent=2))
+    else:
+        _print(report)
+    code = next((code for severity, code in CODES.items() if report["counts"][severity]), 0)
+    if code:
+        raise typer.Exit(code)
+
+
+def _print(report: dict[str, Any]) -> None:
+    console = stdout()
+    if report["flows"]:
+        table = Table(box=None, pad_edge=False)
+        for heading in ("publisher", "topics", "collector", "QoS", "buffered", "because"):
+            table.add_column(heading, overflow="fold")
+        for flow in report["flows"]:
+            table.add_row(*_flow(flow))
+        console.print(table)
+    elif report["topics_seen"]:
+        console.print("No flows: messages were published, but no collector is subscribed to them.")
+    else:
+        console.print("No flows: no publisher has been seen since the broker started.")
+    for name in ("flows", "topics"):
+        if report[f"{name}_left_out"]:
+            console.print(f"{report[f'{name}_left_out']} more {name} are not shown.")
+    for finding in report["findings"]:
+        console.print()
+        console.print(f"{finding['severity']}: {shown(finding['what'])} [{finding['code']}]")
+        console.print(f"  why: {shown(finding['why'])}")
+        console.print(f"  fix: {shown(finding['setting'])}")
+        console.print(f"  on:  {finding['where']}, {shown(finding['machine'])}")
+    counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report["counts"].items())
+    console.print()
+    console.print(f"For an outage of {span(report['outage_s'] * 1000)}: {counts}.")
+
+
+def _flow(flow: dict[str, Any]) -> list[str]:
+    topics = (
+        flow["topics"][0] if flow["topic_count"] == 1 else f"{flow['topics'][0]} and {flow['topic_count'] - 1} others"
+    )
+    published = "/".join(map(str, flow["publish_qos"]))
+    return [
+        shown(flow["publisher"]),
+        shown(topics),
+        shown(flow["collector"]),
+        f"{published} -> {flow['subscription_qos']} = {flow['qos']}",
+        BUFFERED[flow["buffered"]],
+        shown(flow["because"].removeprefix("only while ")),
+    ]

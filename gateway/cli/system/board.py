@@ -1,0 +1,121 @@
+"""The ``forebay board`` command."""
+
+import dataclasses
+import json
+from typing import Annotated, Any
+
+import typer
+from rich.table import Table
+
+from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
+from gateway.cli.common.target import gateway_at, is_remote
+from gateway.cli.common.terminal import stdout
+from gateway.cli.monitor.status import JsonOption, say, size
+from gateway.manage.errors import RefusedError
+from gateway.manage.operations import machine
+from gateway.settings.board import defaults_of
+from gateway.settings.table import Settings
+from gateway.system.boards import CLASSES, NONE, Board, board, names
+from gateway.system.disk_info import disk_of
+from gateway.system.flash_wear import SMART_DISKS, ask_smart
+
+_RTC = {
+    "none": "no RTC: the clock stops without power",
+    "carrier": "RTC on some carrier boards",
+    "cell": "RTC, battery not included",
+    "battery": "battery-backed RTC",
+}
+
+
+def board_command(
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NAME]", help="Board to show (default: this machine).", show_default=False, autocompletion=names
+        ),
+    ] = "",
+    as_list: Annotated[bool, typer.Option("--list", help="List the known boards.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    sets: SetOption = None,
+    smart: Annotated[
+        bool, typer.Option("--smart", help="Read the data SSD's wear level with smartctl. Requires root.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the detected board, its storage and its default settings."""
+    if as_list:
+        rows = [{"name": one, "title": board(one).title} for one in names()]
+        typer.echo(json.dumps(rows, indent=2) if as_json else "\n".join(f"{r['name']:16} {r['title']}" for r in rows))
+        return
+    if name and name not in names():
+        raise UsageError(f"board {name}: expected one of {', '.join(names())}")
+    if smart:
+        if is_remote():
+            raise UsageError("--smart only works locally; forebay status shows the wear that the gateway reads daily")
+        _ask_smart(settings_from(config, data_dir, sets=sets), as_json)
+        return
+    told = _other(name) if name else gateway_at(config, data_dir, sets).call(machine.board)
+    if as_json:
+        typer.echo(json.dumps(told, indent=2))
+        return
+    table = Table(show_header=False, box=None, pad_edge=False)
+    table.add_column(style="bold")
+    table.add_column(overflow="fold")
+    for row in _lines(told):
+        table.add_row(*row)
+    stdout().print(table)
+
+
+def _ask_smart(settings: Settings, as_json: bool) -> None:
+    disk = disk_of(settings.data_dir)
+    if disk is None or disk.storage() not in SMART_DISKS:
+        say(as_json, "the data directory is not on an SSD: SMART check skipped", disk=None, used_percent=None)
+        return
+    try:
+        used = ask_smart(disk.name)
+    except OSError as error:
+        raise RefusedError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
+    told = "wear level not reported" if used < 0 else f"{used} % of rated endurance used"
+    say(as_json, f"{disk.name}: {told}", disk=disk.name, used_percent=None if used < 0 else used)
+
+
+def _other(name: str) -> dict[str, Any]:
+    defaults = {key: {"default": value} for _, key, value in defaults_of(name)}
+    return {"board": name, "settings": defaults, "profile": dataclasses.asdict(board(name))}
+
+
+def _lines(told: dict[str, Any]) -> list[tuple[str, str]]:
+    rows = [("board", "none: standard defaults apply")]
+    if told["profile"] is not None:
+        rows = [("board", f"{told['profile']['title']} ({told['board']})")]
+        if "found" in told and told["found"] != told["board"]:
+            rows.append(("set by", f"the board setting; detected: {told['found']}"))
+    elif told["found"] != NONE:
+        rows = [("board", f"none (from the board setting); detected: {told['found']}")]
+    if "model" in told:
+        rows.append(("model", told["model"] or "unknown"))
+        disk = told["disk"]
+        storage = "no block device" if disk is None else f"{disk['name']}, {CLASSES.get(disk['storage'], 'unknown')}"
+        rows.append(("data disk", storage))
+    if told["profile"] is not None:
+        rows += _profile_lines(board(told["board"]))
+    for key, value in told["settings"].items():
+        overridden = "in_force" in value and value["in_force"] != value["default"]
+        rows.append((key, f"{value['default']}" + (f", overridden with {value['in_force']}" if overridden else "")))
+    return rows
+
+
+def _profile_lines(one: Board) -> list[tuple[str, str]]:
+    image = one.image
+    watchdog = one.watchdog + (f", {one.watchdog_max_s} s at most" if one.watchdog_max_s else "")
+    rows = [
+        ("sized for", f"{size(one.ram_bytes)} RAM, {size(one.disk_bytes)} of {CLASSES[one.storage]} for the data"),
+        ("endurance", f"{size(one.endurance_bytes)}, write amplification {one.amplification:g}x"),
+        ("watchdog", watchdog or "none"),
+        ("clock", _RTC[one.rtc]),
+        ("console", one.console),
+        ("zram", f"{one.zram_percent} % of the RAM (advice; not set up)" if one.zram_percent else "none"),
+        ("image", "none: install the package instead" if image is None else f"{image.name}, by {image.boot_backend}"),
+    ]
+    return [*rows, ("note", one.notes)] if one.notes else rows

@@ -1,0 +1,137 @@
+"""``forebay service``: manage the systemd service."""
+
+import json
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from gateway.appliance.service_install import (
+    CONFIG,
+    SERVICE,
+    SOCKET,
+    Machine,
+    ServiceError,
+    Step,
+    do,
+    held,
+    install,
+    uninstall,
+)
+from gateway.cli.monitor.status import JsonOption, say
+from gateway.net.control_path import NOT_STARTED
+from gateway.settings.table import Sources, load
+
+app = typer.Typer(
+    help="Install and manage the systemd service, using the current Python environment.", no_args_is_help=True
+)
+
+ConfigFile = Annotated[
+    Path, typer.Option("--config", "-c", envvar="FOREBAY_CONFIG", help="Settings file of the service, TOML.")
+]
+RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of an offline system to modify.")]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the steps without running them.")]
+
+SHOWN = {
+    "ActiveState": "active",
+    "SubState": "sub",
+    "UnitFileState": "enabled",
+    "MainPID": "pid",
+    "NRestarts": "restarts",
+    "ActiveEnterTimestamp": "since",
+    "StatusText": "text",
+    "Result": "result",
+    "FragmentPath": "unit",
+}
+
+
+@app.command("install")
+def install_service(
+    config: ConfigFile = Path(CONFIG),
+    root: RootOption = Path("/"),
+    dry_run: DryRun = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Create any missing units, user and folders, then enable and start the service.
+
+    Run it again after changing listeners, because systemd owns their sockets. It fails if the broker cannot start.
+    """
+    machine = Machine(root)
+    machine.check()
+    _run_steps(install(machine, Path(sys.prefix), Path(sys.base_prefix), config.absolute()), dry_run, as_json)
+    if machine.runs and not dry_run and _is_standing_by(found := _shown(machine)):
+        raise ServiceError(f"the service is installed, but {found['text']}")
+
+
+@app.command("uninstall")
+def uninstall_service(root: RootOption = Path("/"), dry_run: DryRun = False, as_json: JsonOption = False) -> None:
+    """Stop the service and remove its units. Keeps messages, settings and the user."""
+    machine = Machine(root)
+    machine.check()
+    _run_steps(uninstall(machine), dry_run, as_json)
+
+
+@app.command("status")
+def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = False) -> None:
+    """Show the service state and which listeners stay open across a restart. Exit code 3 if no broker runs."""
+    machine = Machine()
+    if not Path("/run/systemd/system").is_dir():
+        raise ServiceError("systemd is not running")
+    found = _shown(machine)
+    found["listeners"] = _listeners(machine, config)
+    if as_json:
+        typer.echo(json.dumps(found))
+    else:
+        state = (
+            f"{found['active']} ({found['sub']})" if found["installed"] else "not installed: forebay service install"
+        )
+        typer.echo(f"forebay.service: {state}")
+        for name in ("text", "since", "pid", "restarts", "enabled", "unit"):
+            if found["installed"] and found[name]:
+                typer.echo(f"  {name}: {found[name]}")
+        for row in found["listeners"]:
+            typer.echo(f"  {row['address']}: " + ("held by systemd" if row["held"] else "opened by the broker"))
+    if found["active"] != "active" or _is_standing_by(found):
+        raise typer.Exit(3)
+
+
+def _is_standing_by(shown: dict[str, Any]) -> bool:
+    """systemd calls the service active even if only management runs."""
+    return bool(shown["active"] == "active" and shown["text"].startswith(NOT_STARTED))
+
+
+def _shown(machine: Machine) -> dict[str, Any]:
+    lines = machine.asks("show", SERVICE, "-p", ",".join([*SHOWN, "LoadState"])).splitlines()
+    told = dict(line.split("=", 1) for line in lines if "=" in line)
+    found: dict[str, Any] = {name: told.get(key, "") for key, name in SHOWN.items()}
+    for name in ("pid", "restarts"):
+        found[name] = int(found[name]) if found[name].isdecimal() else 0
+    found["installed"] = told.get("LoadState") == "loaded"
+    return found
+
+
+def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
+    """List the socket unit's listeners, then those only in the settings."""
+    kept = held(machine.asks("show", SOCKET, "-p", "Listen"))
+    rows = [{"address": address, "held": True} for address in kept]
+    if config.exists():
+        settings = load(Sources(config), {})
+        from gateway.appliance.service_install import listening
+
+        wanted = [line.partition("=")[2] for line in listening(settings).splitlines() if line[-1] != "="]
+        rows += [{"address": address, "held": False} for address in wanted[1:] if address not in kept]
+    return rows
+
+
+def _run_steps(steps: Iterable[Step], dry_run: bool, as_json: bool) -> None:
+    done = []
+    for step in steps:
+        if not as_json:
+            typer.echo(step)
+        if not dry_run:
+            do(step)
+        done.append(str(step))
+    if as_json or not done:
+        say(as_json, "nothing to do", steps=done)

@@ -1,0 +1,194 @@
+"""``forebay update``: A/B updates with automatic rollback."""
+
+import json
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.target import chosen_remote
+from gateway.cli.common.terminal import bar, shown
+from gateway.cli.common.transfer import open_upload
+from gateway.cli.monitor.status import JsonOption, say
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.operations import machine, updates
+
+if TYPE_CHECKING:
+    from gateway.appliance.updater import Updater
+
+ROOT = Path("/")
+
+app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
+
+SourceArgument = Annotated[
+    str, typer.Argument(metavar="[SOURCE]", help="Bundle file, URL, or locally a folder (default: a USB stick).")
+]
+RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of the appliance.")]
+NoRollbackOption = Annotated[
+    bool, typer.Option("--no-rollback", help="Allow an update whose data migration prevents rollback.")
+]
+RebootOption = Annotated[bool, typer.Option("--reboot", help="Reboot immediately.")]
+
+
+@app.command()
+def check(
+    source: SourceArgument = "",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+    root: RootOption = ROOT,
+) -> None:
+    """Show the available update without installing it. Exit code 1 if it cannot be installed."""
+    if (remote := chosen_remote()) is not None:
+        found = _send(remote, source, updates.check, updates.check_upload)
+    else:
+        with _local(root, config, data_dir) as updater, bar("checking") as show:
+            found = updater.check(source, show)
+    if as_json:
+        typer.echo(json.dumps(found))
+    else:
+        note = "already running" if found["same"] else f"this system runs {found['running']}"
+        typer.echo(found["refused"] or f"{shown(found['source'])}: version {shown(found['version'])}; {note}")
+    if found["refused"]:
+        raise typer.Exit(1)
+
+
+@app.command()
+def install(
+    source: SourceArgument = "",
+    no_rollback: NoRollbackOption = False,
+    reboot: RebootOption = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+    root: RootOption = ROOT,
+) -> None:
+    """Install a bundle in the inactive slot, to be tried at the next boot.
+
+    The signature, payload and board are verified before anything is written. The update is kept if the gateway is
+    healthy after the boot (forebay update confirm); otherwise it is rolled back automatically.
+    """
+    if (remote := chosen_remote()) is not None:
+        version = _send(remote, source, updates.install, updates.install_upload, no_rollback=no_rollback)["boots_next"]
+    else:
+        with _local(root, config, data_dir) as updater, bar("installing") as show:
+            version = updater.install(source, no_rollback, show)["boots_next"]
+    say(as_json, f"version {version} boots next, and stays if it is healthy", boots_next=version)
+    if reboot:
+        _reboot(root)
+
+
+@app.command()
+def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
+    """Show the running version, the inactive slot and the update history."""
+    if (remote := chosen_remote()) is not None:
+        found = remote.call(updates.status)
+    else:
+        with _local(root) as updater:
+            found = updater.status()
+    if as_json:
+        typer.echo(json.dumps(found, indent=2))
+        return
+    beside = found["other"]
+    typer.echo(f"board     {found['board']}, {found['disk']}")
+    typer.echo(f"running   {found['version']} (slot {found['slot']}{', on trial' if found['on_trial'] else ''})")
+    name = beside["version"] or "unknown" if beside["can_boot"] else "not bootable"
+    typer.echo(f"inactive  {name} (slot {beside['slot']})")
+    typer.echo(f"next      slot {found['boots_next']}")
+    if found["pending"] is not None:
+        typer.echo(f"pending   {found['pending']['version']} is tried at the next boot")
+    for row in reversed(found["ended"]):
+        typer.echo(f"{row['at']}  {row['version']}: {row['outcome']}: {shown(row['reason'])}")
+
+
+@app.command()
+def rollback(
+    reboot: RebootOption = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+    root: RootOption = ROOT,
+) -> None:
+    """Boot the version in the other slot next. Data is not changed."""
+    if (remote := chosen_remote()) is not None:
+        version = remote.call(updates.rollback)["boots_next"]
+    else:
+        with _local(root, config, data_dir) as updater:
+            version = updater.rollback()["boots_next"]
+    say(as_json, f"version {version} boots next", boots_next=version)
+    if reboot:
+        _reboot(root)
+
+
+@app.command()
+def confirm(
+    wait: Annotated[
+        float, typer.Option("--wait", min=0, help="Seconds to wait for the gateway to become healthy.")
+    ] = 300,
+    failed: Annotated[
+        str, typer.Option("--failed", metavar="REASON", help="Skip the health check and fail with this reason.")
+    ] = "",
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    root: RootOption = ROOT,
+) -> None:
+    """Confirm a trial version if a QoS 1 round trip through the broker and disk succeeds.
+
+    Otherwise reboot into the previous version (exit code 1). forebay update status shows the reason.
+    """
+    from gateway.appliance.update_steps import LEAVE, UNHEALTHY
+
+    with _local(root, config, data_dir) as updater:
+        verdict = updater.confirm(wait, failed)
+        typer.echo(f"{verdict.result}{': ' if verdict.reason else ''}{verdict.reason}", err=True)
+        if verdict.result == LEAVE:
+            updater.reboot()
+    if verdict.result in (LEAVE, UNHEALTHY):
+        raise typer.Exit(1)
+
+
+@app.command()
+def backend(
+    what: Annotated[str, typer.Argument()],
+    slot: Annotated[str, typer.Argument()] = "",
+    state: Annotated[str, typer.Argument()] = "",
+    root: RootOption = ROOT,
+) -> None:
+    """Act as RAUC's custom boot loader backend (bootloader=custom)."""
+    with _local(root) as updater:
+        if answer := updater.backend(what, slot, state):
+            typer.echo(answer)
+
+
+@contextmanager
+def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator["Updater"]:
+    """Yield the updater of this machine. The root service runs the same one for remote commands."""
+    if not sys.platform.startswith("linux"):
+        raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
+    from gateway.appliance.updater import UpdateError, Updater
+
+    try:
+        yield Updater(root, config, data_dir)
+    except UpdateError as error:
+        raise RefusedError(str(error)) from None
+
+
+def _send(remote: Remote, source: str, fetching: Any, uploading: Any, **options: object) -> dict[str, Any]:
+    """Upload a file of this machine; the gateway itself reads a URL or a USB stick."""
+    if not source or source.startswith(("http://", "https://")):
+        return dict(remote.call(fetching, source, **options))
+    with open_upload(Path(source)) as file:
+        return dict(remote.call(uploading, file, **options))
+
+
+def _reboot(root: Path) -> None:
+    if (remote := chosen_remote()) is not None:
+        remote.call(machine.reboot)
+    else:
+        with _local(root) as updater:
+            updater.reboot()

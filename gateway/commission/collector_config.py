@@ -1,0 +1,221 @@
+"""The configuration to enter on each collector product."""
+
+import json
+import zlib
+from typing import Any, Final
+
+from gateway.commission.collector_presets import Wanted
+from gateway.settings.collector import PRODUCTS, WINDOW, is_sparkplug
+from gateway.settings.kinds import quoted
+
+PAYLOADS: Final = ("json", "number", "text")
+WITHOUT_SPARKPLUG: Final = ("telegraf", "node-red", "redpanda")  # they cannot decode it by themselves
+
+
+def client_config(wanted: Wanted, password: str) -> list[str]:
+    """Return the lines to enter on the collector. For Telegraf and Redpanda Connect they are a valid file."""
+    return _LINES[wanted.product](wanted, password)
+
+
+def _trust(wanted: Wanted) -> list[str]:
+    if not wanted.tls:
+        return []
+    if not wanted.ca_pem:
+        return ["Connect with TLS, and trust the CA that issued the gateway's certificate."]
+    return ["Connect with TLS. To get the CA certificate for another machine: forebay cert ca ca.crt"]
+
+
+def _comments(lines: list[str]) -> list[str]:
+    return [f"# {line}" for line in lines]
+
+
+def _factry(wanted: Wanted, password: str) -> list[str]:
+    return [
+        "Factry MQTT collector, settings of the collector:",
+        f"  broker             {wanted.url}",
+        f"  user               {wanted.name}",
+        f"  password           {password}",
+        "  qosCollector       1",
+        "  persistentSession  true",
+        "  keepAliveSecs      30",
+        f"  topics             {', '.join(wanted.topics)}",
+        f"Its client id is derived from its UUID and must match {wanted.client_id}.",
+        *_trust(wanted),
+    ]
+
+
+def _telegraf(wanted: Wanted, password: str) -> list[str]:
+    """Telegraf discards what an input cannot parse, so the input reads text and a processor parses that."""
+    binary = any(map(is_sparkplug, wanted.topics))
+    return [
+        "# For telegraf.conf, beside your outputs:",
+        *_comments(_trust(wanted)),
+        "[[inputs.mqtt_consumer]]",
+        f"  servers = [{quoted(wanted.url)}]",
+        *([f"  tls_ca = {quoted(wanted.ca_file)}"] if wanted.tls else []),
+        f"  topics = [{', '.join(quoted(topic) for topic in wanted.topics)}]",
+        f"  username = {quoted(wanted.name)}",
+        f"  password = {quoted(password)}",
+        "  qos = 1",
+        "  persistent_session = true",
+        f"  client_id = {quoted(wanted.client_id)}",
+        f"  max_undelivered_messages = {wanted.max_inflight or WINDOW}",
+        '  keepalive = "30s"',
+        f"  name_override = {quoted(wanted.name)}",
+        "  # Keep this data format: Telegraf acknowledges and discards a message that the input cannot parse.",
+        '  data_format = "value"',
+        f'  data_type = "{"base64" if binary else "string"}"',
+        '  value_field_name = "payload"',
+        *([] if binary else _telegraf_parsers(wanted)),
+        "",
+        "# Telegraf subscribes only at its first connection, so later changes to topics have no effect.",
+        "# To change them, let it catch up, then remove the collector and its session and add it again.",
+    ]
+
+
+def _telegraf_parsers(wanted: Wanted) -> list[str]:
+    start = ["[[processors.parser]]", f"  namepass = [{quoted(wanted.name)}]", '  parse_fields = ["payload"]']
+    as_json = ['  data_format = "json"', '  json_string_fields = ["*"]']
+    decoded = f"{{ topic = [{quoted(wanted.decoded_prefix + '/*')}] }}"
+    lines = []
+    if wanted.payload != "text" and not all(one.startswith(f"{wanted.decoded_prefix}/") for one in wanted.topics):
+        lines += [
+            "",
+            "# Adds the parsed fields. Each message also stays whole in the field payload.",
+            "# Points get the time of delivery, which is late after an outage. If the payload has its own time, set",
+            '# json_time_key, json_time_format and merge = "override-with-timestamp".',
+            *start,
+            *([f"  tagdrop = {decoded}"] if wanted.decoded_prefix else []),
+            '  merge = "override"',
+            *(as_json if wanted.payload == "json" else ['  data_format = "value"', '  data_type = "float"']),
+        ]
+    if wanted.decoded_prefix:
+        lines += [
+            "",
+            "# Sparkplug values: one measurement for each metric name, with the device's timestamp.",
+            *start,
+            f"  tagpass = {decoded}",
+            '  merge = "override-with-timestamp"',
+            *as_json,
+            '  json_name_key = "name"',
+            '  json_time_key = "timestamp"',
+            '  json_time_format = "unix_ms"',
+        ]
+    return lines
+
+
+def _ignition(wanted: Wanted, password: str) -> list[str]:
+    server = f"  server             {wanted.url}, user {wanted.name}, password {password}"
+    custom = [topic for topic in wanted.topics if not (wanted.host_id and is_sparkplug(topic))]
+    lines = ["Ignition, MQTT Engine:", server]
+    if custom:
+        lines += [
+            '  custom property    {"allowCustomNamespacesQos1":true}',
+            f"  custom namespace   subscriptions {', '.join(custom)}; QoS1 ticked; Clean Session unticked",
+            f"  Client ID          {wanted.client_id}",
+        ]
+    if wanted.host_id:
+        lines += [
+            f"  Primary Host ID    {wanted.host_id}, with Primary Host Enabled ticked",
+            "  Sparkplug B        namespace enabled; Store Historical Events ticked",
+            "The gateway queues Sparkplug data while this host is offline, and then sends it as historical values.",
+        ]
+    else:
+        lines.append("For outage data in MQTT Engine's Sparkplug namespace, add it with --topic 'spBv1.0/#'.")
+    return [*lines, *_trust(wanted), *(_acknowledges_early("A custom namespace", wanted) if custom else [])]
+
+
+def _acknowledges_early(title: str, wanted: Wanted) -> list[str]:
+    lines = [f"Warning: {title} acknowledges a message before it is stored, so a crash loses what it holds in memory."]
+    if not wanted.drains_at:
+        return [*lines, "While it catches up, that can be most of the backlog. Limit this with --drain-rate."]
+    return [
+        *lines,
+        f"To keep that small, it catches up at {wanted.drains_at} messages/s: drain_rate in its [[client_type]] row.",
+        "Keep this rate above that of your traffic, and below the rate at which the collector stores.",
+    ]
+
+
+def _node_red(wanted: Wanted, password: str) -> list[str]:
+    return [
+        "Node-RED, mqtt-broker node:",
+        f"  Server             {wanted.host}, port {wanted.port}{', Use TLS ticked' if wanted.tls else ''}",
+        f"  Client ID          {wanted.client_id}",
+        f'  Use clean session  unticked (5.0: "Use clean start" unticked, session expiry {wanted.kept_s})',
+        "  Keep Alive         30",
+        f"  Security           user {wanted.name}, password {password}",
+        "  Auto-unsubscribe   unticked: a redeploy would unsubscribe and drop queued messages",
+        f"mqtt in nodes: topics {', '.join(wanted.topics)}; QoS 1",
+        *_trust(wanted),
+        *_acknowledges_early("Node-RED", wanted),
+        "",
+        "Or paste these nodes into Import. Wire them to your storage before you deploy, because the queue drains then.",
+        json.dumps(_node_red_nodes(wanted, password), ensure_ascii=False, separators=(",", ":")),
+    ]
+
+
+def _node_red_nodes(wanted: Wanted, password: str) -> list[dict[str, Any]]:
+    stem = f"forebay{zlib.crc32(f'{wanted.url} {wanted.name}'.encode()):08x}"
+    broker = {
+        "id": f"{stem}broker", "type": "mqtt-broker", "name": wanted.name, "broker": wanted.host,
+        "port": str(wanted.port), "clientid": wanted.client_id, "usetls": wanted.tls,
+        "tls": f"{stem}tls" if wanted.tls else "", "protocolVersion": "4", "keepalive": "30", "autoConnect": True,
+        "cleansession": False, "autoUnsubscribe": False, "credentials": {"user": wanted.name, "password": password},
+    }  # fmt: skip
+    tls = {
+        "id": f"{stem}tls", "type": "tls-config", "name": wanted.name, "cert": "", "key": "", "ca": "",
+        "caname": "ca.crt" if wanted.ca_pem else "", "verifyservercert": True, "credentials": {"cadata": wanted.ca_pem},
+    }  # fmt: skip
+    inputs = [
+        {
+            "id": f"{stem}in{number}", "type": "mqtt in", "name": "", "topic": topic, "qos": "1",
+            "datatype": "auto-detect", "broker": broker["id"], "inputs": 0, "x": 160, "y": 80 + 60 * number,
+            "wires": [[]],
+        }
+        for number, topic in enumerate(wanted.topics)
+    ]  # fmt: skip
+    return [*inputs, broker, *([tls] if wanted.tls else [])]
+
+
+def _redpanda(wanted: Wanted, password: str) -> list[str]:
+    return [
+        "# Redpanda Connect:",
+        *_comments(_trust(wanted)),
+        "input:",
+        "  mqtt:",
+        f"    urls: [ {quoted(wanted.url)} ]",
+        *([f"    tls: {{ enabled: true, root_cas_file: {quoted(wanted.ca_file)} }}"] if wanted.tls else []),
+        f"    topics: [ {', '.join(quoted(topic) for topic in wanted.topics)} ]",
+        f"    client_id: {quoted(wanted.client_id)}",
+        "    clean_session: false",
+        "    qos: 1",
+        "    keepalive: 30",
+        f"    user: {quoted(wanted.name)}",
+        f"    password: {quoted(password)}",
+        *_comments(_acknowledges_early("Redpanda Connect", wanted)),
+    ]
+
+
+def _other(wanted: Wanted, password: str) -> list[str]:
+    return [
+        f"  address            {wanted.host}, port {wanted.port}",
+        f"  client id          {wanted.client_id} (must be unique)",
+        f"  clean session      false (5.0: clean start = 0 and session expiry interval = {wanted.kept_s})",
+        f"  subscriptions      {', '.join(wanted.topics)} at QoS 1",
+        "  keep alive         30",
+        f"  user               {wanted.name}",
+        f"  password           {password}",
+        "Acknowledge each message only after it is stored. If that happens in batches, add it with --max-inflight.",
+        *_trust(wanted),
+    ]
+
+
+_LINES: Final = {
+    "factry": _factry,
+    "telegraf": _telegraf,
+    "ignition": _ignition,
+    "node-red": _node_red,
+    "redpanda": _redpanda,
+    "other": _other,
+}
+assert set(_LINES) == set(PRODUCTS)

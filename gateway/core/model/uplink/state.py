@@ -1,0 +1,66 @@
+"""The state shared by all uplinks: connections, events and dead letters."""
+
+from typing import final
+
+from gateway.core.base.uplink_config import BEAT, Event, Login
+from gateway.core.model.message import Message
+from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.uplink.progress import Progress
+from gateway.core.model.uplink.sessions import RemoteSessions
+
+
+@final
+class DeadLetter:
+    """A refused message; it stays queued until its dead-letter copy is durable."""
+
+    def __init__(self, session: Session, delivery: Delivery, reason: str, why: str) -> None:
+        self.session = session
+        self.delivery = delivery
+        self.reason = reason  # of the drop
+        self.why = why  # stored with the copy, such as "0x87" or "closed"
+        self.copy: Message | None = None
+
+
+@final
+class Uplinks:
+    def __init__(self) -> None:
+        self.calls: dict[str, Client] = {}  # by uplink name, including handshakes in progress
+        self.standby: dict[str, Client] = {}  # their replacements
+        self.events: list[Event] = []
+        self.dead: list[DeadLetter] = []  # no copy yet
+        self.copying: list[DeadLetter] = []  # the copy awaits its commit
+        self.mark: bytes = b""  # this gateway's encoded origin property; b"" = no uplinks
+        self.origin: str = ""  # this gateway's id
+        self.hops_max: int = 0
+        self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
+
+        self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
+        self.progress: dict[str, Progress] = {}  # by client id of the session
+        self.sessions: dict[int, RemoteSessions] = {}  # by sid
+
+    def progress_of(self, s: Session) -> Progress:
+        found = self.progress.get(s.client_id)
+        if found is None:
+            found = Progress()
+            self.progress[s.client_id] = found
+        return found
+
+    def heartbeat_returned(self, login: Login, data: bytes) -> None:
+        event = Event(login, BEAT)
+        event.data = data
+        self.events.append(event)
+
+    def dials_as(self, client_id: str) -> bool:
+        """Tell whether an uplink awaits its CONNACK under this client id, which reveals a connection to ourselves.
+
+        MQTT 5 detects the loop by the origin property; with 3.1.1, messages would loop forever.
+        """
+        for c in [*self.calls.values(), *self.standby.values()]:
+            if c.session is None and c.remote is not None and c.remote.login.client_id == client_id:
+                return True
+        return False
+
+    def count(self, s: Session, reason: int) -> None:
+        """Count a refusal by the remote."""
+        counts = self.refused.setdefault(s.client_id, {})
+        counts[reason] = counts.get(reason, 0) + 1

@@ -1,0 +1,62 @@
+"""Build the doctor's report from the broker's diagnostics, in the CLI or web process."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from gateway.commission.node_level import standing
+from gateway.commission.profiles import Profile, load
+from gateway.doctor.doctor import examine
+from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, routes_of, sessions_of
+from gateway.services.nodes.facts import NodeFacts
+from gateway.settings.collector import CollectorRule
+
+
+def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
+    """Analyse a decoded response to the ``doctor`` control command."""
+    gateway = dict(told["gateway"])
+    gateway["collectors"] = tuple(
+        CollectorRule(name, client_id, product, tuple(topics))
+        for name, client_id, product, topics in gateway["collectors"]
+    )
+    probes = _probes(told.get("profiles"))
+    snapshot = Snapshot(
+        gateway=Gateway(**gateway),
+        clients=clients_of(told["clients"]),
+        sessions=sessions_of(told["keepers"]),
+        routes=routes_of(told["flows"]),
+        routes_left_out=told["flows_left_out"],
+        nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"], probes) for row in told["nodes"]),
+        revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
+        certificates=tuple(told.get("certificates", ())),
+        settings_faults=tuple(told.get("settings_faults", ())),
+        store=told.get("store", {}),
+        uplinks=tuple(told["uplinks"]),
+        replays=tuple(told.get("replays", ())),
+        webhook=told.get("webhook"),
+        decoded=told.get("decoded"),
+        engine=told.get("engine", {}),
+    )
+    return examine(snapshot, ask).as_dict()
+
+
+def _probes(folder: str | None) -> list[Profile]:
+    """Load the results of device probes."""
+    if folder is None or not os.path.isdir(folder):
+        return []
+    return [profile for profile in load(Path(folder))[0].values() if profile.evidence.method == "probe"]
+
+
+def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> dict[str, Any]:
+    """Derive a node's delivery guarantee from probes and traffic. QoS 1 does not conform, so it is not advised."""
+    _, stands = standing(probes, facts, host_id)
+    return {
+        "node": facts.node,
+        "client_id": facts.client_id,
+        "data_qos": facts.data_qos(),
+        "step": stands.step.value,
+        "remains": stands.remains,
+        "why": stands.why,
+        "advice": [advice.text for advice in stands.advice if not advice.upgrade],
+    }

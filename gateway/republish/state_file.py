@@ -1,0 +1,60 @@
+"""The republisher's state file: its bdSeq, and the births needed to decode queued messages."""
+
+import json
+from base64 import b64decode, b64encode
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, final
+
+from gateway.util.files import replace_durably
+from sparkplug._republish.sources import Kept
+from sparkplug.sequence import SEQ_COUNT
+
+_VERSION: Final = 1
+
+
+class StateFileError(Exception):
+    """The state file cannot be read or written."""
+
+
+@final
+@dataclass(slots=True)
+class Remembered:
+    """``bd_seq``: the last one used, -1 before the first."""
+
+    bd_seq: int = -1
+    births: list[Kept] = field(default_factory=list)
+
+
+def load(path: Path) -> Remembered:
+    """Read the state, or return the initial state if there is no file. Raises StateFileError."""
+    try:
+        text = path.read_text()
+    except FileNotFoundError:
+        return Remembered()
+    except (OSError, UnicodeDecodeError) as error:
+        raise StateFileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or error}") from None
+    try:
+        found = json.loads(text)
+        if found["version"] != _VERSION or found["bd_seq"] not in range(-1, SEQ_COUNT):
+            raise ValueError
+        births = [
+            Kept(str(one["topic"]), b64decode(one["birth"], validate=True), bool(one["current"]), bool(one["alive"]))
+            for one in found["births"]
+        ]
+    except (ValueError, KeyError, TypeError):
+        raise StateFileError(f"{path}: expected a state file of forebay sparkplug republish") from None
+    return Remembered(found["bd_seq"], births)
+
+
+def save(path: Path, what: Remembered) -> None:
+    """Replace the state atomically and durably. Raises StateFileError."""
+    births = [
+        {"topic": one.topic, "birth": b64encode(one.data).decode(), "current": one.current, "alive": one.alive}
+        for one in what.births
+    ]
+    text = json.dumps({"version": _VERSION, "bd_seq": what.bd_seq, "births": births}, indent=1)
+    try:
+        replace_durably(path, f"{text}\n".encode(), 0o600)
+    except OSError as error:
+        raise StateFileError(f"{path}: cannot be written: {error.strerror}") from None

@@ -1,0 +1,179 @@
+"""Tell a person about alarms and their recovery: in the log, on a retained topic and through a webhook."""
+
+import asyncio
+import contextlib
+import functools
+import json
+import os
+import socket
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, final
+
+from gateway.net.connection import Turn
+from gateway.services.alarms.collectors import sessions_by_collector
+from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Observed
+from gateway.settings.table import Settings
+from gateway.util.files import replace
+from gateway.util.log import Log
+from gateway.util.threads import in_thread
+
+if TYPE_CHECKING:
+    from gateway.services.alarms.webhook import Webhook
+
+FILE: Final = "alarms.json"  # in the data folder; written only when an alarm or a delivery changes it
+CHECK_S: Final = 5.0
+RETRY_S, RETRY_S_MAX = 2.0, 60.0
+PENDING_MAX: Final = 200  # notices that wait for the webhook
+Notice = dict[str, Any]
+
+
+@final
+class Alarms:
+    """Runs on the event loop. The file and the webhook have a task each, since either may hang."""
+
+    def __init__(
+        self, turn: Turn, log: Log, settings: Callable[[], Settings], status: Callable[[int], dict[str, Any]]
+    ) -> None:
+        self._turn, self._log, self._settings, self._status = turn, log, settings, status
+        self._path = settings().data_dir / FILE
+        active, dropped, self._pending = _read(self._path, log)
+        self._conditions = Conditions(active, dropped, turn.now())
+        self._error = ""  # of the last attempt
+        self._undelivered = 0  # dropped from a full queue
+        self._changed, self._due = asyncio.Event(), asyncio.Event()
+        self._tasks: list[asyncio.Task[None]] = []
+        self._saving = False
+        self._webhook: Webhook | None = None
+
+    def start(self) -> None:
+        self._tasks = [asyncio.create_task(work()) for work in (self._watch, self._deliver, self._save)]
+
+    async def stop(self) -> None:
+        """Give a pending write a moment, so that a restart repeats no notice."""
+        for _ in range(20):
+            if self._changed.is_set() or self._saving:
+                await asyncio.sleep(0.05)
+        for task in self._tasks:
+            task.cancel()
+
+    def reload(self) -> None:
+        """Read the webhook's files again, and retry a pending notice."""
+        self._due.set()
+
+    def report(self) -> dict[str, Any]:
+        webhook = {"pending": len(self._pending), "dropped": self._undelivered, "error": self._error or None}
+        return {"active": self._active(), "webhook": webhook if self._has_webhook() else None}
+
+    def test(self) -> None:
+        self._tell(Key("test", ""), "test", "this is a test notice")
+
+    def _has_webhook(self) -> bool:
+        settings = self._settings()
+        return bool(settings.alarms_webhook or settings.alarms_webhook_file)
+
+    def _active(self) -> list[dict[str, str]]:
+        return [{**key._asdict(), "text": text} for key, text in self._conditions.active.items()]
+
+    async def _watch(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_S)
+            try:
+                self.check()
+            except Exception as error:  # one fault must not end all alarms
+                self._log.defect("alarms", error)
+
+    def check(self) -> None:
+        now, settings = self._turn.now(), self._settings()
+        if self._conditions.dropped is None:
+            self._changed.set()
+        declared = [(rule.name, rule.client_id) for rule in settings.collector]
+        collectors = sessions_by_collector(declared, self._turn.router.core.sessions.values())
+        seen = Observed(self._status(now), collectors)
+        for key, active, text in self._conditions.update(seen, settings, now):
+            self._tell(key, "alarm" if active else "recovered", text)
+
+    def _tell(self, key: Key, state: str, text: str) -> None:
+        gateway = socket.gethostname()
+        (self._log.warning if state == "alarm" else self._log.info)(f"{state}: {text}")
+        notice = {
+            "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, **key._asdict(),
+            "state": state, "text": f"{gateway}: {state}: {text}", "active": self._active(),
+        }  # fmt: skip
+        if topic := self._settings().alarms_topic:
+            self._turn.router.publish_own(topic, json.dumps(notice).encode(), self._turn.now())
+            self._turn.touch()
+        if self._has_webhook():
+            self._pending.append(notice)
+            if len(self._pending) > PENDING_MAX:
+                self._undelivered += 1
+                self._log.noise("webhook", f"the webhook misses the notice: {self._pending.pop(0)['text']}")
+            self._due.set()
+        self._changed.set()
+
+    async def _deliver(self) -> None:
+        """Post the notices in order, each until it is accepted. Between them, keep the webhook's files read."""
+        wait_s = RETRY_S
+        while True:
+            self._due.clear()
+            notice = self._pending[0] if self._pending else None
+            await self._attempt(notice)
+            if self._error:
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._due.wait(), wait_s)
+                wait_s = min(2 * wait_s, RETRY_S_MAX)
+                continue
+            wait_s = RETRY_S
+            if notice:
+                self._pending = [one for one in self._pending if one is not notice]
+                self._changed.set()
+            else:
+                await self._due.wait()
+
+    async def _attempt(self, notice: Notice | None) -> None:
+        """Post the notice, or without one read the webhook's files ahead, and record the result."""
+        settings, error = self._settings(), ""
+        if self._has_webhook() and (notice or settings.alarms_webhook_file or settings.alarms_webhook_ca):
+            try:
+                error = await in_thread(lambda: self._call_webhook(settings, notice))
+            except Exception as fault:  # out of threads or descriptors: delivery must resume afterwards
+                error = f"{type(fault).__name__}: {fault}"
+        if error and error != self._error:
+            self._log.warning(f"the alarm webhook fails, and is retried: {error}")
+        elif self._error and not error and self._has_webhook():
+            self._log.info("the alarm webhook works again")
+        self._error = error
+
+    def _call_webhook(self, settings: Settings, notice: Notice | None) -> str:
+        from gateway.services.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
+
+        self._webhook = self._webhook or Webhook()
+        return self._webhook.post(settings, notice) if notice else self._webhook.preload(settings)
+
+    async def _save(self) -> None:
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            state = {"active": self._active(), "dropped": self._conditions.dropped, "pending": self._pending}
+            data, self._saving = json.dumps(state).encode(), True
+            try:
+                await in_thread(functools.partial(replace, self._path, data))
+            except OSError as error:
+                self._log.noise("alarms", f"{self._path}: cannot be written: {error.strerror}")
+            self._saving = False
+
+
+def _read(path: Path, log: Log) -> tuple[dict[Key, str], dict[str, int] | None, list[Notice]]:
+    """Return the active alarms, the known drops and the undelivered notices of the last run."""
+    try:
+        state = json.loads(path.read_bytes())
+        active = {Key(row["alarm"], str(row["subject"])): str(row["text"]) for row in state["active"]}
+        dropped = state["dropped"] and {str(reason): int(count) for reason, count in state["dropped"].items()}
+        pending = [{**notice, "text": str(notice["text"])} for notice in state["pending"]]
+    except FileNotFoundError:
+        return {}, None, []
+    except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:
+        log.warning(f"{path}: cannot be read, so active alarms are raised again: {error}")
+        return {}, None, []
+    return {key: text for key, text in active.items() if key.alarm in RECOVERED}, dropped, pending

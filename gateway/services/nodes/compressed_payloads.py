@@ -1,0 +1,14 @@
+"""Read payloads that may be compressed, without importing protobuf for those that are not."""
+
+from typing import Final
+
+MARK: Final = b"SPBV1.0_COMPRESSED"
+
+
+def inflated(data: bytes) -> bytes:
+    """Return the wrapped payload, or ``data`` if there is none. Raises PayloadError."""
+    if MARK not in data:
+        return data
+    from sparkplug._codec.compression import uncompressed
+
+    return uncompressed(data)

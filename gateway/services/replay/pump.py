@@ -1,0 +1,413 @@
+"""Drive one replay: read the stream with a live and a history cursor, and release what the host has."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, NamedTuple, Protocol, final
+
+from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
+from gateway.net.connection import Turn
+from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
+from gateway.services.replay.forecast import Forecast
+from gateway.services.replay.missed_births import MissedBirths, birth_at
+from gateway.services.replay.rate_limit import Pace
+from gateway.services.stream import Batch, Stream, StreamError
+from gateway.util.log import Log
+from sparkplug._cache.stored_message import Record
+from sparkplug._replay.node_replay import NodeReplay
+from sparkplug._replay.stream_replay import Replay
+
+TICK_MS: Final = 250
+GATHER_S: Final = 0.01  # between two reads of the live cursor, so that each takes several commits
+RETRY_S: Final = 1.0
+STEP_BYTES: Final = 1_048_576  # of history between two reads of the live cursor
+STEP_READS: Final = 5
+MESSAGE_BYTES: Final = 48  # that a topic and the MQTT header add to a payload, roughly
+BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded then, so the nodes count as dead
+
+
+class Site(NamedTuple):
+    """What all replays share. ``ask`` requests a rebirth from a local "GROUP/NODE", within the bridge's budget."""
+
+    turn: Turn
+    log: Log
+    ask: Callable[[str], None]
+
+    def utc(self) -> int:
+        return self.turn.router.bridge.utc_ms(self.turn.now())
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Options:
+    """0 = no limit. The rates apply to history; ``default_rate`` replaces ``max_rate``.
+
+    ``relayed``: a broker is in between, which may drop messages for the host.
+    """
+
+    live_first: bool
+    window_ms: int
+    nodes: tuple[str, ...] = ()
+    max_rate: int = 0
+    max_bytes_per_s: int = 0
+    max_bytes: int = 0
+    max_age_s: int = 0
+    keep_dead_letters: bool = True
+    default_rate: bool = False
+    keep_timestamps: bool = False
+    relayed: bool = False
+
+
+class Destination(Protocol):
+    """The transport of a replay. It starts and ends the nodes' sessions, and sends their output."""
+
+    @property
+    def available(self) -> bool:
+        """Whether the host can receive."""
+
+    def room(self) -> int:
+        """Return how many bytes of history may be sent now."""
+
+    def serve(self, node: NodeReplay, ready: bool) -> None:
+        """Send a node's output. Only if ``ready`` is its cache current, so that births may be made from it."""
+
+    def abort(self, node: NodeReplay, error: str) -> None:
+        """End a node's session after ``serve`` has failed, and rewind it, since output may have been lost."""
+
+    def tick(self) -> None: ...
+
+    def view(self) -> dict[str, Any]: ...
+
+    def close(self) -> None: ...
+
+
+@final
+class Pump:
+    """Runs on the event loop between ``start`` and ``stop``."""
+
+    def __init__(self, site: Site, name: str, options: Options, rows: dict[str, bytes]) -> None:
+        self.site = site
+        self.stream = Stream(site.turn, name)
+        self.replay = Replay(options.live_first, options.window_ms)
+        self.checkpoints = Checkpoints(site.turn, name, self.replay)
+        self.options = options
+        self.destination: Destination | None = None
+        self.error = ""
+        self._port = site.turn.router.streams
+        self._task: asyncio.Task[None] | None = None
+        self._pace = Pace(0, 0)
+        self._forecast = Forecast()
+        self._missed = MissedBirths(self.replay)
+        self._checked_lost: int | None = None  # when the live cursor last looked for lost births
+        self._stored_at = site.turn.now()  # when the store last worked
+        self._history: Batch | None = None  # read, and not sent yet
+        self._room = 0  # bytes of history that this step may still send
+        self._history_at = 0  # arrival time of the last message that the history cursor has read
+        self._current = False  # the live cursor is at the end of the stream
+        self._read_commit = 0  # it has read all commits up to this one
+        self._suspects: dict[NodeReplay, int] = {}  # disconnected nodes, and the commit with their last messages
+        self._tick_at = 0
+        self._lost = self._port.lost(name)
+        self._dead_lettered = 0
+        self._unrepeated = 0
+        for warning in self.checkpoints.load(rows):
+            site.log.warning(warning)
+        self.configure(options)
+
+    def configure(self, options: Options) -> None:
+        self.options = options
+        self.replay.configure(options.live_first, options.window_ms, options.keep_timestamps)
+        self.checkpoints.interval_ms = min(max(options.window_ms, 1000), INTERVAL_MS)
+        self._pace = Pace(options.max_rate, options.max_bytes_per_s, options.default_rate)
+        nodes = self._selected()
+        name = self.stream.name
+        missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
+        self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
+        self._seed(missed)
+
+    def start(self) -> None:
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    def stop(self) -> None:
+        """End all sessions and store the state."""
+        if self.destination is not None:
+            self.destination.close()
+            self.destination = None
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+            self.checkpoints.save_all()
+
+    def wake(self, node: NodeReplay | None = None) -> None:
+        """Run a step soon, which serves this node."""
+        if node is not None:
+            self.replay.touched.add(node)
+        self.stream.wake()
+
+    def view(self) -> dict[str, Any]:
+        """Return this replay's row of the status."""
+        turn, nodes = self.site.turn, self.replay.nodes.values()
+        row = self._port.row(self.stream.name, turn.now())
+        behind = [node for node in nodes if node.position < node.backlog_end]
+        queued = row.get("queue_messages", 0)
+        assert isinstance(queued, int)
+        view = {} if self.destination is None else self.destination.view()
+        sending = bool(behind) and self.destination is not None and self.destination.available
+        return {
+            **view,
+            "session": self.stream.client_id,
+            "state": view.get("state") or ("replaying" if behind else "live"),
+            "error": self.error or view.get("error") or None,
+            "history": "live_first" if self.options.live_first else "in_order",
+            "nodes": len(nodes),
+            "nodes_alive": sum(node.cache.alive for node in nodes),
+            "nodes_live": sum(node.live for node in nodes),
+            "nodes_behind": len(behind),
+            "backlog": min(sum(node.backlog for node in behind), queued),
+            "seconds_left": self._forecast.seconds_left() if sending else None,
+            "rate": self._pace.rate or None,
+            "unlimited": not (self.options.default_rate or self.options.max_rate or self.options.max_bytes_per_s),
+            "history_age_s": max(self.site.utc() - self._history_at, 0) // 1000 if sending and self._history_at else 0,
+            "queued": queued,
+            "dropped": max(self._port.lost(self.stream.name), 0),
+            "sent_live": self.replay.sent_live,
+            "sent_history": self.replay.sent_history,
+            "unrepeated": self._unrepeated,
+            "refused": self._dead_lettered,
+            "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
+        }
+
+    def _selected(self) -> list[Node]:
+        return [node for node in self.site.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                wait_s = await self._step()
+                self.error = ""
+            except StreamError as e:
+                self.error, wait_s = str(e), RETRY_S
+                await asyncio.sleep(RETRY_S)
+            except Exception as e:  # a bug must not stop the retries
+                self.site.log.defect(self.stream.client_id, e)
+                self.error, wait_s = type(e).__name__, RETRY_S
+                await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(min(wait_s, GATHER_S))
+            if wait_s > GATHER_S:
+                await self.stream.wait(wait_s - GATHER_S)
+
+    async def _step(self) -> float:
+        """Read once with each cursor; return the time until the next step, unless there is news."""
+        try:
+            await self._read_live()
+            wait_s = await self._read_history() if self._current else 0
+        finally:
+            if self.site.turn.now() >= self._tick_at:
+                self._tick()
+            self._serve()
+        return wait_s
+
+    async def _read_live(self) -> None:
+        replay, commit = self.replay, self._port.committed()
+        batch = await self.stream.read(replay.head)
+        self._current = batch is None or not batch.more
+        if self._current:
+            self._read_commit = commit
+        if batch is None:
+            return
+        now, utc = self.site.turn.now(), self.site.utc()
+        replay.expecting = self.destination is not None and self.destination.available
+        if self._checked_lost != (lost := self._port.lost(self.stream.name)):
+            self._checked_lost = lost
+            self._missed.expect(self._selected())
+        for record in batch.records:
+            try:
+                self._missed.before(record, utc)
+                node = replay.take(record, utc)
+            except Exception as e:  # one message must not block all others
+                self._message_failed(record, e)
+                continue
+            if node is not None:
+                self.checkpoints.changed(node, batch.after, now)
+                if node.connected and not node.live:
+                    self._pace.earn(1)
+        replay.head = batch.upto
+        self._serve()
+
+    async def _read_history(self) -> float:
+        """Gather as much history as the destination takes, since each write and confirmation has a cost per node."""
+        idle_s = TICK_MS / 1000
+        self._room = 0 if self.destination is None else min(self.destination.room(), STEP_BYTES)
+        for _ in range(STEP_READS):
+            start = self.replay.history_start()
+            if start is None:
+                self._history = None
+                return idle_s
+            if self._room <= 0:
+                return GATHER_S / 2
+            if wait_ms := self._pace.wait_ms(self.site.turn.now()):
+                return min(wait_ms / 1000, idle_s)
+            await self._recall(start)
+        return 0
+
+    async def _recall(self, start: int) -> None:
+        batch = self._history
+        if batch is None or not batch.after <= start < batch.upto:
+            batch = await self.stream.read(start) or Batch([], start, self.replay.head, False)
+            records = [record for record in batch.records if record.offset <= self.replay.head]
+            batch = Batch(records, start, min(batch.upto, self.replay.head), False)
+            self._skip_dropped()
+        self.replay.burst = self.options.relayed and self._pace.is_burst(self.site.turn.now())
+        used = self.replay.recall(batch.records, batch.after, batch.upto, self.site.utc(), self._spend)
+        self._history = None
+        if used:
+            last = batch.records[used - 1]
+            self._history_at = last.received
+            if used < len(batch.records):
+                self._history = Batch(batch.records[used:], last.offset, batch.upto, False)
+
+    def _spend(self, size: int) -> bool:
+        self._room -= size + MESSAGE_BYTES
+        return self._pace.spend(size, self.site.turn.now()) and self._room > 0
+
+    def _serve(self) -> None:
+        replay = self.replay
+        touched, replay.touched = replay.touched, set()
+        for node in touched:
+            try:
+                if self.destination is not None:
+                    self.destination.serve(node, self._current and not self._is_suspect(node))
+            except Exception as e:  # one node must not block all others
+                self._node_failed(node, e)
+            if node.unrepeated:
+                self._report_unrepeated(node)
+            while node.doubts:
+                self.site.log.noise("alias doubt", f"{self.stream.client_id}: {node.doubts.pop(0)}", "warning")
+            if node.refused:
+                replay.refused += node.refused
+                node.refused = []
+            if node.host_missed:
+                node.host_missed = False
+                if self._pace.host_missed(self.site.turn.now()):
+                    self._slowed()
+            if node.needs_birth:
+                node.needs_birth = False
+                self.site.ask(str(node.id))
+        for record, why in replay.refused:
+            self._dead_letter(record, why)
+        for record, error in replay.failed:
+            self._message_failed(record, error)
+        for id in replay.unknown:
+            self.site.ask(str(id))
+        for id in replay.forgotten:
+            self.checkpoints.forget(id)
+        replay.refused, replay.failed, replay.forgotten, replay.unknown = [], [], [], set()
+
+    def _slowed(self) -> None:
+        text = f"the host has missed messages; history is repeated at {self._pace.rate} messages/s"
+        self.site.log.warning(f"{self.stream.client_id}: {text}")
+        for node in self.replay.nodes.values():
+            node.allow_rewinds()
+
+    def _report_unrepeated(self, node: NodeReplay) -> None:
+        text = (
+            f"{self.stream.client_id}: the host keeps requesting rebirths of node {node.id}; "
+            f"it may have missed up to {node.unrepeated} messages, which are not repeated"
+        )
+        self.site.log.noise(f"unrepeated {self.stream.name}", text, "warning")
+        self._unrepeated += node.unrepeated
+        node.unrepeated = 0
+
+    def _node_failed(self, node: NodeReplay, error: Exception) -> None:
+        self.site.log.defect(f"{self.stream.client_id}: node {node.id}", error)
+        if self.destination is not None:
+            self.destination.abort(node, f"internal error: {type(error).__name__}")
+
+    def _message_failed(self, record: Record, error: Exception) -> None:
+        self.site.log.defect(self.stream.client_id, error)
+        self._dead_letter(record, f"internal error: {type(error).__name__}")
+
+    def _dead_letter(self, record: Record, why: str) -> None:
+        self._dead_lettered += 1
+        self.stream.dead_letter(record, why, self.options.keep_dead_letters)
+
+    def _tick(self) -> None:
+        now, utc = self.site.turn.now(), self.site.utc()
+        self._tick_at = now + TICK_MS
+        self._skip_dropped()
+        if not self.site.turn.router.host.store_fails():
+            self._stored_at = now
+        blind = now - self._stored_at > BLIND_MS
+        for node in self.replay.nodes.values():
+            try:
+                node.tick(utc)
+                if blind or (self._is_suspect(node) and self._suspects[node] <= self._read_commit):
+                    self._source_lost(node, now, utc, not blind)
+                if node.pinned is not None and node.pinned < node.safe:
+                    self.checkpoints.changed(node, self.replay.head, now)
+            except Exception as e:  # one node must not block all others
+                self._node_failed(node, e)
+        if self.destination is not None:
+            self.destination.tick()
+        self.replay.touched.update(self.replay.nodes.values())
+        self._count_backlog(now)
+        self.checkpoints.tick(now)
+        self.stream.release(min(self.replay.floor(), self.checkpoints.head))
+
+    def _source_lost(self, node: NodeReplay, now: int, utc: int, gone: bool) -> None:
+        local = self.site.turn.router.bridge.node(str(node.id))
+        left = gone and local is not None and local.client is None and local.heard > 0  # and not before a restart
+        node.source_lost(utc, left)
+        if left:
+            self.checkpoints.changed(node, self.replay.head, now)
+
+    def _count_backlog(self, now: int) -> None:
+        """Share out the messages that have left the queue unsent, since only their total is known."""
+        nodes = self.replay.nodes.values()
+        stored = sum(node.stored for node in nodes)
+        excess = stored - self._port.queued(self.stream.name)
+        for node in nodes if excess > 0 else ():
+            if own := node.stored:
+                share = excess * own // stored
+                node.tally.drop(share)
+                excess, stored = excess - share, stored - own
+        sending = self.destination is not None and self.destination.available
+        self._forecast.note(sum(node.backlog for node in nodes) if sending else 0, now)
+
+    def _is_suspect(self, node: NodeReplay) -> bool:
+        """Tell whether a node that is alive in the cache has left or is deselected. Its NDEATH may be unread."""
+        local = self.site.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
+        if local is None or (local.client is not None and _selects(self.options.nodes, local)):
+            self._suspects.pop(node, None)
+            return False
+        if node not in self._suspects:
+            self._suspects[node] = self._port.last_commit()
+        return True
+
+    def _skip_dropped(self) -> None:
+        """Follow the start of the stream, which the quota, a limit or an operator may have moved."""
+        start, lost = self.stream.start, self._port.lost(self.stream.name)
+        unread = lost != self._lost and start > self.replay.head
+        self._lost = lost
+        for node in self.replay.nodes.values():
+            if node.safe < min(start, node.last):
+                node.dropped(start, partial(birth_at, self.site.turn.router.bridge.node(str(node.id))))
+            node.needs_birth |= unread and node.cache.alive
+
+    def _seed(self, nodes: list[Node]) -> None:
+        """Take the births of nodes whose messages the stream did not take so far."""
+        for node in nodes:
+            stored = [source for source in node.sources if source.kind in (NBIRTH, DBIRTH) and source.births]
+            since = max((source.births[-1].id for source in stored if source.kind == NBIRTH), default=0)
+            for source in sorted(stored, key=lambda source: source.kind):
+                birth = source.births[-1]
+                if birth.id >= since:
+                    self.replay.seed(source.topic, birth.payload, birth.received, birth.id)
+        if nodes:
+            self.checkpoints.save_all()
+
+
+def _selects(names: tuple[str, ...], node: Node) -> bool:
+    return not names or node.group in names or node.key in names

@@ -1,0 +1,144 @@
+"""Run the configured Sparkplug replays: one for each Sparkplug uplink, and one for a directly connected host."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final, final
+
+from gateway.services.replay.checkpoint import prefix_of
+from gateway.services.replay.direct import Direct
+from gateway.services.replay.local_state import LocalState
+from gateway.services.replay.pump import Options, Pump, Site
+from gateway.services.replay.upstream import Upstream
+from gateway.services.uplink.state_machine import PAUSED
+from gateway.settings.replay import AUTO, LIVE_FIRST
+from gateway.settings.table import Settings
+
+LOOK_S: Final = 0.25
+
+
+@final
+class Replays:
+    """``rows`` has the stored state; ``uplinks`` returns the rows of ``forebay uplink list``."""
+
+    def __init__(self, site: Site, rows: dict[str, bytes], uplinks: Callable[[int], list[dict[str, Any]]]) -> None:
+        self.held = False  # in safe mode or on a read-only disk: messages queue, but nothing is replayed
+        self._site, self._rows, self._uplinks = site, rows, uplinks
+        self._pumps: dict[str, Pump] = {}
+        self._retired: dict[str, Pump] = {}  # no longer configured, but with queued messages
+        self._state = LocalState(site.turn)
+        self._timer: asyncio.TimerHandle | None = None
+
+    def configure(self, settings: Settings) -> set[str]:
+        """Apply the settings without interrupting unchanged replays, and return the names of their streams."""
+        wanted = set()
+        for row, sparkplug in settings.sparkplug_uplinks:
+            options = Options(
+                sparkplug.history == LIVE_FIRST, sparkplug.replay_window_ms, sparkplug.nodes, row.max_rate,
+                row.max_bytes_per_s, row.max_bytes, row.max_age_s, bool(row.dead_letter),
+                not (row.max_rate or sparkplug.unlimited), sparkplug.keep_timestamps, True,
+            )  # fmt: skip
+            pump = self._pump(f"uplink/{row.name}", options)
+            upstream = pump.destination
+            if not isinstance(upstream, Upstream) or upstream.row != row:
+                if upstream is not None:
+                    upstream.close()
+                upstream = pump.destination = Upstream(pump, row, sparkplug, 0)
+            upstream.command_expiry_ms = settings.bridge_command_expiry
+            wanted.add(pump.stream.name)
+        if settings.primary_host_id:
+            live_first = settings.primary_host_history == LIVE_FIRST
+            rate = settings.primary_host_max_rate
+            options = Options(
+                live_first, settings.primary_host_replay_window, (), max(rate, 0), default_rate=rate == AUTO,
+                keep_timestamps=settings.primary_host_keep_timestamps,
+            )  # fmt: skip
+            pump = self._pump("host", options)
+            direct = pump.destination
+            if not isinstance(direct, Direct):
+                direct = pump.destination = Direct(pump, "", False)
+            direct.host_id, direct.stand_in = settings.primary_host_id, settings.primary_host_stand_in
+            wanted.add(pump.stream.name)
+        for name in self._pumps.keys() - wanted:
+            self._retired[name] = self._pumps.pop(name)
+            self._retired[name].stop()
+        self._look()
+        return wanted
+
+    def forget(self, name: str) -> None:
+        """Delete the state of a replay whose stream has ended."""
+        pump = self._retired.pop(name, None)
+        if pump is not None:
+            pump.checkpoints.delete()
+
+    def wake(self) -> None:
+        for pump in self._pumps.values():
+            if isinstance(pump.destination, Direct):
+                pump.destination.look()
+            pump.wake()
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        for host in self._state.hosts:
+            self._state.say(host, False, 0)
+        for pump in self._pumps.values():
+            pump.stop()
+        self._pumps.clear()
+
+    def rows(self) -> list[dict[str, Any]]:
+        return [pump.view() for pump in self._pumps.values()]
+
+    def _pump(self, name: str, options: Options) -> Pump:
+        pump = self._pumps.get(name) or self._retired.pop(name, None)
+        if pump is not None and name not in self._pumps and not self._site.turn.router.streams.exists(name):
+            pump.checkpoints.delete()  # its queue was removed, so its cache is outdated
+            pump = None
+        if pump is None:
+            keys = [key for key in self._rows if key.startswith(prefix_of(name))]
+            pump = Pump(self._site, name, options, {key: self._rows.pop(key) for key in keys})
+        elif options != pump.options or name not in self._pumps:
+            pump.configure(options)
+        self._pumps[name] = pump
+        return pump
+
+    def _look(self) -> None:
+        """Follow the pausing of uplinks, and keep the local STATE current."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(LOOK_S, self._look) if self._pumps else None
+        uplinks = {row["name"]: row for row in self._uplinks(self._site.turn.now())}
+        for pump in self._pumps.values():
+            destination = pump.destination
+            if not self.held:
+                pump.start()
+            if isinstance(destination, Direct):
+                destination.paused = self.held
+                destination.look()
+            elif isinstance(destination, Upstream):
+                row = uplinks.get(destination.row.name)
+                if row is not None and row["state"] != PAUSED and not self.held:
+                    destination.resume(row["remote_client_id"])
+                elif destination.running:
+                    destination.close()
+        self._publish_states()
+
+    def _publish_states(self) -> None:
+        stores = self._site.turn.router.bridge.healthy()
+        states: dict[str, tuple[bool, int]] = {}
+        direct: Direct | None = None
+        for pump in self._pumps.values():
+            one = pump.destination
+            if isinstance(one, Upstream) and (host := one.sparkplug.primary_host):
+                standing_in = one.sparkplug.stand_in and stores
+                said = (True, self._site.utc()) if standing_in else (one.available, one.host_timestamp)
+                states[host] = max(said, states.get(host, said))  # one of several uplinks is enough
+            elif isinstance(one, Direct):
+                direct = one
+                if one.stand_in:
+                    states[one.host_id] = (stores or one.online, self._site.utc())
+        for host in self._state.hosts:
+            if host not in states:
+                self._state.say(host, direct is not None and direct.host_id == host and direct.online, 0)
+                self._state.forget(host)
+        for host, (online, timestamp) in states.items():
+            self._state.say(host, online, timestamp if online else 0)

@@ -1,0 +1,108 @@
+"""Durable, repeatable reading of the stored Sparkplug stream, for services inside the gateway."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, NamedTuple, final
+
+from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.model.message import Message
+from gateway.net.connection import Turn
+from sparkplug._cache.stored_message import Origin, Record
+
+READ_BYTES: Final = 262_144
+
+
+class StreamError(Exception):
+    """The disk could not read the messages. They are kept, so the read can be repeated."""
+
+
+class Batch(NamedTuple):
+    """All messages in the offsets (``after``, ``upto``]. ``more``: further ones were already on disk."""
+
+    records: list[Record]
+    after: int
+    upto: int
+    more: bool
+
+
+@final
+class Stream:
+    """The births, data and deaths that the gateway has stored for one service, as the session ``$sparkplug/NAME``.
+
+    Reading consumes nothing: a message stays until ``release``, or until the quota or a limit drops it.
+    The owner must call ``wake`` after each event-loop iteration.
+    """
+
+    def __init__(self, turn: Turn, name: str) -> None:
+        self.name = name
+        self.client_id = STREAM_PREFIX + name
+        self._turn = turn
+        self._port = turn.router.streams
+        self._news = asyncio.Event()
+        self._rows: dict[int, int] = {}  # where recent reads ended: offset -> stored row
+
+    def open(self, nodes: Sequence[str] = (), max_bytes: int = 0, max_age_s: int = 0) -> bool:
+        """Subscribe to these groups or "GROUP/NODE" names, or to all. Return True if the stream is new."""
+        scopes = [name if "/" in name else f"{name}/+" for name in nodes] or ["+/+"]
+        new = self._port.open(self.name, scopes, max_bytes, max_age_s, self._turn.now())
+        self._turn.touch()
+        return new
+
+    @property
+    def start(self) -> int:
+        """The offset up to which messages are released or dropped."""
+        return self._port.start(self.name)
+
+    def wake(self) -> None:
+        self._news.set()
+
+    async def wait(self, seconds: float) -> None:
+        """Wait until ``wake`` has been called since the last wait, at most this long."""
+        timer = asyncio.get_running_loop().call_later(seconds, self._news.set)
+        try:
+            await self._news.wait()
+        finally:
+            timer.cancel()
+        self._news.clear()
+
+    async def read(self, after: int) -> Batch | None:
+        """Return the next committed messages after an offset, or None if there are none. Raises StreamError."""
+        read = self._port.read(self.name, after, self._rows.get(after, 0), READ_BYTES)
+        if read is None:
+            return None
+        self._turn.touch()
+        while not read.arrived:
+            await self.wait(1)
+        self._news.set()  # the wait may have swallowed other news
+        self._port.finish(read, self._turn.now())
+        self._rows.pop(after, None)
+        if read.failed:
+            raise StreamError(f"the stored messages after offset {after} cannot be read")
+        if len(self._rows) > 8:
+            self._rows.clear()
+        self._rows[read.upto] = read.row
+        return Batch([_record(m, read.origins.get(m.seq)) for m in read.messages], after, read.upto, read.more)
+
+    def release(self, offset: int) -> None:
+        """Acknowledge the messages up to an offset. Some may be read again, also after a restart."""
+        self._port.release(self.name, offset, self._turn.now())
+        self._turn.touch()
+
+    def dead_letter(self, record: Record, why: str, keep: bool = True) -> list[Message]:
+        """Count a message as refused, and ``keep`` a copy, which is on disk no later than the original's release."""
+        self._port.refused(self.name)
+        copies = []
+        if keep:
+            message = Message(record.topic.encode(), record.payload, 1, False)
+            copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
+        self._turn.touch()
+        return copies
+
+
+def _record(m: Message, late: tuple[int, int] | None) -> Record:
+    if late is None:
+        return Record(
+            m.seq, m.topic.decode(), m.payload, m.received, m.single, Origin.REQUEUED if m.single else Origin.UNKNOWN
+        )
+    origin, since = late
+    return Record(m.seq, m.topic.decode(), m.payload, m.received, True, Origin(origin), since)

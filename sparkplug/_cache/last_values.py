@@ -1,0 +1,347 @@
+"""The last-value cache of an edge node: its births, and the current value of every metric.
+
+Values are ordered by arrival, never by their timestamps, so a wrong device clock cannot freeze the cache. They are
+held encoded, and are merged into a birth only when one is needed.
+"""
+
+from base64 import b64decode, b64encode
+from bisect import bisect_right
+from collections import Counter
+from typing import Any, Final, final
+from weakref import WeakSet
+
+from sparkplug._cache.late_messages import succeeded
+from sparkplug._codec.decoder import parse
+from sparkplug._metrics.birth import Birth
+from sparkplug._metrics.merge import PbMetric, merged
+from sparkplug._metrics.metric_table import BD_SEQ
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+
+EPOCHS_MAX: Final = 8
+"""Births of a source that are kept ahead of the history cursor. It rereads the others from the stream."""
+
+VALUE_BYTES_MAX: Final = 4_194_304
+"""Of a source's updated values, beyond the size of its birth. Then the largest are null in the cache."""
+
+TOTAL_BYTES_MAX: Final = 16_777_216
+"""The same limit for all sources that share a ``Budget``. Both are enforced when twice as much may be held."""
+
+
+@final
+class Budget:
+    """Limits the updated values of many sources. The sources that exceed their births most lose values first."""
+
+    def __init__(self) -> None:
+        self.members: WeakSet[Values] = WeakSet()
+        self._bytes = 0  # beyond the births; an upper bound
+
+    def spend(self, size: int) -> None:
+        self._bytes += size
+        if self._bytes <= 2 * TOTAL_BYTES_MAX:
+            return
+        excess = Counter({values: values.shrink(VALUE_BYTES_MAX) for values in self.members})
+        self._bytes = excess.total()
+        for values, before in excess.most_common():
+            if self._bytes <= TOTAL_BYTES_MAX:
+                break
+            self._bytes -= before - values.shrink(max(before - (self._bytes - TOTAL_BYTES_MAX), 0))
+
+
+@final
+class Values:
+    """The current values of one node or device."""
+
+    __slots__ = ("__weakref__", "_budget", "_bytes", "_plain", "_whole", "birth")
+
+    def __init__(self, birth: Birth, budget: Budget) -> None:
+        self.birth = birth
+        self._budget = budget
+        budget.members.add(self)
+        self._whole: list[bytes] = []  # complete metrics; empty until an update has to be merged
+        self._plain: dict[int, bytes] = {}  # later updates that replace the value and nothing else
+        self._bytes = 0  # of both; an upper bound
+
+    @property
+    def updated(self) -> bool:
+        """Whether any value has arrived since the birth."""
+        return bool(self._whole or self._plain)
+
+    def update(self, message: Pb, indexes: list[int]) -> None:
+        """Record the live values of a data message; ``indexes`` is the result of ``birth.resolve``."""
+        plain, size = self._plain, self._bytes
+        for metric, index in zip(message.metrics, indexes, strict=True):
+            if metric.is_historical:
+                continue
+            value = metric.WhichOneof("value")
+            if value == "template_value" or metric.HasField("properties") or not (value or metric.is_null):
+                size += self._merge(index, metric)
+            else:
+                data = plain[index] = metric.SerializeToString()
+                size += len(data)
+        added, self._bytes = size - self._bytes, size
+        if size > 2 * (VALUE_BYTES_MAX + len(self.birth.data)):
+            self.shrink(VALUE_BYTES_MAX)
+        self._budget.spend(added)
+
+    def message(self) -> Pb:
+        """Return the birth with the current values."""
+        message = self.birth.message()
+        for metric, whole in zip(message.metrics, self._whole, strict=False):
+            metric.ParseFromString(whole)
+        for index, data in self._plain.items():
+            metric = message.metrics[index]
+            metric.CopyFrom(merged(metric, PbMetric.FromString(data)))
+        return message
+
+    def _merge(self, index: int, metric: PbMetric) -> int:
+        if not self._whole:
+            self._whole = [born.SerializeToString() for born in self.birth.message().metrics]
+        whole = PbMetric.FromString(self._whole[index])
+        between = self._plain.pop(index, None)
+        if between is not None and index not in self.birth.templates:  # a null instance keeps its members
+            whole = merged(whole, PbMetric.FromString(between))
+        self._whole[index] = merged(whole, metric).SerializeToString()
+        return len(self._whole[index])
+
+    def shrink(self, limit: int) -> int:
+        """Replace the largest values by null until at most ``limit`` bytes exceed the birth; return how many do."""
+        sizes = Counter({index: len(data) for index, data in enumerate(self._whole)})
+        sizes.update({index: len(data) for index, data in self._plain.items()})
+        self._bytes, most = sizes.total(), limit + len(self.birth.data)
+        if self._bytes > most:
+            self._drop_largest(sizes, most)
+        return max(self._bytes - len(self.birth.data), 0)
+
+    def _drop_largest(self, sizes: Counter[int], most: int) -> None:
+        born = self.birth.message().metrics
+        for index, size in sizes.most_common():
+            last = PbMetric.FromString(self._plain.get(index) or self._whole[index])
+            self._plain[index] = PbMetric(timestamp=last.timestamp, is_null=True).SerializeToString()
+            self._bytes -= size - len(self._plain[index])
+            if self._whole:
+                self._whole[index] = born[index].SerializeToString()
+                self._bytes += len(self._whole[index])
+            if self._bytes <= most:
+                break
+
+
+@final
+class SourceCache:
+    """A node or device. ``last``: the offset of its last values or death. ``died_at``: the time of that death, or 0.
+
+    ``epochs`` lists the offsets at which its shape changed or a late birth arrived, each with the birth in force. None
+    begins a range whose births have to be reread; until then, the entry before it applies, which may be None too.
+    """
+
+    __slots__ = ("alive", "died_at", "epochs", "last", "missed", "unverified", "values")
+
+    def __init__(self, birth: Birth, budget: Budget) -> None:
+        self.values = Values(birth, budget)
+        self.epochs: list[tuple[int, Birth | None]] = [(birth.offset, birth)]
+        self.alive = True
+        self.last = birth.offset
+        self.died_at = 0
+        self.missed = 0  # NBIRTHs since its own last birth
+        self.unverified = 0  # late messages since its last live one that were named without the evidence of their seq
+
+    @property
+    def defined(self) -> bool:
+        """Whether its last birth is known."""
+        return self.epochs[-1][1] is not None
+
+    @property
+    def epoch(self) -> Birth:
+        """The first birth of the current shape."""
+        return self.epochs[-1][1] or self.values.birth
+
+    def birth_at(self, offset: int) -> Birth | None:
+        """Return a birth of the shape that was in force at this offset, if it is known."""
+        for since, birth in reversed(self.epochs):
+            if since <= offset:
+                return birth
+        return None
+
+    @property
+    def incomplete(self) -> bool:
+        """Whether the history cursor has births to reread."""
+        return any(birth is None for _, birth in self.epochs[:-1])
+
+    def at_cursor(self, offset: int) -> Birth | None:
+        """Like ``birth_at``, where the history cursor has passed all earlier messages to ``reread`` or ``skip``."""
+        at = bisect_right(self.epochs, offset, key=_since) - 1
+        if at < 0:
+            return None
+        return self.epochs[at][1] or (self.epochs[at - 1][1] if 0 < at < len(self.epochs) - 1 else None)
+
+    def reread(self, birth: Birth) -> None:
+        """Take a birth from the history cursor, if it had to be dropped."""
+        before = self.at_cursor(birth.offset)
+        if before is None:
+            if not birth.late:
+                self._split(birth.offset, birth)
+        elif birth.late or before.shape != birth.shape:
+            self._split(birth.offset, succeeded(before, birth))
+
+    def skip(self, offset: int, birth: Birth | None = None) -> None:
+        """Note that the messages up to an offset cannot be reread. ``birth`` is the one in force there, if known."""
+        before = self.at_cursor(offset)
+        if (before and before.shape) != (birth and birth.shape):
+            self._split(offset, birth)
+
+    def _split(self, offset: int, birth: Birth | None) -> None:
+        at = bisect_right(self.epochs, offset, key=_since) - 1
+        if 0 <= at < len(self.epochs) - 1 and self.epochs[at][1] is None:
+            parts: list[tuple[int, Birth | None]] = [self.epochs[at]] if self.epochs[at][0] < offset else []
+            self.epochs[at : at + 1] = [*parts, (offset, birth), (offset + 1, None)]
+
+
+@final
+class NodeCache:
+    """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape.
+
+    Only births after the offset ``cursor`` can be reread, so no others are dropped.
+    """
+
+    def __init__(self, budget: Budget | None = None) -> None:
+        self._budget = budget or Budget()
+        self.sources: dict[str | None, SourceCache] = {}
+        self.changed_at = 0
+        self.cursor = 0
+        self.bd_seq: int | None = None  # of the source's own session
+
+    @property
+    def alive(self) -> bool:
+        node = self.sources.get(None)
+        return node is not None and node.alive
+
+    @property
+    def size(self) -> int:
+        """The encoded size of the births that are held, in bytes."""
+        return sum(len(birth.data) for source in self.sources.values() for birth in _births(source).values())
+
+    def born(self, device: str | None, birth: Birth) -> None:
+        """Apply a birth. After an NBIRTH, every device needs a new DBIRTH."""
+        if device is None:
+            self.bd_seq = bd_seq_in(birth.message())
+            for other in self.sources.values():
+                other.alive = False
+                other.missed += 1
+        source = self.sources.get(device)
+        if source is None:
+            source = self.sources[device] = SourceCache(birth, self._budget)
+        elif source.epoch.shape != birth.shape or not source.defined or source.epoch.late:
+            self._add_epoch(source, birth)
+            self.changed_at = birth.offset
+        source.values, source.last, source.missed = Values(birth, self._budget), birth.offset, 0
+        source.alive, source.died_at = device is None or self.alive, 0
+
+    def born_late(self, device: str | None, birth: Birth) -> None:
+        """Remember a birth that is not the current one, for the late data that follows it."""
+        self._add_epoch(self.sources[device], birth)
+
+    def _add_epoch(self, source: SourceCache, birth: Birth) -> None:
+        epochs = source.epochs
+        added = (birth.offset, succeeded(source.epoch, birth))
+        if len(epochs) >= EPOCHS_MAX - 1 and epochs[2 - EPOCHS_MAX][0] > self.cursor and source.defined:
+            epochs[-1:] = [] if epochs[-2][1] is None else [(epochs[-1][0], None)]
+            self.changed_at = birth.offset
+        epochs.append(added)
+
+    def died(self, device: str | None) -> None:
+        """Apply a death. The births stay, because late data needs them."""
+        for name, source in self.sources.items():
+            if device in (None, name):
+                source.alive = False
+
+    def undefine(self, device: str | None, offset: int) -> None:
+        """Note that a source's birth at this offset is unknown. It counts as dead until its next one."""
+        self.died(device)
+        source = self.sources[device]
+        if source.defined:
+            source.epochs += [(offset, None), (offset + 1, None)]
+
+    def prune(self, offset: int) -> None:
+        """Forget what only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
+        for device, source in list(self.sources.items()):
+            epochs = source.epochs
+            while len(epochs) > 1 and epochs[1][0] <= offset:
+                if epochs[1][1] is None and len(epochs) > 2 and epochs[2][0] > offset:
+                    break  # it still applies where the rereading continues
+                del epochs[0]
+            if source.missed > 1 and source.last <= offset:
+                del self.sources[device]
+
+    def snapshot(self) -> dict[str, Any]:
+        """Return the cache as JSON values."""
+        sources = [
+            {
+                "device": device,
+                "alive": source.alive,
+                "last": source.last,
+                "values": b64encode(source.values.message().SerializeToString()).decode(),
+                "epochs": [[since, _pack(birth), _pack(birth and birth.former)] for since, birth in source.epochs],
+                "died_at": source.died_at,
+                **_pack_lineage(source),
+            }
+            for device, source in self.sources.items()
+        ]
+        return {"sources": sources, "changed_at": self.changed_at, "cursor": self.cursor, "bd_seq": self.bd_seq}
+
+    @classmethod
+    def restore(cls, snapshot: dict[str, Any], budget: Budget | None = None) -> "NodeCache":
+        """Rebuild a cache. Raises ValueError, KeyError or TypeError for an invalid snapshot."""
+        cache = cls(budget)
+        cache.changed_at, cache.bd_seq = int(snapshot["changed_at"]), snapshot["bd_seq"]
+        cache.cursor = int(snapshot.get("cursor", 0))
+        for row in snapshot["sources"]:
+            device = None if row["device"] is None else str(row["device"])
+            source = cache.sources[device] = SourceCache(_unpack(row["values"], 0, device), cache._budget)
+            source.alive, source.last = bool(row["alive"]), int(row["last"])
+            epochs: list[tuple[int, Birth | None]] = []
+            for since, data, former in row["epochs"]:
+                birth = None if data is None else _unpack(data, int(since), device)
+                if birth is not None and former is not None:
+                    birth.earlier = [_unpack(former, 0, device)]
+                epochs.append((int(since), birth))
+            source.epochs = epochs or source.epochs
+            source.died_at = int(row.get("died_at", 0))
+            _unpack_lineage(source, row, device)
+        return cache
+
+
+def bd_seq_in(message: Pb) -> int | None:
+    """Return the bdSeq of an NBIRTH or NDEATH."""
+    return next((metric.long_value or metric.int_value for metric in message.metrics if metric.name == BD_SEQ), None)
+
+
+def _since(epoch: tuple[int, Birth | None]) -> int:
+    return epoch[0]
+
+
+def _births(source: SourceCache) -> dict[int, Birth]:
+    """Return the births that a source holds, by offset."""
+    return {one.offset: one for _, birth in source.epochs if birth for one in (*birth.earlier, birth)}
+
+
+def _pack_lineage(source: SourceCache) -> dict[str, Any]:
+    """Return what version 0.2.0 does not know: each epoch's own offset and earlier births."""
+    earlier = {one.offset: one for _, birth in source.epochs if birth for one in birth.earlier}
+    return {
+        "earlier": [[one.offset, one.late, _pack(one)] for one in earlier.values()],
+        "lineage": [birth and [one.offset for one in (birth, *birth.earlier)] for _, birth in source.epochs],
+    }
+
+
+def _unpack_lineage(source: SourceCache, row: dict[str, Any], device: str | None) -> None:
+    earlier = {offset: _unpack(data, int(offset), device, bool(late)) for offset, late, data in row.get("earlier", ())}
+    for (_, birth), offsets in zip(source.epochs, row.get("lineage", ()), strict=False):
+        if birth is not None:
+            birth.offset, birth.earlier = int(offsets[0]), [earlier[offset] for offset in offsets[1:]]
+
+
+def _pack(birth: Birth | None) -> str | None:
+    return None if birth is None else b64encode(birth.data).decode()
+
+
+def _unpack(text: str, offset: int, device: str | None, late: bool = False) -> Birth:
+    return Birth(parse(b64decode(text, validate=True)), offset, device is None, 0, late)

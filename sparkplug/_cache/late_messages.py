@@ -1,0 +1,100 @@
+"""Find the birth that names a late message, and rewrite the message for the birth that is in force.
+
+Each birth of a source remembers the few before it, and the late ones after it. Nothing is guessed: if the births that
+may apply disagree about an alias, only the metrics that carry their names are kept.
+"""
+
+from copy import copy
+from itertools import pairwise
+from typing import Final
+
+from sparkplug._cache.stored_message import Origin, Record
+from sparkplug._metrics.birth import Birth
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+
+EARLIER_MAX: Final = 4
+AMBIGUOUS: Final = "it arrived late, and it is not certain which birth defines its aliases"
+
+
+def succeeded(previous: Birth, birth: Birth) -> Birth:
+    """Return what is in force after ``birth``: that birth, or ``previous`` if it is late, with the other remembered."""
+    current, other = (copy(previous), birth) if birth.late else (birth, copy(previous))
+    other.earlier = []
+    current.earlier = sorted([*previous.earlier, other], key=_offset)[-EARLIER_MAX:]
+    return current
+
+
+def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[str]:
+    """Rewrite late data for ``birth``, in place; ``epoch`` is the first birth of its shape.
+
+    Return the labels of the metrics that it does not define, or AMBIGUOUS if any were removed as such.
+    """
+    unknown = record.origin is Origin.UNSEEN or (record.origin is Origin.EARLIER and epoch.offset > record.since)
+    if record.origin is Origin.CURRENT or not (epoch.earlier or unknown):
+        return []
+    candidates = _candidates(epoch, record, message.timestamp)
+    if candidates and record.origin is Origin.REQUEUED and any(metric.is_historical for metric in message.metrics):
+        first = min(map(_offset, candidates))  # a node's own history may have the aliases of any later birth
+        candidates += [one for one in (*epoch.earlier, epoch) if one.offset > first]
+    if not candidates or not agree(candidates):
+        count = len(message.metrics)
+        for at in reversed(range(count)):
+            message.metrics[at].ClearField("alias")
+            if not message.metrics[at].name:
+                del message.metrics[at]
+        return [AMBIGUOUS] if len(message.metrics) < count else []
+    others = [one for one in candidates if one.shape != birth.shape]
+    fits = (one for one in candidates if all(one.index(metric) >= 0 for metric in message.metrics))
+    chosen = next(fits, candidates[0]) if others else birth
+    return [] if chosen.shape == birth.shape else birth.adopt(message, chosen)
+
+
+def agree(births: list[Birth]) -> bool:
+    """Tell whether no alias has two meanings in these births, and no metric two aliases."""
+    if all(birth.shape == births[0].shape for birth in births):
+        return True
+    meanings: dict[int, tuple[str, int]] = {}
+    aliases: dict[str, int] = {}
+    return all(
+        meanings.setdefault(alias, meaning) == meaning and aliases.setdefault(meaning[0], alias) == alias
+        for birth in births
+        for alias, meaning in birth.meanings().items()
+    )
+
+
+def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
+    """Return the births that may name a message of this timestamp; none if the right one may be forgotten."""
+    if record.origin is Origin.UNSEEN:
+        return []
+    known = sorted([*epoch.earlier, epoch], key=_offset)
+    forgets = len(epoch.earlier) == EARLIER_MAX
+    dated = [birth for birth in known if birth.at <= at]
+    if record.origin in (Origin.UNKNOWN, Origin.REQUEUED):
+        if not at:
+            return [epoch]
+        if not dated:
+            return [] if forgets else known
+        set_back = [birth for birth, following in pairwise(known) if following.at < birth.at <= at]
+        return [dated[-1], max(dated, key=_at), *set_back]
+    then = [birth for birth in known if not birth.late and birth.offset <= record.since][-1:]
+    since = [birth for birth in known if birth.offset > record.since]
+    if record.origin is Origin.EARLIER and (found := [birth for birth in since if birth.late][-1:] or then):
+        (birth,) = found
+        if birth.late or not at:
+            return found
+        if at < birth.at:  # it may be from a backlog that is older still
+            return [birth, *[one for one in dated if one.offset < birth.offset][-1:]]
+        return [birth, *(one for one in since if birth.at < one.at <= at)]
+    if not then and (forgets or record.origin is Origin.EARLIER):
+        return []
+    by_time = [dated[-1], max(dated, key=_at)] if dated else known  # these two differ if the clock was set back
+    set_back = [birth for birth, following in pairwise(known) if max(following.at, at) < birth.at]  # in its time
+    return then + since + (by_time + set_back if at else [])
+
+
+def _offset(birth: Birth) -> int:
+    return birth.offset
+
+
+def _at(birth: Birth) -> int:
+    return birth.at

@@ -1,0 +1,184 @@
+"""A birth as a dictionary for the data that follows it: names, aliases and datatypes."""
+
+from collections.abc import Iterable
+from hashlib import blake2b
+from typing import Final, final
+
+from sparkplug._metrics.merge import PbMetric, add_member_datatypes, mark_historical
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+
+UNKNOWN: Final = -1
+SESSION: Final = -2  # bdSeq or Node Control/Rebirth: they belong to a session and are never forwarded
+_CONTROLS: Final = ("Node Control/", "Device Control/")
+
+
+@final
+class Birth:
+    """The NBIRTH or DBIRTH at a log ``offset``. Metrics are identified by their index in it.
+
+    ``at``: its timestamp. ``shape``: equal for births with the same names, aliases, datatypes and template members.
+    ``earlier``: the source's other births that late data may refer to. A ``late`` birth was never in force.
+    """
+
+    __slots__ = ("_meanings", "at", "by_alias", "by_name", "data", "earlier", "late", "offset", "shape", "templates")
+
+    def __init__(self, message: Pb, offset: int, of_node: bool, received: int = 0, late: bool = False) -> None:
+        """Metrics without a timestamp get that of the payload, or else ``received``; this changes ``message``."""
+        self.offset = offset
+        self.at = message.timestamp = message.timestamp or received
+        self.late = late
+        self.earlier: list[Birth] = []
+        self._meanings: dict[int, tuple[str, int]] | None = None
+        self.by_name: dict[str, int] = {}
+        self.by_alias: dict[int, int] = {}
+        self.templates: dict[int, bytes] = {}  # the encoded instances, by index
+        shape = []
+        for index, metric in enumerate(message.metrics):
+            if not metric.timestamp:
+                metric.timestamp = self.at
+            own = of_node and metric.name in (BD_SEQ, REBIRTH)
+            if metric.name:
+                self.by_name[metric.name] = SESSION if own else index
+            if metric.HasField("alias"):
+                self.by_alias[metric.alias] = SESSION if own else index
+            if metric.HasField("template_value"):
+                self.templates[index] = metric.template_value.SerializeToString()
+            if not own:
+                shape.append(_describe(metric))
+        if of_node:
+            self.by_name |= {BD_SEQ: SESSION, REBIRTH: SESSION}
+        self.shape = blake2b("".join(sorted(shape)).encode(), digest_size=16).digest()
+        self.data = message.SerializeToString()
+
+    def message(self) -> Pb:
+        """Return a copy of the payload."""
+        return Pb.FromString(self.data)
+
+    @property
+    def former(self) -> "Birth | None":
+        """The source's last birth of another shape."""
+        return next((birth for birth in reversed(self.earlier) if birth.shape != self.shape), None)
+
+    def meanings(self) -> dict[int, tuple[str, int]]:
+        """Return the name and datatype of each alias."""
+        if self._meanings is None:
+            metrics = self.message().metrics
+            self._meanings = {one.alias: (one.name, one.datatype) for one in metrics if one.HasField("alias")}
+        return self._meanings
+
+    def index(self, metric: PbMetric) -> int:
+        """Look up a metric by its alias, or else by its name. Returns UNKNOWN or SESSION if it has no index."""
+        found = self.by_alias.get(metric.alias) if metric.HasField("alias") else None
+        return self.by_name.get(metric.name, UNKNOWN) if found is None else found
+
+    def resolve(self, message: Pb, at: int, historical: bool) -> tuple[list[int], list[str]]:
+        """Prepare data for forwarding, in place. Return the metrics' indexes, and the labels of those it removed.
+
+        Metrics without a timestamp get ``at``. This loop is the main cost of a replay.
+        """
+        by_alias, templates = self.by_alias, self.templates
+        indexes = []
+        for metric in message.metrics:
+            alias = metric.alias
+            index = by_alias.get(alias) if alias else None
+            if index is None:
+                index = self.index(metric)
+                if alias and index >= 0:  # known by its name alone
+                    metric.ClearField("alias")
+            indexes.append(index)
+            if not metric.timestamp:
+                metric.timestamp = at
+            if historical:
+                metric.is_historical = True
+            if templates and index in templates:
+                self.complete(metric)
+                mark_historical(metric.template_value.metrics if historical else ())
+        if not indexes or min(indexes) >= 0:
+            return indexes, []
+        unknown = [_label(metric) for metric, index in zip(message.metrics, indexes, strict=True) if index == UNKNOWN]
+        keep_metrics(message, [index >= 0 for index in indexes])
+        return [index for index in indexes if index >= 0], unknown
+
+    def complete(self, metric: PbMetric) -> None:
+        """Give the members of a template instance their datatypes."""
+        born = self.templates.get(self.index(metric))
+        if born is not None and metric.HasField("template_value"):
+            add_member_datatypes(metric.template_value, Pb.Template.FromString(born))
+
+    def adopt(self, message: Pb, other: "Birth") -> list[str]:
+        """Rewrite data of another birth for this one, by name and in place. Return the labels of removed metrics."""
+        theirs, ours = other.message().metrics, self.message().metrics
+        kept, unknown = [], []
+        for metric in message.metrics:
+            there = other.index(metric)
+            here = self.by_name.get(theirs[there].name, UNKNOWN) if there >= 0 else there
+            fits = here >= 0 and ours[here].datatype == theirs[there].datatype
+            kept.append(fits)
+            if fits:
+                _refer(metric, ours[here])
+            elif here != SESSION:
+                unknown.append(_label(metric if there < 0 else theirs[there]))
+        keep_metrics(message, kept)
+        return unknown
+
+
+def as_data(birth: Pb) -> None:
+    """Turn a birth into a data message with the same values, in place."""
+    keep_metrics(birth, [not metric.template_value.is_definition for metric in birth.metrics])
+    for metric in birth.metrics:
+        metric.ClearField("datatype")
+        if metric.HasField("alias"):
+            metric.ClearField("name")
+
+
+def as_offline(birth: Birth, at: int) -> Pb:
+    """Return historical data that says that the metrics of a birth have no value from this time on."""
+    message = birth.message()
+    as_data(message)
+    names = {index: name for name, index in birth.by_name.items()}
+    indexes = [birth.index(metric) for metric in message.metrics]
+    keep_metrics(message, [index >= 0 and not str(names.get(index)).startswith(_CONTROLS) for index in indexes])
+    _nullify(message.metrics, at)
+    return Pb(timestamp=at, metrics=message.metrics)
+
+
+def _nullify(metrics: Iterable[PbMetric], at: int) -> None:
+    for metric in metrics:
+        metric.timestamp, metric.is_historical = at, True
+        metric.ClearField("properties")
+        metric.ClearField("metadata")
+        if metric.HasField("template_value"):
+            _nullify(metric.template_value.metrics, at)
+        else:
+            metric.ClearField("value")
+            metric.is_null = True
+
+
+def keep_metrics(message: Pb, kept: Iterable[bool]) -> None:
+    """Remove the metrics whose flag is false."""
+    for at, keep in reversed(list(enumerate(kept))):
+        if not keep:
+            del message.metrics[at]
+
+
+def _refer(metric: PbMetric, born: PbMetric) -> None:
+    metric.ClearField("name")
+    metric.ClearField("alias")
+    if born.HasField("alias"):
+        metric.alias = born.alias
+    elif isinstance(born.name, str):
+        metric.name = born.name
+
+
+def _describe(metric: PbMetric) -> str:
+    alias = metric.alias if metric.HasField("alias") else None
+    if not metric.HasField("template_value"):
+        return repr((metric.name, alias, metric.datatype))
+    template = metric.template_value
+    members = sorted(_describe(member) for member in template.metrics)
+    return f"({metric.name!r}, {alias}, {template.template_ref!r}, {template.version!r}, {''.join(members)})"
+
+
+def _label(metric: PbMetric) -> str:
+    return f"metric {metric.name!r:.80}" if metric.name else f"alias {metric.alias}"

@@ -1,0 +1,73 @@
+"""Date a node's offline periods by the node's own clock, so that they fall between its values."""
+
+from typing import Any, Final, final
+
+from sparkplug._cache.stored_message import Record
+from sparkplug._codec import compression
+from sparkplug.model import PayloadError
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+
+SKEW_MS_MIN: Final = 5000  # a smaller difference between the clocks may be a delay
+PERIODS_MAX: Final = 1000  # of a node; further silences are not replayed, and deaths get the gateway's time
+
+
+@final
+class Downtime:
+    """A silence is an offline period without an NDEATH, so the stored stream has no trace of it.
+
+    ``silences`` maps the offset of the message that ended one to its beginning. ``silent_since``: of an open one, or 0.
+    """
+
+    def __init__(self) -> None:
+        self.silences: dict[int, int] = {}
+        self.silent_since = 0
+        self._skew = 0  # the node's clock minus the gateway's
+        self._skews: dict[int, int] = {}  # the same at each NDEATH, by offset, unless it was 0
+
+    def heard(self, record: Record, message: Pb) -> None:
+        """Note a new message that is not late."""
+        skew = message.timestamp - record.received if message.timestamp and record.received else 0
+        self._skew = skew if SKEW_MS_MIN <= abs(skew) < 2**62 else 0
+
+    def died(self, offset: int) -> None:
+        """Note a new NDEATH."""
+        if self._skew and len(self._skews) < PERIODS_MAX:
+            self._skews[offset] = self._skew
+
+    def time_of(self, record: Record, device: str | None) -> int:
+        """Return the time of a death, or 0 if it is none. An NDEATH, being a will, is dated at the connect."""
+        if device is not None:
+            try:
+                if at := compression.read(record.payload).timestamp:
+                    return at
+            except PayloadError:
+                pass
+        if record.late or not record.received:
+            return 0
+        return max(record.received + self._skews.get(record.offset, 0), 1)
+
+    def silence_began(self, now: int) -> None:
+        self.silent_since = max(now + self._skew, 1)
+
+    def silence_ended(self, offset: int) -> None:
+        if self.silent_since and len(self.silences) < PERIODS_MAX:
+            self.silences[offset] = self.silent_since
+        self.silent_since = 0
+
+    def prune(self, offset: int) -> None:
+        if self.silences:
+            self.silences = {end: began for end, began in self.silences.items() if end > offset}
+        if self._skews:
+            self._skews = {death: skew for death, skew in self._skews.items() if death > offset}
+
+    def snapshot(self) -> dict[str, Any]:
+        return {
+            "silences": list(self.silences.items()), "silent_since": self.silent_since, "skew": self._skew,
+            "skews": list(self._skews.items()),
+        }  # fmt: skip
+
+    def restore(self, snapshot: dict[str, Any]) -> None:
+        """Raises ValueError or TypeError."""
+        self.silences = {int(end): int(began) for end, began in snapshot.get("silences", ())}
+        self._skews = {int(death): int(skew) for death, skew in snapshot.get("skews", ())}
+        self.silent_since, self._skew = int(snapshot.get("silent_since", 0)), int(snapshot.get("skew", 0))

@@ -1,0 +1,113 @@
+"""The sending side of one Sparkplug session: seq, bdSeq, and the births that the host has been given."""
+
+from typing import Final, final
+
+from sparkplug._metrics.birth import Birth
+from sparkplug._metrics.merge import PbMetric
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
+from sparkplug.datatypes import DataType
+from sparkplug.sequence import SEQ_COUNT
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import NAMESPACE, NodeId
+
+_PACKET_OVERHEAD: Final = 8  # of a PUBLISH at QoS 0, beyond its topic and payload
+
+
+@final
+class Announcer:
+    """Appends (topic, payload) to ``out``; all are for QoS 0. ``max_bytes`` limits a packet; 0 = no limit.
+
+    ``announced`` has the sources that are online at the host, each with its birth. With ``keep_timestamps``, data and
+    the births of the history keep their payload's timestamp.
+    """
+
+    def __init__(self, id: NodeId, bd_seq: int, max_bytes: int = 0, keep_timestamps: bool = False) -> None:
+        self.keep_timestamps = keep_timestamps
+        self.out: list[tuple[str, bytes]] = []
+        self.announced: dict[str | None, Birth] = {}
+        self._id = id
+        self._bd_seq = bd_seq
+        self._max_bytes = max_bytes
+        self._seq = 0
+        self._born: set[str] = set()  # devices with a DBIRTH since the NBIRTH
+        self._aliases: set[int] = set()  # in use since then
+        self._muted: set[str | None] = set()  # their birth was too large to send
+
+    @property
+    def is_born(self) -> bool:
+        return None in self.announced and None not in self._muted
+
+    def knows(self, device: str | None, birth: Birth) -> bool:
+        """Tell whether the host can decode data of this birth."""
+        known = self.announced.get(device)
+        return known is not None and known.shape == birth.shape
+
+    def can_add(self, device: str, birth: Birth) -> bool:
+        """Tell whether a DBIRTH can follow without an NBIRTH. Eclipse Tahu rejects an alias that it has seen."""
+        return device not in self._born and self._aliases.isdisjoint(birth.by_alias)
+
+    def birth(self, device: str | None, birth: Birth, message: Pb, now: int) -> bool:
+        """Send ``message`` as the birth of a source; False if it is too large."""
+        if device is None:
+            self.announced, self._born, self._aliases, self._muted, self._seq = {}, set(), set(), set(), 0
+            self._own_metrics(message, now)
+        else:
+            self._born.add(device)
+        self.announced[device] = birth
+        self._aliases.update(birth.by_alias)
+        if self._send("BIRTH", device, message, now):
+            return True
+        self._muted.add(device)
+        return False
+
+    def data(self, device: str | None, message: Pb, now: int) -> bool:
+        """Send data; False if it or its birth is too large."""
+        return self._send("DATA", device, message, (self.keep_timestamps and message.timestamp) or now)
+
+    def probe(self, now: int) -> None:
+        """Send data that changes nothing, so that the host can notice a gap before it."""
+        self._send("DATA", None, Pb(metrics=[PbMetric(name=REBIRTH, timestamp=now, boolean_value=False)]), now)
+
+    def death(self, device: str, now: int) -> None:
+        if self.announced.pop(device, None) is not None:
+            self._send("DEATH", device, Pb(), now)
+
+    def _send(self, kind: str, device: str | None, message: Pb, now: int) -> bool:
+        if self._muted and (device in self._muted or None in self._muted):
+            return False
+        topic = topic_of(self._id, kind, device)
+        message.timestamp = now
+        message.seq = self._seq
+        data = message.SerializeToString()
+        if self._max_bytes and len(data) + len(topic.encode()) + _PACKET_OVERHEAD > self._max_bytes:
+            return False
+        self._seq = (self._seq + 1) % SEQ_COUNT
+        self.out.append((topic, data))
+        return True
+
+    def _own_metrics(self, message: Pb, now: int) -> None:
+        """Replace the source's bdSeq and rebirth metrics with those of this session."""
+        own = {
+            BD_SEQ: _bd_seq(self._bd_seq, now),
+            REBIRTH: PbMetric(name=REBIRTH, timestamp=now, datatype=DataType.Boolean, boolean_value=False),
+        }
+        for metric in message.metrics:
+            if metric.name in own:
+                metric.CopyFrom(own.pop(metric.name))
+        message.metrics.extend(own.values())
+
+
+def topic_of(id: NodeId, kind: str, device: str | None) -> str:
+    """Return a source's topic for "BIRTH", "DATA", "DEATH" or "CMD"."""
+    if device is None:
+        return f"{NAMESPACE}/{id.group}/N{kind}/{id.node}"
+    return f"{NAMESPACE}/{id.group}/D{kind}/{id.node}/{device}"
+
+
+def node_death(id: NodeId, bd_seq: int, now: int) -> tuple[str, bytes]:
+    """Return the topic and payload of a session's NDEATH, which is also its will."""
+    return topic_of(id, "DEATH", None), Pb(timestamp=now, metrics=[_bd_seq(bd_seq, now)]).SerializeToString()
+
+
+def _bd_seq(value: int, now: int) -> PbMetric:
+    return PbMetric(name=BD_SEQ, timestamp=now, datatype=DataType.Int64, long_value=value)

@@ -1,0 +1,235 @@
+"""The replay of a stored Sparkplug stream for one host: all edge nodes, with a live and a history cursor.
+
+The owner reads the stream twice. It passes new messages to ``take``, and those after ``history_start()`` to
+``recall``. It gives each node that is ``wanted`` a session, and may delete the stream up to ``floor()``.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final, final
+
+from sparkplug._cache.interpreter import BIRTHS, DEATHS
+from sparkplug._cache.last_values import Budget, NodeCache
+from sparkplug._cache.stored_message import Record
+from sparkplug._codec.compression import read
+from sparkplug._metrics.birth import Birth
+from sparkplug._metrics.merge import mark_historical
+from sparkplug._replay.node_replay import NodeReplay
+from sparkplug.model import PayloadError
+from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, TopicError, parse
+
+NODES_MAX: Final = 2000
+SOURCES_MAX: Final = 20_000  # nodes and devices
+BIRTH_BYTES_MAX: Final = 16_777_216  # of all cached births; they take about ten times as much RAM
+_TOPICS_MAX: Final = 65_536
+_FULL: Final = "the replay has reached its limit of nodes, devices or birth data"
+
+
+@final
+class Replay:
+    """``head``: the live cursor. ``expecting``: a node can get a session at once. ``burst``: history is being sent
+    in such amounts that the broker may drop some.
+
+    ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
+    as well as ``refused``, ``failed``, ``forgotten`` and ``unknown``.
+    """
+
+    def __init__(self, live_first: bool, window_ms: int) -> None:
+        self.nodes: dict[NodeId, NodeReplay] = {}
+        self.head = 0
+        self.expecting = False
+        self.burst = False
+        self._keep_timestamps = False
+        self.touched: set[NodeReplay] = set()
+        self.refused: list[tuple[Record, str]] = []  # of no node
+        self.failed: list[tuple[Record, Exception]] = []  # history that a bug kept from being sent
+        self.forgotten: list[NodeId] = []
+        self.unknown: set[NodeId] = set()  # they sent data, but no birth
+        self._sent = (0, 0)  # live and historical messages of forgotten nodes
+        self._live_first = live_first
+        self._window_ms = window_ms
+        self._topics: dict[str, Topic | None] = {}
+        self._budget = Budget()
+        self._birth_bytes = 0  # an upper bound
+        self._sources = 0  # likewise
+
+    def configure(self, live_first: bool, window_ms: int, keep_timestamps: bool = False) -> None:
+        self._live_first, self._window_ms, self._keep_timestamps = live_first, window_ms, keep_timestamps
+        for node in self.nodes.values():
+            node.live_first, node.window.length_ms, node.keep_timestamps = live_first, window_ms, keep_timestamps
+
+    @property
+    def sent_live(self) -> int:
+        return self._sent[0] + sum(node.sent_live for node in self.nodes.values())
+
+    @property
+    def sent_history(self) -> int:
+        return self._sent[1] + sum(node.sent_history for node in self.nodes.values())
+
+    def take(self, record: Record, now: int) -> NodeReplay | None:
+        """Handle the next new message, and return its node. The owner then advances ``head``."""
+        topic = self._topic(record.topic)
+        if topic is None:
+            self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
+            return None
+        node = self.nodes.get(topic.id)
+        if node is None and topic.type is not MessageType.NBIRTH:
+            if topic.type not in DEATHS:
+                self.refused.append((record, "no known birth defines its metrics"))
+                self.unknown.add(topic.id)
+            return None
+        if topic.type in BIRTHS and not self._has_room(node, topic.device, record.payload):
+            self.refused.append((record, _FULL))
+            if node is None:
+                return None
+            node.birth_refused(topic.device, record.offset, now)
+        else:
+            node = node or self._add(topic.id)
+            node.take(record, topic.type, topic.device, now, self.expecting)
+        self.touched.add(node)
+        return node
+
+    def history_start(self) -> int | None:
+        """Return the offset after which the history cursor has to read, or None if no session has a backlog."""
+        return min((node.position for node in self._behind()), default=None)
+
+    def recall(
+        self, records: Sequence[Record], after: int, upto: int, now: int, spend: Callable[[int], bool] = lambda _: True
+    ) -> int:
+        """Send the backlog within (``after``, ``upto``]; return how many records were used.
+
+        ``spend`` gets the size of each message that is sent, and returns False to stop.
+        """
+        takers = {node.id: node for node in self._behind() if after <= node.position < upto}
+        used = len(records)
+        for at, record in enumerate(records):
+            topic = self._topic(record.topic)
+            node = None if topic is None else takers.get(topic.id)
+            try:
+                if topic is None or node is None or not node.recall(record, topic.type, topic.device, now):
+                    continue
+            except Exception as e:  # one message must not block all others
+                self.failed.append((record, e))
+                continue
+            if self.burst:
+                node.expect_loss(now)
+            if not spend(len(record.payload)):
+                used, upto = at + 1, record.offset
+                break
+        for node in takers.values():
+            node.passed(upto)
+        self.touched.update(takers.values())
+        return used
+
+    def floor(self) -> int:
+        """Return the offset up to which no node needs the stream."""
+        needs = (node.needed_from for node in self.nodes.values())
+        return min([self.head, *(offset for offset in needs if offset is not None)])
+
+    def seed(self, topic: str, payload: bytes, received: int, offset: int = 0) -> None:
+        """Add a birth that the stream has missed, NBIRTH first. Its values may be old, so they are historical."""
+        found = self._topic(topic)
+        if found is None or found.type not in BIRTHS:
+            return
+        node = self.nodes.get(found.id)
+        try:
+            message = read(payload)
+        except PayloadError:
+            return
+        if (node is None and found.device is not None) or not self._has_room(node, found.device, payload):
+            return
+        mark_historical(metric for metric in message.metrics if not metric.template_value.is_definition)
+        node = node or self._add(found.id)
+        known = node.cache.sources.get(found.device)
+        last = 0 if known is None else known.last
+        since = 0 if known is None else offset  # its stored history keeps the earlier births
+        node.suspend()
+        node.cache.cursor = max(node.cache.cursor, offset)  # this birth cannot be reread
+        node.cache.born(found.device, Birth(message, since, found.device is None, received))
+        node.cache.sources[found.device].last = last
+        node.needs_birth = True
+        self.touched.add(node)
+
+    def missed(self, birth: Record, now: int) -> None:
+        """Add a birth that the stream has lost, in its place. Without a payload, the data after it is refused."""
+        topic = self._topic(birth.topic)
+        node = None if topic is None else self.nodes.get(topic.id)
+        if topic is None or (node is not None and birth.offset <= node.seen):
+            return
+        if node is not None:
+            node.stop_holding(now)
+            if not birth.payload and topic.device in node.cache.sources:
+                node.cache.undefine(topic.device, birth.offset)
+                node.suspend()
+        if birth.payload:
+            self.seed(birth.topic, birth.payload, birth.received, birth.offset)
+
+    def restore(self, id: NodeId, snapshot: dict[str, Any], end: int) -> NodeReplay:
+        """Add a node from ``snapshot_of``; ``end`` is the last offset. Raises ValueError, KeyError, TypeError."""
+        cache = NodeCache.restore(snapshot["cache"], self._budget)
+        safe, last, seen = (min(int(snapshot[key]), end) for key in ("safe", "last", "seen"))
+        node = self._add(id, cache)
+        node.safe, node.position, node.last, node.seen = safe, safe, last, seen
+        node.tally.taken = int(snapshot.get("stored", max(last - safe, 0)))  # an upper bound if it is unknown
+        node.downtime.restore(snapshot.get("downtime", {}))
+        if "stored" not in snapshot:  # version 0.2.0 did not reread births
+            for source in cache.sources.values():
+                source.skip(safe)
+        node.saved()
+        self._birth_bytes += cache.size
+        self._sources += len(cache.sources)
+        return node
+
+    def _behind(self) -> list[NodeReplay]:
+        return [node for node in self.nodes.values() if node.connected and node.position < node.backlog_end]
+
+    def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
+        node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))
+        node.keep_timestamps = self._keep_timestamps
+        return node
+
+    def _topic(self, name: str) -> Topic | None:
+        if name not in self._topics:
+            if len(self._topics) >= _TOPICS_MAX:
+                self._topics.clear()
+            try:
+                found = parse(name)
+            except TopicError:
+                found = None
+            self._topics[name] = found if isinstance(found, Topic) and found.type not in COMMANDS else None
+        return self._topics[name]
+
+    def _has_room(self, node: NodeReplay | None, device: str | None, birth: bytes) -> bool:
+        """Account for a birth. At a limit, forget the dead nodes whose data was delivered, and count again."""
+        try:
+            size = read(birth).ByteSize()
+        except PayloadError:
+            size = 0
+        if not self._within_limits(node, size, 1):
+            for other in list(self.nodes.values()):
+                if other is not node and not other.wanted and not other.connected and other.needed_from is None:
+                    del self.nodes[other.id]
+                    self.touched.discard(other)
+                    self.forgotten.append(other.id)
+                    self._sent = (self._sent[0] + other.sent_live, self._sent[1] + other.sent_history)
+            self._birth_bytes = sum(other.cache.size for other in self.nodes.values())
+            self._sources = sum(len(other.cache.sources) for other in self.nodes.values())
+            known = None if node is None else node.cache.sources.get(device)
+            replaced = 0 if known is None else len(known.epoch.data)
+            if not self._within_limits(node, size - replaced, known is None):
+                return False
+        self._birth_bytes += size
+        self._sources += 1
+        return True
+
+    def _within_limits(self, node: NodeReplay | None, size: int, sources: int) -> bool:
+        nodes = len(self.nodes) + (node is None)
+        fits = size <= 0 or self._birth_bytes + size <= BIRTH_BYTES_MAX
+        return nodes <= NODES_MAX and self._sources + sources <= SOURCES_MAX and fits
+
+
+def snapshot_of(node: NodeReplay) -> dict[str, Any]:
+    """Return what a node needs after a restart, as JSON values. Its bdSeq is stored separately."""
+    return {
+        "safe": node.safe, "last": node.last, "seen": node.seen, "cache": node.cache.snapshot(), "stored": node.stored,
+        "downtime": node.downtime.snapshot(),
+    }  # fmt: skip

@@ -1,0 +1,120 @@
+"""The births of one edge node and its devices by the time from which they hold: an alias means what the birth in force
+said when the message was sent, and may mean something else after the next one.
+"""
+
+from bisect import bisect_right, insort
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple, final
+
+from sparkplug._codec.decoder import parse
+from sparkplug._metrics.birth import Birth as Dictionary
+from sparkplug._metrics.metric_table import Source
+from sparkplug.datatypes import DataType
+from sparkplug.model import Metric
+
+EPOCHS_MAX: Final = 4
+"""Births kept of each source."""
+
+
+class Birth(NamedTuple):
+    """A birth: ``at`` is its timestamp, UTC in ms; ``data`` its bytes. ``templates`` is set if it has any."""
+
+    at: int
+    topic: str
+    data: bytes
+    source: Source
+    templates: Dictionary | None = None
+    late: bool = False
+
+
+@final
+class Epochs:
+    """Of one edge node (device None) and its devices."""
+
+    def __init__(self) -> None:
+        self._births: dict[str | None, list[Birth]] = {}
+        self._current: dict[str | None, Birth] = {}
+        self._earlier: dict[str | None, Birth] = {}  # that name the data while the stream is read again
+
+    def add(
+        self, device: str | None, at: int, topic: str, data: bytes, metrics: Iterable[Metric], *, current: bool
+    ) -> Source:
+        """A birth; ``current``: in force from now on, whatever its time."""
+        births = self._births.setdefault(device, [])
+        if not current and (known := next((one for one in births if one.data == data), None)):
+            return known.source
+        source = Source(device)
+        source.replace(metric for metric in metrics if metric.name)
+        has_templates = DataType.Template in source.types.values()
+        templates = Dictionary(parse(data), 0, False) if has_templates else None
+        birth = Birth(at, topic, data, source, templates, not current)
+        births[:] = [one for one in births if one.data != data]
+        insort(births, birth, key=_at)
+        if current:
+            self._current[device] = birth
+        if len(births) > EPOCHS_MAX:
+            kept = (self._current.get(device), self._earlier.get(device), birth if not current else None)
+            alike = _aliases(births[0]) == _aliases(births[1])  # then the oldest can stand for both
+            births.remove(next(one for one in births[alike:] if all(one is not other for other in kept)))
+        return source
+
+    def current(self, device: str | None) -> Birth | None:
+        """The birth in force."""
+        return self._current.get(device)
+
+    def then(self, device: str | None, at: int | None) -> Source | None:
+        """What was in force at that time (None: now); None when no birth of that time is known for certain."""
+        births = self._births.get(device, [])
+        if at is None:
+            birth = self._current.get(device) or (births[-1] if births else None)
+            return None if birth is None else birth.source
+        index = bisect_right(births, at, key=_at)
+        if not index:
+            return None
+        then, current = births[index - 1], self._current.get(device)
+        set_back = current is not None and not then.late and current.at < then.at  # so the time is that of both
+        return None if set_back and current and _aliases(current) != _aliases(then) else then.source
+
+    def follow(self, device: str | None, data: bytes) -> None:
+        """Let this known birth name the data that follows it, even if a later one is in force."""
+        birth = next((one for one in self._births.get(device, []) if one.data == data), None)
+        if birth is None or birth is self._current.get(device):
+            self._earlier.pop(device, None)
+        else:
+            self._earlier[device] = birth
+
+    def earlier(self, device: str | None) -> Source | None:
+        """Return what ``follow`` chose, unless that is the birth in force."""
+        birth = self._earlier.get(device)
+        return None if birth is None else birth.source
+
+    def sources(self, device: str | None) -> list[Source]:
+        """Return all births that are kept of a source."""
+        return [birth.source for birth in self._births.get(device, [])]
+
+    def completed(self, source: Source, data: bytes) -> bytes:
+        """Return a source's data with the datatypes of template members, which decoding needs. Raises PayloadError."""
+        births = self._births[source.device]  # a forgotten birth borrows the templates of the oldest
+        templates = next((one for one in births if one.source is source), births[0]).templates
+        if templates is None:
+            return data
+        message = parse(data)
+        for metric in message.metrics:
+            templates.complete(metric)
+        return message.SerializeToString()
+
+    def __iter__(self) -> Iterator[Birth]:
+        """All that are kept, those in force last of their source."""
+        for device, births in self._births.items():
+            current = self._current.get(device)
+            yield from (birth for birth in births if birth is not current)
+            if current is not None:
+                yield current
+
+
+def _aliases(birth: Birth) -> dict[int, str | None]:
+    return {alias: metric.name for alias, metric in birth.source.by_alias.items()}
+
+
+def _at(birth: Birth) -> int:
+    return birth.at

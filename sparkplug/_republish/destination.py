@@ -1,0 +1,225 @@
+"""What goes out to the destination: our node, what waits for its turn, and which messages are settled.
+
+Each of our devices has a queue: births and deaths wait for what was said before them, the backlog for the rate.
+"""
+
+from collections import OrderedDict, deque
+from collections.abc import Hashable
+from dataclasses import replace
+from typing import Final, final
+
+from sparkplug._replay.window import ReplayWindow
+from sparkplug._republish.device_values import try_encode
+from sparkplug._republish.sources import Entry, Kind, Target, Told
+from sparkplug.actions import Action, Refused
+from sparkplug.model import Metric
+from sparkplug.node import EdgeNode, Phase
+from sparkplug.topic import NodeId
+
+_RECENT: Final = 10_000  # keys remembered, for messages that come again because their acknowledgement was lost
+_WINDOW_ENTRIES_MAX: Final = 50_000  # the replay window is in RAM
+_BURST_S: Final = 0.25  # of the rate may go out at once
+
+
+@final
+class Outflow:
+    """``rate``: messages of the backlog a second, 0 = all at once. ``window_ms``: the replay window, 0 = none.
+
+    The queues of the nodes in ``blocked`` wait.
+    """
+
+    def __init__(self, node: EdgeNode, rate: float, window_ms: int = 0) -> None:
+        self.blocked: set[NodeId] = set()
+        self.earned = 0  # backlog messages that may go out beyond the rate
+        self._window = ReplayWindow(window_ms)
+        self._repeatable: deque[tuple[int, Entry]] = deque(maxlen=_WINDOW_ENTRIES_MAX)
+        self._now = 0
+        self.node = node
+        self.targets: dict[str, Target] = {}
+        self.sent = 0
+        self.refused = 0
+        self._rate = rate
+        self._open: dict[Hashable, int] = {}  # how many entries a message still has
+        self._recent: OrderedDict[Hashable, None] = OrderedDict()
+        self._settled: list[Hashable] = []
+        self._sent: deque[tuple[int, Entry]] = deque()
+        self._credit = 1.0
+        self._credit_at: int | None = None
+
+    @property
+    def unconfirmed(self) -> int:
+        return len(self._sent)
+
+    def begin(self, key: Hashable) -> bool:
+        """A message comes in; False when it is under way or done already. ``done`` ends what this begins."""
+        if key in self._open:
+            return False
+        if key in self._recent:
+            self._settled.append(key)
+            return False
+        self._open[key] = 1
+        return True
+
+    def done(self, key: Hashable | None) -> None:
+        """One part of the message less; with the last it is settled."""
+        if key is None:
+            return
+        self._open[key] -= 1
+        if not self._open[key]:
+            del self._open[key]
+            self._settled.append(key)
+            self._recent[key] = None
+            if len(self._recent) > _RECENT:
+                self._recent.popitem(last=False)
+
+    def settled(self) -> list[Hashable]:
+        """Keys of messages that may be acknowledged, since the last call."""
+        found, self._settled = self._settled, []
+        return found
+
+    def lost(self) -> None:
+        """The destination: what it did not confirm waits again."""
+        for _, entry in reversed(self._sent):
+            if entry.kind is Kind.DATA:
+                entry.target.queue.appendleft(entry)
+            else:
+                self.done(entry.key)
+        self._sent.clear()
+
+    def confirmed(self, mark: int) -> None:
+        """The destination has all that was said up to ``sent`` == mark."""
+        while self._sent and self._sent[0][0] <= mark:
+            position, entry = self._sent.popleft()
+            self.done(entry.key)
+            if self._window.length_ms and entry.kind is Kind.DATA:
+                self._repeatable.append((position, entry))
+        self._window.confirmed(mark, self._now)
+
+    def repeat(self) -> None:
+        """Queue the data of the replay window again, ahead of the backlog."""
+        while self._repeatable:
+            entry = self._repeatable.pop()[1]
+            entry.target.queue.appendleft(Entry(Kind.DATA, entry.target, None, entry.metrics))
+        self._window.clear()
+
+    def counted(self, entry: Entry) -> Entry:
+        """One more part of its message, to be said now or queued."""
+        if entry.key is not None:
+            self._open[entry.key] += 1
+        return entry
+
+    def queue(self, entry: Entry) -> None:
+        """Births and deaths come after what was said before them, history when the rate allows."""
+        entry.target.barriers += entry.kind is not Kind.DATA
+        entry.target.queue.append(self.counted(entry))
+
+    def advance(self, now: int) -> list[Told]:
+        """All that may go out now: births and deaths once their turn comes, and what the rate allows of the backlog."""
+        self._now = now
+        if self.node.phase is Phase.BORN:
+            safe = self._window.host_seen(now)
+            while self._repeatable and self._repeatable[0][0] <= safe:
+                self._repeatable.popleft()
+        if self._rate:
+            since = 0 if self._credit_at is None else max(now - self._credit_at, 0)
+            self._credit = min(self._credit + self._rate * since / 1000, max(1.0, self._rate * _BURST_S))
+            self._credit_at = now
+        actions: list[Told] = []
+        busy = [target for target in self.targets.values() if target.queue and target.id not in self.blocked]
+        for target in sorted(busy, key=lambda target: target.barriers == 0):
+            while target.queue:
+                entry = target.queue[0]
+                if entry.kind is Kind.DATA:
+                    if self.node.phase is not Phase.BORN or not self._spend():
+                        break
+                    target.queue.popleft()
+                    for metric in entry.metrics:
+                        metric.is_historical = True
+                    actions += self.say(entry, now)
+                else:
+                    target.queue.popleft()
+                    target.barriers -= 1
+                    actions += self._birth_or_death(entry, now)
+            if not target.queue and not target.alive and target.announced is not None:
+                actions += self.node.device_lost(target.name, now)  # it was born for its history alone
+        return actions
+
+    def _spend(self) -> bool:
+        """Take the allowance for one backlog message; False if there is none."""
+        if self.earned:
+            self.earned -= 1
+        elif self._rate:
+            if self._credit < 1:
+                return False
+            self._credit -= 1
+        return True
+
+    def _birth_or_death(self, entry: Entry, now: int) -> list[Action]:
+        target = entry.target
+        if entry.kind is Kind.DEATH:
+            actions = self.node.device_lost(target.name, now) if target.announced is not None else []
+        else:
+            actions = self.announce(target, now)
+        self._out(entry, bool(actions))
+        return actions
+
+    def announce(self, target: Target, now: int) -> list[Action]:
+        """Publish the device's birth with its latest values."""
+        define = self.node.add_device if target.announced is None else self.node.redefine
+        target.announced = target.latest
+        target.latest.outdated.clear()
+        return define(target.name, target.latest.metrics().values(), now) + self.node.device_back(target.name, now)
+
+    def say(self, entry: Entry, now: int) -> list[Told]:
+        """One DATA; before it a birth, where the device is not online or its birth lacks a metric of another epoch."""
+        target, node, announced = entry.target, self.node, entry.target.announced
+        assert announced is not None
+        known = announced.datatypes
+        lacking = [
+            Metric(metric.name, datatype=metric.datatype, timestamp=metric.timestamp, is_null=True)
+            for metric in {metric.name: metric for metric in entry.metrics}.values()
+            if metric.name not in known and metric.datatype
+        ]
+        actions: list[Told] = []
+        if lacking:
+            target.latest.add(lacking)
+            announced.add(lacking)
+            actions += node.redefine(target.name, announced.metrics().values(), now)
+        actions += node.device_back(target.name, now)
+        metrics = []
+        for metric in entry.metrics:
+            said = sayable(metric) if known.get(metric.name or "") == metric.datatype else None
+            if said is None:
+                actions.append(
+                    self.refuse(target.name, f"{metric.name!r}: the value does not match the metric in the birth")
+                )
+            else:
+                metrics.append(said)
+        if metrics:
+            actions += node.report(target.name, metrics, now)
+        self._out(entry, bool(metrics))
+        return actions
+
+    def _out(self, entry: Entry, said: bool) -> None:
+        if said:
+            self.sent += 1
+            self._sent.append((self.sent, entry))
+        else:
+            self.done(entry.key)
+
+    def refuse(self, topic: str, reason: str) -> Refused:
+        self.refused += 1
+        return Refused(topic, reason)
+
+    def online(self, target: Target) -> bool:
+        return self.node.is_online(target.name)
+
+
+def sayable(metric: Metric) -> Metric | None:
+    """The metric as far as it can be written: without what is only about it, if need be."""
+    if not metric.datatype:
+        return None
+    if try_encode(metric) is not None:
+        return metric
+    bare = replace(metric, properties=None, metadata=None)
+    return None if try_encode(bare) is None else bare

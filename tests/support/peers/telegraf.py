@@ -1,0 +1,46 @@
+"""A real Telegraf with only the plugins that the tests use, built once from its Go module."""
+
+import functools
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+from typing import Final
+
+from tests.support.peers.engines import CACHE
+
+MODULE: Final = "github.com/influxdata/telegraf@v1.37.2"
+PLUGINS: Final = (
+    "inputs.mqtt_consumer,outputs.file,parsers.value,parsers.json,processors.parser,serializers.influx,serializers.json"
+)
+BUILD_TIMEOUT_S: Final = 1200
+
+
+@functools.cache
+def binary() -> tuple[str, str]:
+    """Return the program's path, or why there is none."""
+    there = CACHE / "telegraf" / MODULE.rpartition("@")[2] / "telegraf"
+    if there.exists():
+        return str(there), ""
+    if shutil.which("go") is None:
+        return "", "no Telegraf: Go is needed to build one"
+    try:
+        source = json.loads(_go(tempfile.gettempdir(), "mod", "download", "-json", MODULE))["Dir"]
+        there.parent.mkdir(parents=True, exist_ok=True)
+        unoptimised = "-gcflags=all=-N -l"  # builds faster
+        _go(source, "build", unoptimised, "-tags", f"custom,{PLUGINS}", "-o", str(there), "./cmd/telegraf")
+    except subprocess.SubprocessError as error:
+        return "", f"Telegraf cannot be built: {getattr(error, 'stderr', '') or error}"
+    return str(there), ""
+
+
+def _go(folder: str, *words: str) -> str:
+    done = subprocess.run(
+        ["go", *words], cwd=folder, capture_output=True, text=True, timeout=BUILD_TIMEOUT_S, check=True
+    )
+    return done.stdout
+
+
+if __name__ == "__main__":
+    sys.exit(binary()[1] or None)

@@ -1,0 +1,171 @@
+"""Real Telegraf and Node-RED use the printed settings unedited, over TLS, and get everything across an outage."""
+
+import json
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.mqtt.wire import Wire
+from tests.support.peers import telegraf
+from tests.support.process.cli_gateway import Installed
+from tests.support.process.harness import free_port
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth
+from tests.system.disks import until
+from tests.system.drivers import NODE, install_npm
+
+EACH = 150  # messages of each kind in each phase
+T = 1_700_000_000_000
+PATIENCE_S = 120.0
+Values = set[tuple[str, int]]
+
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture
+def gateway(tmp_path: Path) -> Iterator[Installed]:
+    made = Installed(tmp_path / "gateway")
+    made.init()
+    with made:
+        yield made
+
+
+@contextmanager
+def running(line: list[str], log: Path) -> Iterator[None]:
+    with log.open("a") as out:
+        process = subprocess.Popen(line, cwd=log.parent, stdout=out, stderr=subprocess.STDOUT)
+    try:
+        yield
+    except BaseException as error:
+        error.add_note(log.read_text()[-3000:])
+        raise
+    finally:
+        process.terminate()
+        try:
+            process.wait(60)
+        finally:
+            process.kill()
+
+
+def add(gateway: Installed, product: str) -> str:
+    return gateway.run("collector", "add", product, "historian", "-t", "line/#", "-t", "spBv1.0/#", "--decoded")
+
+
+def rows(path: Path) -> list[dict[str, Any]]:
+    return [json.loads(line) for line in path.read_text().split("\n")[:-1]] if path.exists() else []
+
+
+def publish(plc: Wire, phase: int) -> Values:
+    """Publish JSON, and Sparkplug values by alias at QoS 0. A birth begins each phase."""
+    numbers = range(phase * EACH + 1, (phase + 1) * EACH + 1)
+    plc.publish("spBv1.0/g/NBIRTH/e", nbirth(phase, 0, T + numbers[0] - 1, metric("Oven/Temp", 0, 1)), 0)
+    for seq, number in enumerate(numbers, 1):
+        plc.publish("spBv1.0/g/NDATA/e", data(seq, number, T + number), 0)
+        plc.publish_done("line/press", json.dumps({"count": number, "state": "run"}).encode())
+    plc.publish_done("line/note", b"phase %d, not JSON" % phase)
+    return {(kind, number) for kind in ("json", "sparkplug") for number in numbers} | {("text", phase)}
+
+
+def check_outage(
+    gateway: Installed,
+    line: list[str],
+    log: Path,
+    received: Callable[[], Values],
+    set_up: Callable[[], None] = lambda: None,
+) -> None:
+    """Publish before the first connection, while it runs, and while it is away, with a crash of the gateway."""
+    with gateway.plc() as plc:
+        sent = publish(plc, 0)
+        with running(line, log):
+            set_up()
+            until(lambda: received() >= sent, "the first backlog does not arrive", PATIENCE_S)
+            sent |= publish(plc, 1)
+            until(lambda: received() >= sent, "live messages do not arrive", PATIENCE_S)
+        sent |= publish(plc, 2)
+        gateway.kill9()
+    gateway.start()
+    with running(line, log):
+        until(lambda: received() >= sent, "the outage is not made up", PATIENCE_S)
+        (session,) = [row for row in json.loads(gateway.run("sessions", "list", "--json")) if row["connected"]]
+    assert session["client_id"] == "historian"
+    assert received() - sent == {("sparkplug", 0)}, "the value in the births"
+
+
+def test_telegraf(gateway: Installed, tmp_path: Path) -> None:
+    program, missing = telegraf.binary()
+    if missing:
+        pytest.skip(missing)
+    printed, output = add(gateway, "telegraf"), tmp_path / "points.jsonl"
+    assert f"ssl://127.0.0.1:{gateway.tls_port}" in printed
+    (tmp_path / "printed.conf").write_text(printed)
+    (tmp_path / "ours.conf").write_text(
+        f'[agent]\ninterval = "1s"\nflush_interval = "1s"\n[[outputs.file]]\nfiles = ["{output}"]\n'
+        'data_format = "json"\njson_timestamp_units = "1ms"\n'
+    )
+
+    def received() -> Values:
+        found = set()
+        for point in rows(output):
+            fields, topic = point["fields"], point["tags"]["topic"]
+            if point["name"] == "Oven/Temp":
+                assert not fields["value"] or point["timestamp"] == T + fields["value"], "the device's timestamp"
+                found.add(("sparkplug", fields["value"]))
+            elif topic == "line/press":
+                assert fields["state"] == "run"
+                found.add(("json", fields["count"]))
+            else:
+                found.add(("text", int(fields["payload"][6])))
+        return found
+
+    line = [program, "--config", "ours.conf", "--config", "printed.conf"]
+    check_outage(gateway, line, tmp_path / "telegraf.log", received)
+
+
+def test_node_red(gateway: Installed, tmp_path: Path) -> None:
+    if missing := install_npm("node-red"):
+        pytest.skip(missing)
+    printed, output = add(gateway, "node-red"), tmp_path / "messages.jsonl"
+    nodes = json.loads(printed.splitlines()[-1])
+    assert [(one["usetls"], one["port"]) for one in nodes if "usetls" in one] == [(True, str(gateway.tls_port))]
+    for node in nodes:  # what the editor does on import, and the user's wire
+        node.update({"z": "tab", "wires": [["line"]]} if node["type"] == "mqtt in" else {})
+    to_line = "return {payload: JSON.stringify({topic: msg.topic, payload: msg.payload})}"
+    nodes += [
+        {"id": "tab", "type": "tab"},
+        {"id": "line", "type": "function", "z": "tab", "x": 1, "y": 1, "func": to_line, "wires": [["file"]]},
+        {"id": "file", "type": "file", "z": "tab", "x": 1, "y": 1, "filename": str(output), "filenameType": "str",
+         "appendNewline": True, "overwriteFile": "false", "wires": [[]]},
+    ]  # fmt: skip
+    port = free_port()
+    settings = {
+        "uiHost": "127.0.0.1", "uiPort": port, "disableEditor": True, "httpNodeRoot": False,
+        "credentialSecret": False, "telemetry": {"enabled": False},
+    }  # fmt: skip
+    (tmp_path / "settings.js").write_text(f"module.exports = {json.dumps(settings)}")
+
+    def received() -> Values:
+        found = set()
+        for row in rows(output):
+            payload = row["payload"]
+            if row["topic"] == "uns/g/e/_/Oven/Temp":
+                found.add(("sparkplug", payload["value"]))
+            else:
+                found.add(("json", payload["count"]) if row["topic"] == "line/press" else ("text", int(payload[6])))
+        return found
+
+    def deploy() -> None:
+        """The editor's request, which moves the credentials into their own file."""
+        until(lambda: "Started flows" in log.read_text(), "Node-RED does not start", PATIENCE_S)
+        with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as editor:
+            editor.request("POST", "/flows", json.dumps(nodes), {"Content-Type": "application/json"})
+            assert editor.getresponse().status == 204
+
+    log = tmp_path / "node-red.log"
+    program = [str(shutil.which("node")), str(NODE / "node_modules/node-red/red.js")]
+    line = [*program, "--userDir", str(tmp_path), "--settings", str(tmp_path / "settings.js"), "flows.json"]
+    check_outage(gateway, line, log, received, deploy)

@@ -1,0 +1,83 @@
+"""Install with pip outside the checkout, as a user does, and go from there to collected data in four commands."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.process.cli_gateway import Installed
+from tests.support.process.harness import REPO
+
+pytestmark = pytest.mark.timeout(1800)
+
+
+def run(*line: str | Path, cwd: Path, **env: str) -> str:
+    clean = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "HATCH_", "GIT_"))}
+    done = subprocess.run(line, cwd=cwd, env=clean | env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
+    return done.stdout + done.stderr
+
+
+@pytest.fixture(scope="module")
+def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("sdist")
+    run(sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", folder, cwd=REPO)
+    (archive,) = folder.iterdir()
+    return archive
+
+
+@pytest.fixture
+def unpacked(sdist: Path, tmp_path: Path) -> Path:
+    with tarfile.open(sdist) as archive:
+        archive.extractall(tmp_path, filter="tar")
+    return tmp_path / sdist.name.removesuffix(".tar.gz")
+
+
+def four_commands(tmp_path: Path, source: str | Path, kind: str, **env: str) -> None:
+    run(sys.executable, "-m", "venv", "--without-pip", "venv", cwd=tmp_path)
+    pip = (sys.executable, "-m", "pip", "--python", "venv/bin/python")
+    run(*pip, "install", "--no-compile", source, cwd=tmp_path, **env)
+    gateway = Installed(tmp_path / "gateway", [str(tmp_path / "venv/bin/forebay")])
+    gateway.init()
+    printed = gateway.run("collector", "add", "other", "historian", "--topic", "line/#")
+    with gateway:  # forebay run
+        with gateway.plc() as plc:
+            for number in range(20):
+                plc.publish_done("line/count", b"%d" % number)
+        (password,) = re.findall(r"^  password +(\S+)$", printed, re.MULTILINE)
+        (address,) = re.findall(r"^  address +(\S+), port (\d+)$", printed, re.MULTILINE)
+        got = run(
+            "mosquitto_sub", "-h", address[0], "-p", address[1], "--cafile", "var/ca/ca.crt", "-u", "historian",
+            "-P", password, "-i", "historian", "-c", "-q", "1", "-t", "line/#", "-C", "20", "-W", "60",
+            cwd=gateway.folder,
+        )  # fmt: skip
+    assert got.split() == [str(number) for number in range(20)]
+    assert gateway.run("--version").endswith(f"({kind})\n")
+
+
+def test_the_sdist_has_what_make_needs(unpacked: Path) -> None:
+    assert "tools/setup" in run("make", "-n", "run", "test", "image", cwd=unpacked)
+    for folder in ("images", "requirements", "systemd", "tools"):
+        wanted = {path.relative_to(REPO) for path in (REPO / folder).rglob("*") if "__pycache__" not in path.parts}
+        assert [path for path in wanted if not os.path.lexists(unpacked / path)] == []
+
+
+@pytest.mark.skipif(not shutil.which("mosquitto_sub"), reason="mosquitto-clients is not installed")
+def test_from_a_wheel_that_was_built_from_the_sdist_without_a_compiler(sdist: Path, tmp_path: Path) -> None:
+    said = run(sys.executable, "-m", "pip", "wheel", "-v", "--no-deps", sdist, cwd=tmp_path, CC="/nonexistent/cc")
+    assert "no C compiler" in said
+    (wheel,) = tmp_path.glob("*-py3-none-any.whl")
+    four_commands(tmp_path, wheel, "interpreted")
+
+
+@pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "git", "gcc"))), reason="needs mosquitto, git and gcc")
+def test_from_a_git_url_it_is_compiled(unpacked: Path, tmp_path: Path) -> None:
+    git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid")
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "Sources")):
+        run(*git, *words, cwd=unpacked)
+    four_commands(tmp_path, f"git+file://{unpacked}", "compiled", MYPYC_OPT_LEVEL="0")

@@ -1,0 +1,153 @@
+"""``forebay collector``: rows, user, and what to type in."""
+
+import json
+import tomllib
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+
+START = '# ours\ndata_dir = "data"\n'
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    made = tmp_path / "forebay.toml"
+    made.write_text(START)
+    return made
+
+
+def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+    code, out, err = forebay("collector", "add", "telegraf", "line1", "-t", "line/1/#", "-c", str(file))
+    assert (code, err) == (0, "")
+    assert "persistent_session = true" in out
+    password = next(line.split('"')[1] for line in out.splitlines() if line.strip().startswith("password"))
+    assert Passwords(tmp_path / "data" / "passwd").verify("line1", password.encode())
+    found = tomllib.loads(file.read_text())
+    assert tomllib.loads(out)["inputs"]["mqtt_consumer"], "all of the output can go into telegraf.conf"
+    assert found["collector"][0]["product"] == "telegraf"
+    assert password not in file.read_text()
+    for access, topic, may in (
+        ("read", "line/1/#", 0),
+        ("read", "line/1/x", 0),
+        ("read", "#", 1),
+        ("write", "line/1/x", 1),
+    ):
+        assert forebay("acl", "check", access, topic, "--user", "line1", "-c", str(file)).code == may, (access, topic)
+    assert forebay("config", "check", "-c", str(file)).code == 0
+    (row,) = json.loads(forebay("collector", "list", "-c", str(file), "--json").out)
+    assert row == {"name": "line1", "product": "telegraf", "client_id": "line1", "topics": ["line/1/#"], "user": True}
+    assert "line1" in forebay("collector", "list", "-c", str(file)).out
+    assert forebay("collector", "remove", "line1", "-c", str(file)) == (0, "line1: removed\n", "")
+    assert json.loads(forebay("collector", "list", "-c", str(file), "--json").out) == []
+    assert "line1" not in Passwords(tmp_path / "data" / "passwd").names()
+    assert json.loads(forebay("acl", "list", "-c", str(file), "--json").out)[0]["from"] == "role", "no rule of its own"
+    assert tomllib.loads(file.read_text()) == {"data_dir": "data"}
+
+
+def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+    told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
+    assert told.keys() == {"name", "client_id", "password", "set", "file", "raised", "changed", "running"}
+    assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "words"),
+    [
+        (("add", "factry", "h", "-t", "#"), 2, "--client-id"),
+        (("add", "other", "h", "-t", "a/#/b"), 2, "--topic a/#/b: expected a topic filter"),
+        (("add", "kepware", "h", "-t", "#"), 2, "kepware"),
+        (("add", "other", "a:b", "-t", "#"), 2, "expected a user name"),
+        (("add", "other", "h", "-t", "#", "--tls"), 2, "no TLS listener"),
+        (("add", "other", "h", "-t", "#", "--decoded"), 2, "expected a Sparkplug topic"),
+        (("add", "telegraf", "h", "-t", "#", "--payload", "xml"), 2, "--payload xml"),
+        (("add", "other", "h", "-t", "#", "--max-inflight", "0"), 2, "inflight"),
+        (("remove", "h"), 2, "no such collector"),
+    ],
+)
+def test_what_is_wrong_is_one_line_and_changes_nothing(
+    forebay: Forebay, tmp_path: Path, file: Path, arguments: tuple[str, ...], code: int, words: str
+) -> None:
+    result = forebay("collector", *arguments, "-c", str(file))
+    assert (result.code, result.out) == (code, "")
+    assert words in result.err and result.err.count("\n") == 1
+    assert file.read_text() == START
+    assert Passwords(tmp_path / "data" / "passwd").names() == []
+    assert Access(tmp_path / "data" / "access.toml").rules == []
+
+
+def test_without_a_settings_file_there_is_nowhere_to_write(forebay: Forebay) -> None:
+    result = forebay("collector", "add", "other", "h", "-t", "#")
+    assert result.code == 2
+    assert "--config" in result.err
+
+
+def test_a_name_that_is_taken(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+    Passwords(tmp_path / "data" / "passwd").add("h", b"x")
+    result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
+    assert result.code == 1
+    assert 'user "h" already exists' in result.err
+    assert file.read_text() == START
+
+
+def test_a_rule_before_it_that_wins_is_told(forebay: Forebay, file: Path) -> None:
+    file.write_text(START + '[[client_type]]\nclient_id = "*"\ntype = "device"\n')
+    result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
+    assert result.code == 0
+    assert "makes h a device" in result.err
+
+
+def test_a_running_broker_lets_it_in_at_once(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+    with Broker(tmp_path / "data", arguments=["--config", str(file)]) as broker:
+        told = json.loads(forebay("collector", "add", "other", "h", "-t", "line/#", "-c", str(file), "--json").out)
+        login: dict[str, Any] = {"username": "h", "password": told["password"], "clean": False}
+        with Wire.connect(broker.port, "h", 5, **login) as wire:
+            assert wire.subscribe("line/#", qos=1) == [1]
+            assert wire.subscribe("other/#", qos=1) == [0x87]
+        kept = json.loads(forebay("sessions", "show", "h", "-c", str(file), "--json").out)
+        assert kept["persistent"], "though it asked for no session expiry"
+        assert forebay("collector", "remove", "h", "-c", str(file)).code == 0
+        Wire.connect(broker.port, "h", 4, code=4, **login).close()
+
+
+@pytest.mark.parametrize(
+    ("topic", "decoded"),
+    [("spBv1.0/#", "uns/#"), ("spBv1.0/Plant/#", "uns/Plant/#"), ("spBv1.0/+/DDATA/n/d", "uns/+/n/d/#")],
+)
+def test_decoded_topics_replace_the_sparkplug_ones(forebay: Forebay, file: Path, topic: str, decoded: str) -> None:
+    assert "--decoded" in forebay("collector", "add", "telegraf", "raw", "-t", topic, "-c", str(file)).err
+    assert forebay("collector", "add", "telegraf", "t", "-t", topic, "--decoded", "-c", str(file)).code == 0
+    found = tomllib.loads(file.read_text())
+    assert (found["decoded"], found["collector"][1]["topics"]) == ({"enabled": True}, [decoded])
+    assert forebay("acl", "check", "read", "spBv1.0/Plant/DBIRTH/n/d", "--user", "t", "-c", str(file)).code == 0
+    assert forebay("acl", "check", "read", "spBv1.0/Plant/DCMD/n/d", "--user", "t", "-c", str(file)).code == 1
+
+
+@pytest.mark.parametrize(("topic", "other_group"), [("spBv1.0/#", 0), ("spBv1.0/Plant/#", 1)])
+def test_ignition_becomes_the_primary_host(forebay: Forebay, file: Path, topic: str, other_group: int) -> None:
+    code, out, _ = forebay("collector", "add", "ignition", "ign", "-t", topic, "--host-id", "scada", "-c", str(file))
+    assert (code, "Primary Host ID    scada" in out) == (0, True)
+    assert tomllib.loads(file.read_text())["primary_host"] == {"id": "scada"}
+    for name, denied in (
+        ("spBv1.0/STATE/scada", 0),
+        ("spBv1.0/Plant/NCMD/n", 0),
+        ("spBv1.0/Plant/DCMD/n/d", 0),
+        ("spBv1.0/Yard/NCMD/n", other_group),
+        ("spBv1.0/Plant/NDATA/n", 1),
+    ):
+        assert forebay("acl", "check", "write", name, "--user", "ign", "-c", str(file)).code == denied, name
+    assert forebay("collector", "remove", "ign", "-c", str(file)).code == 0
+    assert not tomllib.loads(file.read_text()).get("primary_host")
+
+
+def test_ignition_without_a_sparkplug_topic_may_publish_nothing(forebay: Forebay, file: Path) -> None:
+    assert forebay("collector", "add", "ignition", "ign", "-t", "#", "--stand-in", "-c", str(file)).code == 2
+    assert forebay("collector", "add", "ignition", "ign", "-t", "#", "-c", str(file)).code == 0
+    assert "primary_host" not in file.read_text()
+    assert forebay("acl", "check", "write", "spBv1.0/g/NCMD/n", "--user", "ign", "-c", str(file)).code == 1

@@ -1,0 +1,110 @@
+"""``forebay collector add`` starts to queue at once, and tunes delivery for that collector only."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+
+
+@pytest.fixture
+def broker(tmp_path: Path) -> Iterator[Broker]:
+    file = tmp_path / "forebay.toml"
+    file.write_text(f'data_dir = "{tmp_path}/data"\n')
+    with Broker(tmp_path / "data", arguments=["--config", str(file)]) as running:
+        yield running
+
+
+def run(forebay: Forebay, broker: Broker, *words: str) -> Any:
+    result = forebay(*words, "-c", str(broker.data_dir.parent / "forebay.toml"), "--json")
+    assert result.code == 0, result.err
+    return json.loads(result.out)
+
+
+def add(forebay: Forebay, broker: Broker, product: str, name: str, *more: str) -> dict[str, Any]:
+    told = run(forebay, broker, "collector", "add", product, name, "-t", "line/#", *more)
+    return {"username": name, "password": told["password"], "clean": False}
+
+
+def publish(broker: Broker, numbers: range) -> None:
+    with Wire.connect(broker.port, "plc") as wire:
+        for pid in [wire.publish("line/a", b"%d" % number, 1) for number in numbers]:
+            wire.expect(mqtt.PUBACK, pid=pid)
+
+
+def receive(wire: Wire, count: int) -> list[int]:
+    packets = [wire.expect(mqtt.PUBLISH) for _ in range(count)]
+    for packet in packets:
+        wire.puback(packet["pid"])
+    wire.ping()
+    return [int(packet["payload"]) for packet in packets]
+
+
+@pytest.mark.parametrize(("pattern", "client_id"), [("hist", "hist"), ("*-4f2a*", "factry-4f2a-1")])
+def test_messages_wait_for_the_first_connection(forebay: Forebay, broker: Broker, pattern: str, client_id: str) -> None:
+    login = add(forebay, broker, "factry", "hist", "--client-id", pattern)
+    publish(broker, range(10))
+    broker.kill9()
+    broker.start()
+    publish(broker, range(10, 20))
+    Wire.connect(broker.port, pattern, 4, code=5, clean=False).close()
+    with Wire.connect(broker.port, client_id, 4, **login) as wire:
+        assert not wire.connack["present"], "so that it subscribes"
+        wire.send(mqtt.subscribe([("line/#", 1)], 1))
+        wire.expect(mqtt.SUBACK)
+        assert receive(wire, 20) == list(range(20))
+    broker.sigterm()
+    broker.start()
+    publish(broker, range(20, 25))
+    with Wire.connect(broker.port, client_id, 4, **login) as wire:
+        assert wire.connack["present"]
+        assert receive(wire, 5) == list(range(20, 25))
+    assert [row["client_id"] for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == [client_id]
+
+
+def test_a_collector_added_while_the_broker_is_stopped(forebay: Forebay, broker: Broker) -> None:
+    broker.sigterm()
+    login = add(forebay, broker, "other", "hist")
+    broker.start()
+    publish(broker, range(5))
+    with Wire.connect(broker.port, "hist", 5, timeout=60, **login) as wire:  # it does not even subscribe
+        assert receive(wire, 5) == list(range(5))
+
+
+def test_only_an_unused_session_goes_with_its_collector(forebay: Forebay, broker: Broker) -> None:
+    add(forebay, broker, "other", "owed")
+    publish(broker, range(1))
+    add(forebay, broker, "other", "unused")
+    for name in ("owed", "unused"):
+        run(forebay, broker, "collector", "remove", name)
+    assert [row["client_id"] for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == ["owed"]
+
+
+def test_the_window_is_that_of_one_collector(forebay: Forebay, broker: Broker) -> None:
+    windows = {
+        1000: add(forebay, broker, "telegraf", "batches"),
+        32: add(forebay, broker, "other", "plain"),
+        50: add(forebay, broker, "telegraf", "chosen", "--max-inflight", "50"),
+    }
+    for start in range(0, 1100, 100):
+        publish(broker, range(start, start + 100))
+    for window, login in windows.items():
+        with Wire.connect(broker.port, login["username"], 4, **login) as wire:
+            wire.subscribe("line/#", qos=1)
+            for _ in range(window):
+                wire.expect(mqtt.PUBLISH)
+            wire.ping()
+
+
+def test_a_clean_start_leaves_no_session_that_waits_for_ever(forebay: Forebay, broker: Broker) -> None:
+    login = add(forebay, broker, "factry", "hist", "--client-id", "factry-*")
+    publish(broker, range(3))
+    Wire.connect(broker.port, "factry-1", 4, **login | {"clean": True}).close()
+    assert [row for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == []
+    assert run(forebay, broker, "status")["drops"] == {"session_end": 3}

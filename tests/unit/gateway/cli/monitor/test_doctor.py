@@ -1,0 +1,108 @@
+"""``forebay doctor``, against a running broker."""
+
+import json
+from pathlib import Path
+
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+
+
+def test_findings_text_json_and_exit_codes(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+    with Broker(tmp_path / "data") as broker:
+        assert forebay("doctor", *data).code == 0
+        with (
+            Wire.connect(broker.port, "historian", clean=False) as historian,
+            Wire.connect(broker.port, "plc", clean=False) as plc,
+        ):
+            historian.subscribe("line/#", qos=1)
+            plc.publish_done("line/1", b"x", qos=1)
+            code, out, err = forebay("doctor", *data)
+            assert (code, err) == (0, "")
+            assert "line/1" in out and "1 -> 1 = 1" in out
+            plc.publish("line/2", b"x")
+            plc.ping()
+            code, out, _ = forebay("doctor", *data, "--outage", "2d")
+            assert code == 4
+            assert "error: plc publishes line/2 at QoS 0 [publish_qos0]" in out
+            assert "fix: QoS = 1" in out and "publisher, plc at 127.0.0.1" in out
+            assert "outage of 2 d" in out
+            report = json.loads(forebay("doctor", *data, "--json").out)
+            assert report["counts"]["error"] == 1
+            assert {tuple(flow["topics"]): flow["buffered"] for flow in report["flows"]} == {
+                ("line/1",): "yes", ("line/2",): "no",
+            }  # fmt: skip
+
+
+def test_a_warning_alone_is_exit_code_1(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "data", {"durability": "os"}):
+        code, out, _ = forebay("doctor", "--data-dir", str(tmp_path / "data"))
+        assert code == 1
+        assert "durability_os" in out
+
+
+def test_wrong_options_and_no_broker_are_one_line(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+    code, out, err = forebay("doctor", *data, "--outage", "soon")
+    assert (code, out) == (2, "")
+    assert err.startswith("forebay: --outage soon: expected seconds")
+    assert forebay("doctor", *data).code == 3
+
+
+def test_a_client_that_asks_for_no_expiry(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "data") as broker:
+        with Wire.connect(broker.port, "h", version=5, clean=False, props=[(mqtt.SESSION_EXPIRY, 0)]) as wire:
+            wire.subscribe("#", qos=1)
+            report = json.loads(forebay("doctor", "--data-dir", str(tmp_path / "data"), "--json").out)
+    assert [f["code"] for f in report["findings"] if f["severity"] != "note"] == ["collector_no_expiry"]
+
+
+def test_unmatched_messages_are_not_reported_as_no_traffic(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "var") as broker, Wire.connect(broker.port, "plc") as plc:
+        assert "no publisher has been seen" in forebay("doctor").out
+        plc.publish_done("line/1", b"x", qos=1)
+        out = forebay("doctor").out
+        assert "messages were published, but no collector" in out and "[no_subscriber]" in out
+
+
+def test_publishers_that_have_disconnected_count_as_traffic(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "var") as broker:
+        assert forebay("pub", "line/1", "x", "--port", str(broker.port)).code == 0
+        assert "messages were published, but no collector" in forebay("doctor").out
+
+
+def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text("secret")
+    with Broker(tmp_path / "var") as broker:
+        for user in ("anna", "ben"):
+            assert forebay("user", "add", user, "--password-file", "secret").code == 0
+            login = ("--port", str(broker.port), "--user", user, "--password-file", "secret")
+            assert forebay("sub", f"{user}/#", "--id", f"{user}-1", "--persistent", "-n", "0", *login).code == 0
+        assert forebay("doctor").code == 0
+        code, out, err = forebay("user", "remove", "anna")
+        assert (code, out) == (0, "anna: removed\n")
+        assert "session anna-1 keeps its queue" in err and "ben-1" not in err
+        code, out, _ = forebay("doctor", "--json")
+        errors = [(f["code"], f["collector"]) for f in json.loads(out)["findings"] if f["severity"] == "error"]
+        assert (code, errors) == (4, [("session_user_removed", "anna-1")])
+        assert forebay("sessions", "reassign", "anna-1", "ben").code == 0
+        assert forebay("doctor").code == 0
+        assert json.loads(forebay("user", "remove", "ben", "--json").out)["sessions"] == ["anna-1", "ben-1"]
+    with Broker(tmp_path / "var"):
+        assert forebay("doctor").out.count("[session_user_removed]") == 2
+
+
+def test_a_denied_topic_is_a_finding_and_no_flow(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
+        reader.subscribe("line/#", qos=1)
+        for rule in ("allow read #", "allow write line/open"):
+            assert forebay("acl", *rule.split(), *data).code == 0
+        with Wire.connect(broker.port, "plc", clean=False) as plc:
+            plc.publish_done("line/locked")
+            plc.publish_done("line/open")
+        report = json.loads(forebay("doctor", "--json", *data).out)
+    assert [flow["topics"] for flow in report["flows"]] == [["line/open"]]
+    assert [one["topic"] for one in report["findings"] if one["code"] == "publish_denied"] == ["line/locked"]

@@ -1,0 +1,97 @@
+"""Each alarm is raised once and recovers once."""
+
+from typing import Any
+
+import pytest
+
+from gateway.services.alarms.conditions import Conditions, Key, Observed
+from gateway.settings.table import Settings
+
+STORE = {
+    "used_bytes": 0, "kept_bytes": 0, "max_bytes": 1000, "full": False, "evicting": False, "error": None,
+    "read_errors": False,
+}  # fmt: skip
+UPLINK = {
+    "name": "cloud", "state": "forwarding", "max_bytes": 100, "queue_bytes": 0, "no_progress_s": 0,
+    "has_progressed": True, "takeovers": None,
+}  # fmt: skip
+HOST = {"state": "live", "uplink": None, "primary_host": "scada"}
+MINUTE = 60_000
+
+
+def seen(store: dict | None = None, connected: bool = True, **status: Any) -> Observed:
+    usual = {
+        "uplinks": [UPLINK],
+        "replays": [HOST],
+        "drops": {},
+        "certificates": [],
+        "read_only": None,
+        "safe_mode": None,
+    }
+    return Observed(
+        {**usual, "store": STORE | (store or {}), **status},
+        {"historian": [{"connected": False}, {"connected": connected}]},
+    )
+
+
+def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tuple[int, Key, bool]]:
+    return [
+        (minute, key, active)
+        for minute, one in enumerate(minutes, start)
+        for key, active, _ in conditions.update(one, Settings(), minute * MINUTE)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("bad", "key", "raised_at"),
+    [
+        (seen({"used_bytes": 800}), ("buffer_filling", "the store"), 1),
+        (seen({"evicting": True}), ("buffer_filling", "the store"), 1),
+        (seen(uplinks=[UPLINK | {"queue_bytes": 90}]), ("buffer_filling", "$uplink/cloud"), 1),
+        (seen(connected=False), ("collector_offline", "historian"), 16),
+        (seen(replays=[HOST | {"state": "waiting_for_host"}]), ("collector_offline", "scada"), 16),
+        (seen(uplinks=[UPLINK | {"no_progress_s": 900}]), ("uplink_offline", "cloud"), 1),
+        (seen(uplinks=[UPLINK | {"takeovers": "another client"}]), ("uplink_taken_over", "cloud"), 1),
+        (seen(uplinks=[UPLINK | {"state": "orphaned", "error": "5 wait"}]), ("queue_orphaned", "cloud"), 1),
+        (seen({"error": "disk I/O error"}), ("disk_error", ""), 1),
+        (seen({"read_errors": True}), ("disk_error", ""), 1),
+        (seen(read_only="read-only file system"), ("disk_error", ""), 1),
+        (seen(certificates=[{"name": "tls.cert", "expires_in_s": 86_400}]), ("certificate_expiry", "tls.cert"), 1),
+    ],
+)
+def test_one_alarm_and_one_recovery(bad: Observed, key: tuple[str, str], raised_at: int) -> None:
+    changes = run(Conditions({}, None, 0), seen(), *[bad] * 20, *[seen()] * 10)
+    assert changes == [(raised_at, key, True), (21, key, False)]
+
+
+def test_what_is_no_alarm() -> None:
+    calm = [
+        seen({"used_bytes": 900, "kept_bytes": 500}), seen(uplinks=[UPLINK | {"state": "paused"}]),
+        seen(certificates=[{"name": "tls.cert", "expires_in_s": 31 * 86_400}]),
+    ]  # fmt: skip
+    for one in calm:
+        assert run(Conditions({}, None, 0), *[one] * 20) == []
+    assert run(Conditions({}, None, 0), *[*[seen(connected=False)] * 10, seen()] * 3) == []
+
+
+def test_a_level_near_the_threshold_does_not_flap() -> None:
+    changes = run(Conditions({}, None, 0), *(seen({"used_bytes": used}) for used in (810, 790, 810, 700, 670)))
+    assert [(minute, active) for minute, _, active in changes] == [(0, True), (4, False)]
+
+
+def test_drops_count_from_the_last_run_and_recover_after_five_quiet_minutes() -> None:
+    old = {"evicted": 5, "qos0_offline": 1}
+    assert run(Conditions({}, None, 0), seen(drops=old), seen(drops=old | {"qos0_offline": 9})) == []
+    changes = run(Conditions({}, {"evicted": 5}, 0), *[seen(drops=old | {"damaged": 1})] * 8)
+    assert [(minute, active) for minute, _, active in changes] == [(0, True), (5, False)]
+
+
+def test_neither_a_pause_nor_a_restart_is_a_recovery() -> None:
+    key = Key("uplink_offline", "cloud")
+    paused = seen(uplinks=[UPLINK | {"state": "paused", "has_progressed": False}])
+    assert run(Conditions({key: "offline"}, {}, 0), paused, paused, seen()) == [(2, key, False)]
+
+
+def test_an_offline_alarm_outlives_a_restart() -> None:
+    key = Key("collector_offline", "historian")
+    assert run(Conditions({key: "offline"}, {}, 0), seen(connected=False), seen()) == [(1, key, False)]

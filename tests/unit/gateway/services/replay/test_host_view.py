@@ -1,0 +1,34 @@
+import pytest
+
+from gateway.services.replay.forecast import Forecast
+from gateway.services.replay.host_view import HostView
+
+ONLINE, OFFLINE = b'{"online":true,"timestamp":%d}', b'{"online":false,"timestamp":%d}'
+
+
+@pytest.mark.parametrize(
+    ("payload", "reason"),
+    [(OFFLINE % 60, "40 ms older"), (ONLINE % 60, "40 ms older"), (b"gone", "neither JSON"), (b"", "empty")],
+)
+def test_an_ignored_state_puts_the_host_in_doubt_until_a_valid_one_repeats_the_window(payload, reason):
+    host = HostView("topic")
+    assert not host.update(ONLINE % 100)
+    assert not host.update(payload)
+    assert host.in_doubt and reason in host.ignored
+    assert host.update(ONLINE % 100)
+    assert (host.online, host.in_doubt, host.ignored) == (True, False, "")
+
+
+def test_the_words_count_on_any_topic():
+    host = HostView("spBv1.0/STATE/scada")
+    assert not host.offline
+    host.update(b"ONLINE")
+    assert host.online
+    assert host.update(b"OFFLINE") and host.offline
+
+
+def test_the_time_left_follows_the_net_rate():
+    forecast = Forecast()
+    for second, (backlog, left) in enumerate([(1000, None), (900, 9), (1000, None), (0, None)]):
+        forecast.note(backlog, 1000 * second)
+        assert forecast.seconds_left() == left

@@ -1,0 +1,123 @@
+"""A replay's pump on a broker in memory, when the selection of nodes changes."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from gateway.services.replay.direct import RETRY_MS, Direct
+from gateway.services.replay.pump import Options, Pump, Site
+from sparkplug._cache.last_values import NodeCache
+from sparkplug.topic import NodeId
+from tests.support.core.core_rig import broker, connect
+from tests.support.sparkplug.messages import T0
+from tests.support.sparkplug.replay_rig import Source
+
+
+class Rig:
+    def __init__(self) -> None:
+        self.broker = b = broker()
+        self.router = b.router
+        turn: Any = SimpleNamespace(router=b.router, now=lambda: b.now, time=lambda: b.now, touch=lambda: None)
+        self.log = log = Mock()
+        self.pump = Pump(Site(turn, log, lambda _: None), "host", Options(True, 0), {})
+        self.source = Source("n", connect(b, "n", clean=True, expiry=0).publish, lambda: T0)
+
+    @property
+    def cache(self) -> NodeCache:
+        node = self.pump.replay.nodes.get(NodeId("g", "n"))
+        return NodeCache() if node is None else node.cache
+
+    async def until(self, holds: Callable[[], object]) -> None:
+        for _ in range(200):
+            if holds():
+                return
+            self.broker.advance(50)
+            self.pump.wake()
+            await asyncio.sleep(0.011)
+        pytest.fail("the pump did not get there")
+
+
+@pytest.fixture
+async def rig() -> AsyncIterator[Rig]:
+    made = Rig()
+    made.pump.start()
+    made.source.births()
+    await made.until(lambda: "plc" in made.cache.sources)
+    yield made
+    made.pump.stop()
+
+
+async def test_a_deselected_node_dies(rig: Rig) -> None:
+    assert rig.cache.alive
+    rig.pump.configure(Options(True, 0, ("other",)))
+    await rig.until(lambda: not rig.cache.alive)
+
+
+async def test_a_replay_that_is_enabled_again_takes_the_births_that_it_missed(rig: Rig) -> None:
+    assert not rig.router.streams.retire("host", rig.broker.now)
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    rig.pump.configure(rig.pump.options)
+    metrics = rig.cache.sources["plc"].values.message().metrics
+    assert [(one.name, one.alias, one.is_historical) for one in metrics] == [("b", 2, True), ("a", 3, True)]
+
+
+async def test_a_stream_has_missed_nothing_after_a_restart(rig: Rig) -> None:
+    rig.broker.crash()
+    assert rig.broker.router is not rig.router
+    assert rig.broker.router.streams.takes("host", "spBv1.0/g/NBIRTH/n")
+
+
+async def test_a_release_empties_the_stream(rig: Rig) -> None:
+    streams = rig.router.streams
+    streams.release("host", streams.end(), rig.broker.now)
+    assert streams.retire("host", rig.broker.now)
+
+
+async def test_a_node_that_raises_is_aborted_and_the_others_are_served(rig: Rig) -> None:
+    Source("m", connect(rig.broker, "m", clean=True, expiry=0).publish, lambda: T0).births()
+    await rig.until(lambda: len(rig.pump.replay.nodes) == 2)
+    destination = rig.pump.destination = Mock(**{"room.return_value": 0, "serve.side_effect": KeyError})
+    await rig.until(lambda: destination.abort.called)
+    first_round = {call.args for call in destination.abort.call_args_list[:2]}
+    assert first_round == {(node, "internal error: KeyError") for node in rig.pump.replay.nodes.values()}
+    assert (rig.log.defect.called, rig.pump.error) == (True, "")
+
+
+async def test_what_is_not_repeated_is_counted_and_logged(rig: Rig) -> None:
+    rig.pump.replay.nodes[NodeId("g", "n")].unrepeated = 4
+    await rig.until(lambda: rig.log.noise.called)
+    assert "node g/n; it may have missed up to 4 messages" in rig.log.noise.call_args.args[1]
+    assert rig.pump.view()["unrepeated"] == 4
+
+
+async def test_a_direct_host_gets_the_output_of_an_aborted_session_later(rig: Rig) -> None:
+    rig.pump.configure(Options(True, 60_000))
+    host = Mock(congested=False, unsent=0, max_packet=0, keep_alive_ms=0, **{"out.size": 0})
+    port = Mock(**{"client.return_value": host, "take_requests.return_value": [], "store_fails.return_value": False})
+    port.states.return_value = [("spBv1.0/STATE/h", b'{"online": true, "timestamp": 1}')]
+    port.send.side_effect = KeyError
+    direct = rig.pump.destination = Direct(rig.pump, "h", False)
+    direct._port, direct.paused = port, False
+    rig.source.data()
+    await rig.until(lambda: direct.view()["nodes_failing"])
+    assert direct.view()["error"] == "node g/n: internal error: KeyError"
+    port.send = Mock()
+    rig.broker.advance(RETRY_MS)
+    await rig.until(lambda: any("/DDATA/" in call.args[0] for call in port.send.call_args_list))
+    assert ("/NBIRTH/" in port.send.call_args_list[0].args[0], direct.view()["nodes_failing"]) == (True, 0)
+
+
+async def test_a_birth_that_was_dropped_unread_still_names_the_data(rig: Rig) -> None:
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    rig.broker.advance(1000)
+    assert rig.router.discard(rig.pump.stream.client_id, rig.broker.now)
+    rig.source.data()
+    await rig.until(lambda: rig.cache.sources["plc"].values.updated)
+    metrics = rig.cache.sources["plc"].values.message().metrics
+    assert {one.name: one.long_value for one in metrics}["b"] == rig.source.made[-1].value

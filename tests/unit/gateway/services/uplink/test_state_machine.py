@@ -1,0 +1,152 @@
+"""Which address is dialled when."""
+
+from itertools import pairwise
+
+import pytest
+
+from gateway.services.uplink import state_machine
+from gateway.services.uplink.state_machine import (
+    DIALLING,
+    FAR,
+    PAUSED,
+    REFUSED,
+    STEADY_MS,
+    WAITING,
+    UplinkStateMachine,
+    pause_ms,
+)
+
+HOLD_OFF = 60_000
+
+
+def begun(addresses: int = 1) -> UplinkStateMachine:
+    """A course that has asked for its first dial."""
+    made = UplinkStateMachine(addresses, HOLD_OFF, 0)
+    assert made.tick(0) == 0
+    return made
+
+
+def up(made: UplinkStateMachine, now: int) -> None:
+    made.connected(made.address, now)
+
+
+def down(made: UplinkStateMachine, now: int, refused: bool = False) -> int:
+    """The dial fails; the pause until the next, which is asked for then."""
+    made.failed("no", now, 1.0, refused)
+    due = made.due
+    assert made.tick(due - 1) is None
+    assert made.tick(due) == made.address
+    return due - now
+
+
+def attempts(made: UplinkStateMachine, seconds: int, **state: int) -> list[tuple[int, int]]:
+    """Return the second and address of each attempt that a connected uplink makes in vain."""
+    found = [(second, made.tick(1000 * second, **state)) for second in range(seconds)]
+    return [(second, address) for second, address in found if address is not None]
+
+
+@pytest.mark.parametrize(("rounds", "most"), [(0, 100), (1, 100), (2, 200), (5, 1600), (9, 25_600), (10, 30_000)])
+def test_the_pause_doubles_from_100_ms_to_30_s_and_has_jitter(rounds: int, most: int) -> None:
+    assert pause_ms(rounds, 1.0) == most
+    assert pause_ms(rounds, 0.0) == most // 2
+    assert pause_ms(10_000, 1.0) == 30_000
+
+
+def test_one_address_is_dialled_again_and_again() -> None:
+    made = begun()
+    now, pauses = 0, []
+    for _ in range(12):
+        pause = down(made, now)
+        now += pause
+        pauses.append(pause)
+    assert pauses == [100, 200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 30_000, 30_000, 30_000]
+    assert made.error == "no"
+
+
+def test_the_next_addresses_come_quickly_and_each_round_waits_longer() -> None:
+    made = begun(3)
+    now, seen = 0, []
+    for _ in range(7):
+        seen.append(made.address)
+        now += (pause := down(made, now))
+        seen.append(pause)
+    assert seen == [0, 100, 1, 100, 2, 100, 0, 100, 1, 100, 2, 200, 0, 100]
+
+
+def test_a_refusal_of_all_is_slowed_and_one_alone_is_not() -> None:
+    made = begun(2)
+    now = down(made, 0, refused=True)
+    assert made.address == 1
+    made.failed("no", now, 1.0, True)
+    assert made.state == REFUSED
+    assert made.due == now + state_machine.REFUSED_MS
+    assert made.tick(made.due) == 0
+    assert made.state == DIALLING
+    made.failed("gone", made.due, 1.0)
+    assert made.state == WAITING
+
+
+def test_a_connection_that_does_not_last_is_a_failure_and_one_that_did_is_dialled_at_once() -> None:
+    made = begun()
+    now, pauses = 0, []
+    for lasts in (1000, 1000, 1000, STEADY_MS, 1000):
+        up(made, now)
+        made.lost("gone", now + lasts, 1.0)
+        assert made.state == WAITING
+        pauses.append(made.due - now - lasts)
+        now = made.due
+        assert made.tick(now) == 0
+    assert pauses == [100, 200, 400, 100, 100]
+
+
+def test_an_untried_ip_address_is_dialled_before_a_refusal_counts() -> None:
+    made = begun()
+    made.failed("no", 0, 1.0, refused=True, again=True)
+    assert (made.state, made.due) == (WAITING, 100)
+
+
+def test_a_stall_tries_each_other_address_at_once_and_then_at_the_pace_of_the_hold_off() -> None:
+    made = begun(3)
+    up(made, 0)
+    assert attempts(made, 130, stalled=True) == [(0, 1), (1, 2), (61, 1), (121, 2)]
+    made.progressed()
+    assert made.tick(130_000, stalled=True) == 1
+
+
+@pytest.mark.parametrize(("spare", "expected"), [(0, []), (1, [(0, 0), (60, 0)])])
+def test_a_stall_of_the_only_address_tries_its_other_ip_addresses(spare: int, expected: list) -> None:
+    made = begun()
+    up(made, 0)
+    assert attempts(made, 100, stalled=True, spare=spare) == expected
+
+
+def test_the_first_address_is_tried_again_after_the_hold_off_and_less_often_each_time() -> None:
+    made = begun(2)
+    made.connected(1, 0)
+    tries = attempts(made, 3800)
+    assert {address for _, address in tries} == {0}
+    assert [later - earlier for (earlier, _), (later, _) in pairwise([(0, 0), *tries])] == [
+        60 * n for n in (1, 2, 4, 8, 16, 16, 16)
+    ]
+    made.connected(0, 0)
+    made.lost("gone", HOLD_OFF, 1.0)
+    made.connected(1, 0)
+    assert attempts(made, 61) == [(60, 0)], "it has been good for long: the hold-off begins anew"
+
+
+def test_only_a_session_that_was_left_subscribed_is_visited() -> None:
+    made = begun(3)
+    up(made, 0)
+    assert attempts(made, 100) == []
+    assert attempts(made, 100, unvisited=2) == [(60, 2)]
+
+
+def test_paused_it_dials_no_more_until_it_is_resumed() -> None:
+    made = begun()
+    made.pause(5)
+    assert (made.state, made.due, made.linked) == (PAUSED, FAR, False)
+    assert made.tick(10**9) is None
+    made.resume(20)
+    assert made.tick(20) == 0
+    made.resume(21)
+    assert made.state == DIALLING

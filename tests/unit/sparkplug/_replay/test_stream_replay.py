@@ -1,0 +1,377 @@
+"""The order of messages in the replay's main cases. tests/property/sparkplug/test_replay.py covers their combinations."""
+
+import json
+
+import pytest
+
+from sparkplug._cache.last_values import EPOCHS_MAX
+from sparkplug._cache.stored_message import Origin, Record
+from sparkplug._codec.compression import COMPRESSED
+from sparkplug._replay import stream_replay as limits
+from sparkplug._replay.node_replay import NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
+from sparkplug._replay.stream_replay import Replay, snapshot_of
+from sparkplug.model import PayloadError
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import NodeId
+from tests.support.sparkplug.messages import T0
+from tests.support.sparkplug.replay_rig import Source, StrictHost, rebirth_request
+
+WRITE = Pb(metrics=[Pb.Metric(alias=2, long_value=1)]).SerializeToString()
+
+
+class Rig:
+    def __init__(self, live_first: bool = True) -> None:
+        self.replay = Replay(live_first, 10_000)
+        self.log: list[Record] = []
+        self.host = StrictHost()
+        self.source = Source("n", self._store, lambda: T0 + len(self.log))
+        self.source.births()
+
+    @property
+    def node(self) -> NodeReplay:
+        return self.replay.nodes[NodeId("g", "n")]
+
+    def _store(self, topic: str, payload: bytes) -> None:
+        self.log.append(Record(len(self.log) + 1, topic, payload, T0))
+        self.replay.take(self.log[-1], T0)
+        self.replay.head = len(self.log)
+
+    def sent(self) -> list[str]:
+        """Return the types of the new output, in lower case if its values are historical."""
+        kinds = []
+        for topic, payload in self.node.drain():
+            self.host.take(topic, payload)
+            kind = topic.split("/")[2]
+            kinds.append(kind.lower() if any(one.is_historical for one in Pb.FromString(payload).metrics) else kind)
+        return kinds
+
+    def catch_up(self) -> list[str]:
+        start = self.replay.history_start()
+        if start is not None:
+            self.replay.recall(self.log[start:], start, len(self.log), T0)
+        self.node.advance(T0)
+        return self.sent()
+
+    def after_delivery(self) -> "Rig":
+        """Deliver everything so far, let the replay window pass, and lose the link."""
+        self.node.start(0, T0)
+        self.catch_up()
+        self.node.ask()
+        self.node.confirmed(0)
+        self.node.host_seen(10_000)
+        self.node.rewind(False)
+        return self
+
+
+def test_in_order_sends_births_history_births() -> None:
+    rig = Rig(live_first=False).after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    rig.source.data()
+    assert rig.catch_up() == ["nbirth", "dbirth", "ddata", "ddata", "ddata", "NBIRTH", "DBIRTH"]
+    rig.source.data()
+    assert rig.sent() == ["DDATA"]
+    assert rig.host.live == rig.source.latest
+
+
+def test_live_first_sends_current_births_and_live_values_ahead_of_history() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    rig.source.data()
+    assert rig.sent() == ["NBIRTH", "DBIRTH", "DDATA"]
+    assert rig.host.live == rig.source.latest
+    assert rig.catch_up() == ["ddata", "ddata", "ddata"]  # the last one repeats the current value
+    assert rig.host.last == rig.source.latest
+
+
+def test_history_of_a_changed_birth_goes_first_and_blocks_commands() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    rig.node.start(1, T0)
+    assert rig.node.outdated
+    with pytest.raises(PayloadError, match="other metrics"):
+        rig.node.command("plc", WRITE, T0)
+    assert rig.catch_up()[-2:] == ["NBIRTH", "DBIRTH"]
+    assert rig.host.got == set(rig.source.made)
+    assert rig.node.command("plc", WRITE, T0) == WRITE
+
+
+def test_a_node_that_died_in_the_outage_shows_no_live_value() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.death(None)
+    assert rig.node.wanted
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["nbirth", "dbirth", "ddata", "ndata", "ddata"]
+    assert [(one.name, one.timestamp) for one in rig.host.nulls] == [("speed", T0), ("a", T0), ("b", T0)]
+    assert rig.node.finished
+
+
+def test_a_dead_device_is_born_for_its_history_without_stopping_the_node() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data()
+    rig.source.death("plc")
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "ddata", "DDEATH"]
+
+
+def test_a_node_that_was_lost_without_a_death_returns_with_its_next_value() -> None:
+    rig = Rig().after_delivery()
+    rig.node.source_lost(T0)
+    assert not rig.node.wanted
+    rig.source.data()
+    rig.node.start(1, T0)
+    assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+    assert (rig.host.live, rig.node.needs_birth) == (rig.source.latest, True)
+
+
+def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -> None:
+    rig = Rig(live_first=False)
+    rig.replay.expecting = True
+    rig.source = Source("m", rig.source.publish, lambda: T0)
+    rig.source.births()
+    rig.source.data()
+    node = rig.replay.nodes[NodeId("g", "m")]
+    assert node.needed_from == 2
+    node.start(0, T0)
+    sent = [Pb.FromString(payload) for _, payload in node.drain()]
+    assert [(one.seq, one.metrics[0].is_historical) for one in sent] == [(0, False), (1, False), (2, False)]
+
+
+def test_a_rebirth_request_rewinds_but_not_for_ever() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    rig.source.data()
+    rig.sent()
+    answers = []
+    for _ in range(REWINDS_MAX + 1):
+        assert rig.node.command(None, rebirth_request(), T0) is None
+        answers.append(rig.catch_up())
+    assert answers == [["NBIRTH", "DBIRTH", "ddata"]] * REWINDS_MAX + [["NBIRTH", "DBIRTH"]]
+    assert rig.node.unrepeated == 1
+    rig.source.data(times=2)
+    for _ in range(2):
+        rig.node.command(None, rebirth_request(), T0)
+    assert rig.node.unrepeated == 3
+
+
+def test_rebirth_requests_with_nothing_to_repeat_do_not_use_up_the_rewinds() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    for _ in range(REWINDS_MAX):
+        rig.node.command(None, rebirth_request(), T0)
+    rig.source.data()
+    rig.sent()
+    rig.node.command(None, rebirth_request(), T0)
+    assert (rig.catch_up(), rig.node.unrepeated) == (["NBIRTH", "DBIRTH", "ddata"], 0)
+
+
+def test_history_that_raises_does_not_block_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    rig.node.start(1, T0)
+    recall = rig.node.recall
+    monkeypatch.setattr(
+        rig.node, "recall", lambda record, *rest: 1 / 0 if record.offset == 3 else recall(record, *rest)
+    )
+    assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+    assert [record.offset for record, _ in rig.replay.failed] == [3]
+
+
+def test_sessions_shorter_than_the_window_make_progress() -> None:
+    rig = Rig()
+    rig.source.data(times=5)
+    for session in range(3):
+        rig.node.start(session, T0)
+        rig.catch_up()
+        rig.node.ask()
+        rig.node.confirmed(session * 6000)
+        rig.node.host_seen(session * 6000 + 5000)
+        rig.node.rewind(False)
+    assert rig.replay.floor() == len(rig.log)
+
+
+def test_what_exceeds_the_packet_size_is_refused_once_and_leaves_no_gap() -> None:
+    rig = Rig().after_delivery()
+    rig.source.send("DATA", "plc", [Pb.Metric(alias=2, bytes_value=bytes(500))])
+    rig.source.data()
+    for session in (1, 2):
+        rig.node.start(session, T0, max_bytes=300)
+        assert rig.catch_up() == ["NBIRTH", "DBIRTH", "ddata"]
+        rig.node.rewind(False)
+    assert [(record.offset, why) for record, why in rig.node.refused] == [(3, TOO_LARGE)]
+
+
+def test_a_birth_beyond_the_limits_is_refused_with_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "BIRTH_BYTES_MAX", 400)
+    rig = Rig()
+    rig.source.layout["plc"] = {f"tag {alias}": alias for alias in range(2, 40)}
+    rig.source.birth("plc")
+    rig.source.data()
+    assert [record.offset for record, _ in rig.replay.refused + rig.node.refused] == [3, 4]
+
+
+def test_a_dead_node_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "NODES_MAX", 1)
+    rig = Rig().after_delivery()
+    other = Source("m", rig.source.publish, lambda: T0)
+    other.birth(None)
+    assert len(rig.replay.refused) == 1
+    rig.source.death(None)
+    rig.after_delivery()
+    other.birth(None)
+    assert (list(rig.replay.nodes), rig.replay.forgotten) == ([NodeId("g", "m")], [NodeId("g", "n")])
+
+
+def test_data_after_an_unreadable_birth_does_not_get_the_old_names() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    rig.sent()
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.publish("spBv1.0/g/DBIRTH/n/plc", Pb(uuid=COMPRESSED, body=b"damaged").SerializeToString())
+    rig.source.data()
+    assert rig.catch_up() == ["DDEATH"]
+    assert ([record.offset for record, _ in rig.node.refused], rig.node.needs_birth) == ([3, 4], True)
+    rig.source.births()
+    rig.catch_up()
+    assert rig.host.live == rig.source.latest
+
+
+def test_a_birth_that_the_stream_missed_does_not_rename_earlier_history() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=2)
+    made, missed = set(rig.source.made), []
+    rig.source.publish = lambda topic, payload: missed.append((topic, payload))
+    rig.source.layout["plc"] = {"b": 2, "a": 3}
+    rig.source.births()
+    for offset, (topic, payload) in enumerate(missed, 100):
+        rig.replay.seed(topic, payload, T0, offset)
+    rig.node.start(1, T0)
+    rig.catch_up()
+    assert made <= rig.host.got <= set(rig.source.made)
+    assert (rig.node.live, rig.host.live) == (True, {})
+
+
+def test_an_empty_command_is_dropped_and_one_with_only_a_body_is_delivered() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    for device in (None, "plc"):
+        with pytest.raises(PayloadError, match="empty"):
+            rig.node.command(device, b"", T0)
+        assert rig.node.command(device, Pb(body=b"x").SerializeToString(), T0)
+
+
+def test_any_number_of_births_survives_rewinds_and_restarts() -> None:
+    rig = Rig().after_delivery()
+    for change in range(40):
+        rig.source.layout["plc"] = {"a": 2 + change, "b": 3 + change}
+        rig.source.births()
+        rig.source.data(times=3)
+    assert len(rig.node.cache.sources["plc"].epochs) <= EPOCHS_MAX
+    for session in range(1, 100):
+        rig.node.start(session, T0)
+        start = rig.node.position
+        rig.replay.recall(rig.log[start : start + 7], start, min(start + 7, len(rig.log)), T0)
+        rig.sent()
+        rig.node.ask()
+        rig.node.confirmed(session * 20_000)
+        rig.node.host_seen(session * 20_000 + 10_000)
+        assert (rig.node.refused, rig.node.stored) == ([], len(rig.log) - rig.node.safe)
+        snapshot, rig.replay = json.loads(json.dumps(snapshot_of(rig.node))), Replay(True, 10_000)
+        rig.replay.restore(NodeId("g", "n"), snapshot, len(rig.log))
+    assert rig.host.got == set(rig.source.made)
+
+
+def test_a_birth_that_was_evicted_before_it_was_reread_is_not_replaced_by_an_older_one() -> None:
+    for stored in (False, True):
+        rig = Rig().after_delivery()
+        for change in range(20):
+            rig.source.layout["plc"] = {"a": 2 + change % 2, "b": 3 - change % 2}
+            rig.source.birth("plc")
+            rig.source.data()
+        birth = rig.log[-10]
+        rig.node.dropped(birth.offset, lambda *_, birth=birth, stored=stored: birth if stored else None)
+        rig.node.start(1, T0)
+        rig.catch_up()
+        assert rig.host.got <= set(rig.source.made)
+        assert [record.offset for record, _ in rig.node.refused] == ([] if stored else [birth.offset + 1])
+
+
+def test_a_silence_without_a_death_is_replayed_as_an_offline_period() -> None:
+    rig = Rig().after_delivery()
+    rig.node.source_lost(T0 + 7, left=True)
+    rig.source.births()
+    rig.node.start(1, T0)
+    rig.catch_up()
+    assert [(one.name, one.timestamp) for one in rig.host.nulls] == [("speed", T0 + 7), ("a", T0 + 7), ("b", T0 + 7)]
+    assert rig.host.last == rig.source.latest
+
+
+def test_probes_let_the_host_notice_that_it_missed_the_end_of_a_dead_nodes_backlog() -> None:
+    rig = Rig().after_delivery()
+    rig.source.data(times=3)
+    rig.source.death(None)
+    rig.replay.burst = True
+    rig.node.start(1, T0)
+    rig.catch_up()
+    for ms in PROBES_MS[:3]:
+        assert not rig.node.finished
+        rig.node.advance(T0 + ms)
+        assert rig.sent() == ["NDATA"]
+    assert rig.node.finished
+
+
+def test_payload_timestamps_are_kept_on_request() -> None:
+    rig = Rig(live_first=False)
+    rig.source.data(times=2)
+    rig.replay.configure(False, 10_000, keep_timestamps=True)
+    rig.node.start(1, T0 + 999)
+    rig.catch_up()
+    assert [message.timestamp - T0 for _, message in rig.host.messages[:4]] == [0, 1, 2, 3]
+
+
+def test_next_server_is_not_for_the_source() -> None:
+    rig = Rig()
+    rig.source.layout[None][NEXT_SERVER] = 9
+    rig.source.births()
+    rig.after_delivery().node.start(1, T0)
+    assert rig.node.command(None, Pb(metrics=[Pb.Metric(alias=9, boolean_value=True)]).SerializeToString(), T0) is None
+    assert rig.node.next_server
+
+
+@pytest.mark.parametrize(
+    ("origin", "alias", "doubts"), [(Origin.UNSURE, 3, 1), (Origin.UNSURE, 2, 0), (Origin.EARLIER, 3, 0)]
+)
+def test_new_aliases_call_an_unverified_backlog_before_them_into_question(origin, alias, doubts):
+    rig = Rig()
+    store = rig.source.publish
+    rig.source.publish = lambda *message: rig.log.append(Record(len(rig.log) + 1, *message, T0, True, origin, 2))
+    rig.source.data(times=3)
+    for record in rig.log[2:]:
+        rig.replay.take(record, T0)
+    rig.source.publish = store
+    rig.source.layout["plc"] = {"a": alias, "b": 5 - alias}
+    rig.source.births()
+    assert ["the 3 late messages" in text for text in rig.node.doubts] == [True] * doubts
+
+
+@pytest.mark.parametrize(
+    ("historical", "changed", "named"), [(False, True, True), (True, False, True), (True, True, False)]
+)
+def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, changed, named):
+    rig = Rig()
+    rig.source.data()
+    if changed:
+        rig.source.layout["plc"] = {"a": 3, "b": 2}
+    rig.source.births()
+    rig.node.start(0, T0)
+    rig.catch_up()
+    metric = Pb.Metric(alias=2, timestamp=T0 + 2, long_value=777, is_historical=historical)
+    payload = Pb(timestamp=T0 + 2, metrics=[metric]).SerializeToString()
+    rig.replay.take(Record(6, rig.source.topic("DATA", "plc"), payload, T0, True, Origin.REQUEUED), T0)
+    rig.sent()
+    assert [one.name for one in rig.host.got if one.value == 777] == ["a"] * named
+    assert len(rig.node.refused) == (not named)

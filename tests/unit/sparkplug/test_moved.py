@@ -1,0 +1,36 @@
+"""The released import paths. tests/compat/test_interface.py checks that the table is complete."""
+
+import importlib
+import pickle
+import re
+
+import pytest
+
+from sparkplug._moved import MOVED
+from tests.support.process.harness import REPO
+
+
+@pytest.mark.parametrize("old", MOVED)
+def test_released_path_is_the_moved_module(old):
+    path, names = MOVED[old]
+    released, moved = importlib.import_module(f"sparkplug.{old}"), importlib.import_module(f"sparkplug.{path}")
+    assert released is moved
+    assert moved.__spec__.name == f"sparkplug.{path}"
+    assert all(getattr(released, before) is getattr(moved, now) for before, now in names.items())
+
+
+def test_pickle_of_a_release_loads():
+    from sparkplug._republish.sources import StoredBirth
+
+    assert pickle.loads(b"csparkplug.origin\nKept\n.") is StoredBirth
+
+
+def test_unknown_module_is_not_found():
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("sparkplug.unknown")
+
+
+def test_the_product_uses_no_released_path():
+    old = re.compile(rf"from sparkplug(\.| import )({'|'.join(MOVED)})\b")
+    files = [*REPO.glob("gateway/**/*.py"), *REPO.glob("sparkplug/**/*.py")]
+    assert [file for file in files if old.search(file.read_text())] == []
