@@ -1,7 +1,7 @@
-"""What the machines ask of whoever drives them, and what they tell.
+"""The actions and events that the state machines return.
 
-A machine takes what happened and returns a list of these; it never calls out. ``Publish``, ``Subscribe`` and
-``Disconnect`` are for the connection, in their order; the rest is for the program around it.
+A state machine takes an event and returns a list of these; it has no callbacks. ``Publish``, ``Subscribe`` and
+``Disconnect`` must be performed on the connection in order. The others are for the application.
 """
 
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ class Connect:
 @final
 @dataclass(frozen=True, slots=True)
 class Subscribe:
-    """Filters, each with its QoS."""
+    """Subscribe to these filters, each with its QoS."""
 
     filters: tuple[tuple[str, int], ...]
 
@@ -40,8 +40,9 @@ class Subscribe:
 @final
 @dataclass(frozen=True, slots=True)
 class Disconnect:
-    """Close the connection. ``with_will``: an MQTT 5.0 client says 0x04, so that the server publishes the will
-    [tck-id-payloads-ndeath-will-message-publisher-disconnect-mqtt50]."""
+    """Close the connection. With ``with_will``, an MQTT 5.0 client sends reason 0x04, so that the server publishes the
+    will [tck-id-payloads-ndeath-will-message-publisher-disconnect-mqtt50].
+    """
 
     with_will: bool = False
 
@@ -79,9 +80,9 @@ class Offline:
 @final
 @dataclass(frozen=True, slots=True)
 class Data:
-    """Values of a node (``device`` None) or a device, births included, names filled in.
+    """Named values of a node (``device`` None) or a device, including those of births.
 
-    ``late``: from before the birth in force, so history whatever its metrics say.
+    ``late``: they precede the current birth, so they are history whatever their flags.
     """
 
     id: NodeId
@@ -94,7 +95,7 @@ class Data:
 @final
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """Messages of a node that never came: ``count`` of them, or more by a multiple of 256."""
+    """A sequence gap of a node: ``count`` messages are missing, or that plus a multiple of 256."""
 
     id: NodeId
     count: int
@@ -103,7 +104,7 @@ class Missing:
 @final
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A message that was not taken, or not in full, and why."""
+    """A message that was rejected in whole or in part, with the reason."""
 
     topic: str
     reason: str

@@ -1,7 +1,7 @@
-"""What a Sparkplug-aware server does beside passing messages on, as functions of a message.
+"""The additional functions of a Sparkplug-aware server.
 
-It shows the latest births as retained messages under ``$sparkplug/certificates/``, where nobody but itself may publish,
-and may give an NDEATH the time at which it is delivered: a will was written when its session began.
+It retains the latest births under ``$sparkplug/certificates/``, where no client may publish. It may also set an
+NDEATH's timestamp to the time of delivery, because a will is created when its session begins.
 """
 
 from typing import Final
@@ -15,10 +15,10 @@ _LENGTHS: Final = {1: 8, 5: 4}  # of the wire types with a fixed size
 
 
 def certificate(topic: str, payload: bytes) -> str | None:
-    """The topic on which a copy of this message is to be kept, retained; None when it is no birth.
+    """Return the topic for the retained copy of a birth, or None for other messages.
 
-    The message itself stays as it is [tck-id-conformance-mqtt-aware-nbirth-mqtt-retain]. An empty payload would delete
-    the copy instead of replacing it, so it is none.
+    The message itself is unchanged [tck-id-conformance-mqtt-aware-nbirth-mqtt-retain]. An empty payload does not count
+    as a birth, because it would delete the copy.
     """
     if not payload or "BIRTH/" not in topic:
         return None
@@ -30,18 +30,19 @@ def certificate(topic: str, payload: bytes) -> str | None:
 
 
 def original(topic: str) -> str | None:
-    """The topic that a certificate is a copy of, None when it is none; who may read the one may read the other."""
+    """Return the birth topic of a certificate topic, or None. Read access to the one implies access to the other."""
     return topic[len(CERTIFICATES) :] if topic.startswith(CERTIFICATES) else None
 
 
 def may_publish(topic: str) -> bool:
-    """A client may publish to the topic, as far as this goes: ``$sparkplug`` is the server's own."""
+    """Tell whether a client may publish to the topic: ``$sparkplug`` is reserved for the server."""
     return topic != _ROOT and not topic.startswith(_ROOT + "/")
 
 
 def stamp_death(topic: str, payload: bytes, now: int) -> bytes:
-    """The payload of an NDEATH with the timestamp ``now`` (UTC ms), all else bit for bit; any other as it is
-    [tck-id-conformance-mqtt-aware-ndeath-timestamp]."""
+    """Set an NDEATH's timestamp to ``now`` (UTC ms) and keep all other bytes. Other messages are unchanged
+    [tck-id-conformance-mqtt-aware-ndeath-timestamp].
+    """
     if "/NDEATH/" not in topic:
         return payload
     try:
@@ -72,7 +73,7 @@ def split_fields(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def _field_end(data: bytes, at: int) -> int:
-    """Where the field that starts at ``at`` ends, -1 when it is damaged."""
+    """Return the end of the field that starts at ``at``, or -1 if it is damaged."""
     tag, at = _read(data, at)
     wire = tag & 7
     if at < 0 or not tag >> 3:
@@ -90,7 +91,7 @@ def _field_end(data: bytes, at: int) -> int:
 
 
 def _read(data: bytes, at: int) -> tuple[int, int]:
-    """A varint and where it ends, -1 when it does not."""
+    """Return a varint and its end position, which is -1 if it is truncated."""
     value = shift = 0
     while at < len(data) and shift < 70:
         byte = data[at]

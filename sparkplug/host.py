@@ -154,7 +154,7 @@ class Host:
     # Inside
 
     def _settle(self, view: NodeView) -> None:
-        """Note what a node waits for."""
+        """Record which timers and rebirth requests a node has pending."""
         if view.armed:
             self._armed.add(view.id)
         else:

@@ -1,6 +1,6 @@
-"""Which nodes to ask for a rebirth, and when: a back-off for each node and one budget for all.
+"""Schedule rebirth requests, with a backoff for each node and one rate limit for all.
 
-A rebirth is the whole of a node's metrics. If a host asked for it at every doubt, a bad link would turn into a storm.
+A rebirth sends all of a node's metrics, so unlimited requests would overload a bad link.
 """
 
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ class _Asked:
 
 @final
 class Rebirths(Generic[K]):
-    """At most ``burst`` requests at once and one each ``every_ms`` in the long run."""
+    """Allows ``burst`` requests at once, and one per ``every_ms`` on average."""
 
     def __init__(self, burst: int = 10, every_ms: int = 500) -> None:
         self.every_ms = every_ms
@@ -36,24 +36,24 @@ class Rebirths(Generic[K]):
         self._counted = 0  # time up to which credit is counted
 
     def want(self, key: K) -> None:
-        """Ask that node when its back-off and the budget allow it, and again until ``done``."""
+        """Request a rebirth when the node's backoff and the rate limit allow it, and repeat until ``done``."""
         self._wanted[key] = None
 
     def done(self, key: K) -> None:
-        """The node gave birth or died. Its back-off stays: one that needs a rebirth after each is left in peace."""
+        """Stop the requests after a birth or death. The backoff stays, in case the node needs a rebirth again."""
         self._wanted.pop(key, None)
 
     def clear(self) -> None:
-        """Nobody can be asked any more; the back-offs stay."""
+        """Cancel all pending requests, but keep the backoffs."""
         self._wanted.clear()
 
     @property
     def waiting(self) -> int:
-        """How many nodes are to be asked, or were and did not answer."""
+        """The number of nodes with a pending or unanswered request."""
         return len(self._wanted)
 
     def grant(self, now: int) -> Iterator[K]:
-        """The nodes to be asked now."""
+        """Return the nodes whose request is due now."""
         self._credit = min(self.burst * self.every_ms, self._credit + max(0, now - self._counted))
         self._counted = now
         for key in list(self._wanted):

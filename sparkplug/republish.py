@@ -1,8 +1,8 @@
 """A state machine that republishes the data of many edge nodes as a single edge node.
 
-Source nodes and devices become its devices (``mapping``). Births go first, live data at once, and the backlog at a
-limited rate as historical values with their original timestamps. ``settled()`` returns a message's key once all its
-output is confirmed. Times are UTC in ms.
+Source nodes and devices become its devices. Births go first, live data at once, and the backlog at a limited rate as
+historical values with their original timestamps. ``settled()`` returns a message's key once all its output is
+confirmed. Times are UTC in ms.
 """
 
 from collections.abc import Hashable, Iterable

@@ -1,6 +1,6 @@
-"""A short look at the bytes of a payload: sequence number, timestamp and bdSeq, without decoding its metrics.
+"""Read a payload's sequence number, timestamp and bdSeq without decoding its metrics.
 
-Metrics are leapt over by their lengths, so the time grows with their number alone. Nothing here raises.
+Metrics are skipped by their lengths, so the time depends only on their number. No function raises an exception.
 """
 
 from typing import Final, final
@@ -21,7 +21,7 @@ _TOO_LARGE: Final = 0x7FFFFFFFFFFFFFFF  # what stands for a number that needs th
 
 @final
 class Scan:
-    """What ``read`` found; one object serves any number of payloads.
+    """The result of ``read``. One object can be reused for any number of payloads.
 
     -1 stands for what is absent. ``timestamp`` is in ms as the sender gave it. ``seq`` and ``bd_seq`` are -1 too when
     they are out of 0..255 [tck-id-payloads-sequence-num-always-included, tck-id-payloads-ndeath-bdseq].
@@ -39,9 +39,9 @@ class Scan:
         self._at: i64 = 0
 
     def read(self, data: bytes, names: bool) -> bool:
-        """Scan ``data``; with ``names`` the names of the metrics too. False: it is no payload, the rest says nothing.
+        """Scan ``data``, and with ``names`` the metric names too. Return False if it is not a valid payload.
 
-        Of a field that comes twice the last one counts, as in every protobuf decoder.
+        If a field occurs twice, the last one counts, as in every protobuf decoder.
         """
         self.seq = -1
         self.timestamp = -1
@@ -90,7 +90,7 @@ class Scan:
         return depth == 0
 
     def _field(self, at: i64, end: i64, tag: i64, depth: i64) -> bool:
-        """One field of the payload that is no metric."""
+        """Read one payload field other than a metric."""
         if tag == 0x08 and depth == 0:
             self._at = at
             self.timestamp = self._number(end)
@@ -103,7 +103,7 @@ class Scan:
         return self._skip(at, end, tag & 7)
 
     def _metric(self, at: i64, end: i64, names: bool) -> bool:
-        """A metric: whether it is historical, and what its name says of it."""
+        """Read a metric's historical flag, and recognize special metric names."""
         first = self.metrics == 0
         bd_seq = False
         value: i64 = -1
@@ -144,7 +144,7 @@ class Scan:
         return depth == 0
 
     def _ends(self, name: bytes) -> bool:
-        """Whether the bytes that were skipped just now are this name, and no longer one."""
+        """Tell whether the bytes just skipped are exactly this name."""
         size: i64 = len(name)
         at = self._at - size
         return at > 0 and self._data[at : self._at] == name and self._data[at - 1] == size

@@ -1,8 +1,8 @@
-"""The order of one edge node's messages: a buffer sorted by seq, with a timer for what is missing.
+"""Reorder one edge node's messages by seq, with a timeout for missing ones.
 
-seq counts 0..255 over all messages of a node and its devices and wraps, so a number alone says neither how far behind
-nor how far ahead a message is. Three things help: the hash of the last message with each seq tells a repetition,
-the timestamp tells what was sent before the birth in force, and of the rest the nearer half of the circle is believed.
+seq wraps at 255 and is shared by a node and its devices, so it is ambiguous on its own. A hash of the last message with
+each seq detects duplicates, and the timestamp detects messages from before the current birth. Otherwise, the nearer
+direction modulo 256 is assumed.
 """
 
 from enum import IntEnum
@@ -25,7 +25,7 @@ class Verdict(IntEnum):
 
 
 def due(since: int, delay_ms: int, now: int) -> bool:
-    """The delay is over, or the clock was set back, when waiting on could take for ever."""
+    """Tell whether the delay has passed. A clock that was set back counts too, since the wait might never end."""
     return not since <= now < since + delay_ms
 
 
@@ -42,7 +42,7 @@ class _Held(Generic[T]):
 
 @final
 class Reorder(Generic[T]):
-    """One node's. Times are ms; ``timeout_ms`` is how long a hole may stay open ('Reorder Timeout')."""
+    """The reorder buffer of one node. ``timeout_ms``: how long a sequence gap may stay open ('Reorder Timeout')."""
 
     def __init__(self, timeout_ms: int = 2000) -> None:
         self.timeout_ms = timeout_ms
@@ -55,7 +55,7 @@ class Reorder(Generic[T]):
         self._digests: list[int | None] = [None] * SEQ_COUNT
 
     def begin(self, seq: int, timestamp: int | None, digest: int) -> list[T]:
-        """A birth of the node: counting starts at its seq. Returns what was held until now, in order."""
+        """Restart the sequence at a birth's seq. Return the buffered messages in order."""
         first = self.expected
         left = [self._held[at].item for at in sorted(self._held, key=lambda at: (at - first) % SEQ_COUNT)]
         self._held.clear()
@@ -66,7 +66,7 @@ class Reorder(Generic[T]):
         return left
 
     def judge(self, seq: int, timestamp: int | None, digest: int, item: T, now: int) -> Verdict:
-        """Where the message belongs. ``timestamp`` None: it has none that counts."""
+        """Classify a message by its position in the sequence. ``timestamp`` is None if it has no usable one."""
         if seq == self.expected:
             if timestamp is None or (timestamp >= self._born_at and timestamp + self.timeout_ms >= self._last_at):
                 self._take(seq, timestamp, digest)
@@ -93,7 +93,7 @@ class Reorder(Generic[T]):
         return Verdict.HELD
 
     def ready(self) -> T | None:
-        """The next held message, if nothing before it is missing."""
+        """Return the next buffered message, unless an earlier one is missing."""
         held = self._held.pop(self.expected, None)
         if held is None:
             return None
@@ -101,11 +101,11 @@ class Reorder(Generic[T]):
         return held.item
 
     def expired(self, now: int) -> bool:
-        """Something has been missing for longer than the timeout."""
+        """Tell whether a message has been missing for longer than the timeout."""
         return self.since is not None and due(self.since, self.timeout_ms, now)
 
     def give_up(self) -> int:
-        """Wait no longer for what is missing before the next held message; returns how many those are."""
+        """Skip the gap before the next buffered message, and return its length."""
         self.since = None
         if not self._held:
             return 0

@@ -1,6 +1,6 @@
-"""STATE payloads, by which a host says whether it is online: JSON (3.0) or a word (2.2).
+"""Decode and encode a host's STATE payload: JSON in Sparkplug 3.0, a word in 2.2.
 
-Lenient in, but only where nothing is guessed: ``online`` must be a JSON boolean and ``timestamp`` a JSON number
+Decoding is lenient but never guesses: ``online`` must be a JSON boolean and ``timestamp`` a JSON number
 [tck-id-message-flow-edge-node-birth-publish-phid-wait-online].
 """
 
@@ -13,28 +13,28 @@ _WORDS: Final = {b"ONLINE": True, b"OFFLINE": False}
 
 
 class StateError(ValueError):
-    """The payload is no STATE; the text says what is wrong with it."""
+    """The payload is not a valid STATE."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class State:
-    """``timestamp`` is UTC ms; the word of 2.2 has none (None): it tells of the session in which it comes, no more."""
+    """A host's state. ``timestamp`` is UTC ms, or None for Sparkplug 2.2, which has none."""
 
     online: bool
     timestamp: int | None
 
     def follows(self, last: "State | None") -> bool:
-        """Not older than ``last``; the first one seen is always valid [tck-id-...-phid-wait-timestamp]."""
+        """Tell whether this is not older than ``last``; the first is always valid [tck-id-...-phid-wait-timestamp]."""
         if last is None or last.timestamp is None or self.timestamp is None:
             return True
         return self.timestamp >= last.timestamp
 
 
 def decode(payload: bytes, *, legacy: bool = False) -> State | None:
-    """What the payload says, None when it is empty: the retained message was cleared. Raises StateError.
+    """Decode a STATE, or return None for an empty payload, which clears the retained message. Raises StateError.
 
-    With ``legacy`` (a ``STATE/HOST`` topic) the words count too, as hosts on the way from 2.2 to 3.0 send either.
+    With ``legacy`` (a ``STATE/HOST`` topic) the words of 2.2 are accepted too, since hosts in transition send either.
     """
     if not payload:
         return None
@@ -59,7 +59,7 @@ def decode(payload: bytes, *, legacy: bool = False) -> State | None:
 
 
 def encode(state: State) -> bytes:
-    """The JSON of 3.0, or the word of 2.2 for a state without a timestamp."""
+    """Encode a STATE as JSON, or as the word of Sparkplug 2.2 if it has no timestamp."""
     if state.timestamp is None:
         return b"ONLINE" if state.online else b"OFFLINE"
     return json.dumps({"online": state.online, "timestamp": state.timestamp}, separators=(",", ":")).encode()

@@ -1,4 +1,4 @@
-"""Sparkplug topics: parsed into a typed result, built from checked ids.
+"""Parse and build Sparkplug topics.
 
 ``spBv1.0/GROUP/TYPE/NODE[/DEVICE]`` and ``spBv1.0/STATE/HOST`` (3.0), ``STATE/HOST`` (2.2) [tck-id-topic-structure].
 """
@@ -14,11 +14,11 @@ _TOPIC_BYTES_MAX: Final = 65535
 
 
 class TopicError(ValueError):
-    """The topic, or an id for one, is not Sparkplug B; the text says what is wrong with it."""
+    """The topic or id is not valid in Sparkplug B."""
 
 
 class MessageType(StrEnum):
-    """What an edge node, a device or a command for one sends; STATE is a topic form of its own."""
+    """The message types of edge nodes, devices and commands. STATE has its own topic form."""
 
     NBIRTH = "NBIRTH"
     NDEATH = "NDEATH"
@@ -72,7 +72,7 @@ class StateTopic:
 
 
 def check_id(what: str, value: str) -> str:
-    """The id, if it may stand in a topic [tck-id-topic-structure-namespace-valid-group-id and its like].
+    """Validate an id for use in a topic, and return it [tck-id-topic-structure-namespace-valid-group-id].
 
     ``what`` names it in the error. Raises TopicError.
     """
@@ -91,7 +91,7 @@ def check_id(what: str, value: str) -> str:
 
 
 def build(type: MessageType, id: NodeId, device: str | None = None) -> str:
-    """The topic of checked ids. Raises TopicError, also when the device id is missing or too many."""
+    """Build a topic. Raises TopicError for an invalid id, or a missing or superfluous device id."""
     check_id("group id", id.group)
     check_id("edge node id", id.node)
     if device is not None:
@@ -107,7 +107,7 @@ def build_state(host: str, *, legacy: bool = False) -> str:
 
 
 def parse(topic: str) -> Topic | StateTopic:
-    """What the topic says. Raises TopicError."""
+    """Parse a topic. Raises TopicError."""
     levels = topic.split("/")
     if levels[0] != NAMESPACE:
         if levels[0] == STATE and len(levels) == 2:

@@ -1,4 +1,4 @@
-"""Makes a Debian package of Forebay: /opt/forebay with all it needs, compiled, pinned and hashed; its units and user.
+"""Build Forebay's Debian package: /opt/forebay with pinned dependencies, the systemd units and the user.
 
     python3 tools/deb.py [--output DIR] [--version VERSION] [--architecture arm64] [--release trixie] [--interpreted]
     python3 tools/deb.py --builder          only the environment that it is built in

@@ -1,4 +1,4 @@
-"""Signed bundles of RAUC (format verity): what is in one, whether it is whole, and whether it is for this machine."""
+"""Read a signed RAUC bundle (verity format), and check its integrity and its fit for this machine."""
 
 import re
 import subprocess
@@ -18,12 +18,12 @@ _TAIL_BYTES: Final = 8  # how long the signature before it is
 
 
 class BundleError(Exception):
-    """A bundle that is refused; one line for people."""
+    """A bundle was refused. The message is one line for the user."""
 
 
 @dataclass(frozen=True)
 class Bundle:
-    """What the signed manifest says; ``holds`` is the program in it."""
+    """The contents of the signed manifest. ``holds`` is the version of the program in the bundle."""
 
     path: Path
     compatible: str
@@ -31,14 +31,14 @@ class Bundle:
 
 
 def build_field(version: Version) -> str:
-    """What the manifest says of the data, in the one field that it has for free text."""
+    """Encode the store's format versions for the manifest's only free-text field."""
     return f"schema={version.schema} min_reader={version.min_reader}"
 
 
 def read_bundle(path: Path, trust: Sequence[str]) -> Bundle:
-    """A bundle whose signature and whole payload are right. Raises BundleError.
+    """Verify a bundle's signature and whole payload, and return its manifest. Raises BundleError.
 
-    ``trust``: options for rauc that say whose signatures count, ``--conf`` or ``--keyring``.
+    ``trust``: the rauc options that select the trusted keys, ``--conf`` or ``--keyring``.
     """
     try:
         tail = path.stat().st_size
@@ -66,7 +66,7 @@ def read_bundle(path: Path, trust: Sequence[str]) -> Bundle:
 
 
 def require_fit(bundle: Bundle, compatible: str, running: Version, data_min_reader: int, no_rollback: bool) -> None:
-    """Raise BundleError when the bundle is for another board, or the data and the programs would not fit together."""
+    """Raise BundleError if the bundle is for another board, or incompatible with the stored data."""
     new = bundle.holds
     if bundle.compatible != compatible:
         raise BundleError(f"{bundle.path}: built for the board {bundle.compatible}, this one is {compatible}")
@@ -84,7 +84,7 @@ def require_fit(bundle: Bundle, compatible: str, running: Version, data_min_read
 
 
 def _reason(said: str) -> str:
-    """What rauc complains of, from the last of its lines."""
+    """Extract rauc's error from the last line of its output."""
     lines = [line for line in said.splitlines() if line.strip()]
     last = re.sub(r"^.*?\d\d:\d\d:\d\d\.\d+:\s*", "", lines[-1]) if lines else "rauc failed"
     return " ".join(last.split())

@@ -1,9 +1,8 @@
-"""Two systems on a Raspberry Pi: ``config.txt`` names the folder of one, and for one boot that of the other.
+"""A/B booting on a Raspberry Pi: ``config.txt`` selects a slot's folder, permanently or for one trial boot.
 
-The firmware loads what ``config.txt`` names: the line ``os_prefix=a/`` is the folder of kernel, initramfs, device trees
-and ``cmdline.txt``. For a trial it names the other slot, and what stood there is in ``before.txt``. The initramfs puts
-that back before anything else, so that a trial which does not come up is left by any reset. The vendor's own way, by
-``tryboot.txt``, wants a kernel that tells the firmware of it; Debian's does not.
+The line ``os_prefix=a/`` names the folder with the kernel, initramfs, device trees and ``cmdline.txt``. For a trial it
+names the other slot, and the previous file is saved as ``before.txt``. The initramfs restores that first, so any reset
+ends a failed trial. The firmware's own ``tryboot.txt`` needs kernel support that Debian's kernel lacks.
 """
 
 import os
@@ -24,7 +23,7 @@ _PREFIX: Final = re.compile(r"^os_prefix=([ab])/\s*$", re.MULTILINE)
 
 @final
 class PiBoot:
-    """Over the mounted boot partition; ``booted`` is the slot that runs. Methods raise OSError and LoaderError."""
+    """Works on the mounted boot partition. ``booted`` is the running slot. Methods raise OSError and LoaderError."""
 
     def __init__(self, boot: Path, booted: str) -> None:
         self._boot = boot
@@ -35,25 +34,25 @@ class PiBoot:
         return self._named(CONFIG)
 
     def is_there(self, slot: str) -> bool:
-        """Whether anything was made bootable in it."""
+        """Tell whether the slot has boot files."""
         return slot in (self._settled(), self._trial())
 
     def is_good(self, slot: str) -> bool:
-        """Whether it can be booted."""
+        """Tell whether the slot is bootable."""
         return (self._boot / slot).is_dir()
 
     def is_on_trial(self, slot: str) -> bool:
-        """Whether it runs, or will, for one boot only."""
+        """Tell whether the slot runs, or will run, for one trial boot only."""
         return slot != self._settled() and (slot in (self._booted, self._trial()))
 
     def install(self, slot: str, files: Path) -> None:
-        """What a bundle brings for the boot partition: a folder as it stands there, and the config.txt for it."""
+        """Install a bundle's boot folder and its config.txt."""
         self.set_bad(slot)
         put_folder(files, self._boot / slot, slot)
         self._try(slot, (self._boot / slot / CONFIG).read_text())
 
     def set_primary(self, slot: str) -> None:
-        """It boots next, once, unless it is the one that always does."""
+        """Select the slot for one trial boot, unless it is already the permanent one."""
         if not self.is_good(slot):
             raise LoaderError(f"slot {slot} is empty")
         if slot == self._settled():
@@ -63,7 +62,7 @@ class PiBoot:
             self._try(slot, (own if own.exists() else self._boot / CONFIG).read_text())
 
     def set_good(self, slot: str) -> None:
-        """It boots from now on."""
+        """Make the slot the permanent one."""
         if slot == self._settled():
             return
         if self._trial() != slot:
@@ -73,7 +72,7 @@ class PiBoot:
             remove(self._boot / name)
 
     def set_bad(self, slot: str) -> None:
-        """It boots no more."""
+        """Mark the slot as not bootable."""
         if slot == self._settled():
             raise LoaderError(f"slot {slot} is the one that {CONFIG} boots; make the other one primary")
         if self._trial() == slot:
@@ -96,7 +95,7 @@ class PiBoot:
         remove(self._boot / TRIAL)
 
     def _settled(self) -> str:
-        """The slot that boots when no trial is on."""
+        """Return the slot that boots when there is no trial."""
         return self._named(BEFORE if (self._boot / BEFORE).exists() else CONFIG)
 
     def _trial(self) -> str:

@@ -1,4 +1,4 @@
-"""RAUC: its configuration for the disk that was booted from, and an installation with its progress."""
+"""Configure RAUC for the boot disk, and run an installation with progress reports."""
 
 import re
 import subprocess
@@ -19,7 +19,7 @@ _PROGRESS: Final = re.compile(r"^\s*(\d+)%\s*(.*)$")
 
 
 def system_conf(where: Appliance) -> str:
-    """Slots by device, as partitions of the disk that was booted from: labels are the same on every flashed disk."""
+    """Return system.conf. Slots are named by device, because labels are the same on every flashed disk."""
     slots = "".join(
         f"\n[slot.root.{number}]\ndevice={where.devices[slot]}\ntype=raw\nbootname={slot}\n"
         for number, slot in enumerate(SLOTS)
@@ -42,7 +42,7 @@ bootloader-custom-backend={BACKEND}
 
 
 def write_conf(where: Appliance) -> Path:
-    """Before RAUC's service starts, which reads it once. Raises OSError."""
+    """Write the configuration, which RAUC's service reads once at its start. Raises OSError."""
     path = where.root / CONF
     where.state_dir.mkdir(parents=True, exist_ok=True)
     with locked(path):
@@ -51,7 +51,7 @@ def write_conf(where: Appliance) -> Path:
 
 
 def install(bundle: Path, conf: Path, progress: Callable[[int, str], None]) -> None:
-    """Write it to the slot that does not run and make that boot next. Raises BundleError with RAUC's reason."""
+    """Install a bundle into the inactive slot and make it boot next. Raises BundleError with RAUC's reason."""
     try:
         process = subprocess.Popen(
             ["rauc", f"--conf={conf}", "install", "--progress", bundle],

@@ -1,4 +1,4 @@
-"""Which disk this appliance booted from, where its two systems lie on it, and which one of them runs."""
+"""Find the appliance's boot disk, its two slots, and the running slot."""
 
 import os
 import subprocess
@@ -18,21 +18,21 @@ ABOUT: Final = "usr/lib/forebay/image.json"
 
 
 class NoApplianceError(Exception):
-    """This is no appliance with two systems on it, or not in a state for an update; one line for people."""
+    """This is not an A/B appliance, or it is not ready for an update. The message is one line for the user."""
 
 
 def other(slot: str) -> str:
-    """The slot that does not run."""
+    """The inactive slot."""
     return SLOTS[1 - SLOTS.index(slot)]
 
 
 @final
 @dataclass(frozen=True)
 class Appliance:
-    """Where things are; ``root`` is / but for tests.
+    """The paths and devices of an appliance. ``root`` is / except in tests.
 
-    ``devices``: of each slot, partitions of ``disk`` and never found by a label, since a second flashed disk has the
-    same ones.
+    ``devices`` has each slot's partition of ``disk``. Labels are never used, because a second flashed disk has the same
+    ones.
     """
 
     root: Path
@@ -56,7 +56,7 @@ class Appliance:
 
     @property
     def state_dir(self) -> Path:
-        """Of updates, on the data partition."""
+        """The folder for update state on the data partition."""
         return self.root / "data/appliance/update"
 
     @property
@@ -65,7 +65,7 @@ class Appliance:
 
 
 def appliance(root: Path) -> Appliance:
-    """What runs here. Raises NoApplianceError."""
+    """Describe the running appliance. Raises NoApplianceError."""
     env = root / BOOT_ENV
     try:
         facts = read(env)
@@ -97,7 +97,7 @@ def require_data(where: Appliance) -> None:
 
 @contextmanager
 def writable(boot: Path) -> Iterator[None]:
-    """The boot partition, else mounted read-only, to be written; on leaving it all is on disk. Raises OSError."""
+    """Remount the boot partition writable for the block, and sync it afterwards. Raises OSError."""
     is_mount = os.path.ismount(boot)
     if is_mount:
         _remount(boot, "rw")

@@ -1,8 +1,8 @@
-"""Two systems under systemd-boot: entries whose names count the tries (systemd's Automatic Boot Assessment).
+"""A/B booting with systemd-boot, which counts boot attempts in entry names (Automatic Boot Assessment).
 
-``b+3.conf`` is new and has three tries; the boot loader renames it at each, to ``b+2-1.conf`` and so on. ``b.conf`` is
-good, ``b+0-3.conf`` is bad and comes last. Of the others the highest ``version`` line wins: here a plain number that
-grows with each change, so that an older program can be installed over a newer one.
+``b+3.conf`` is new and has three attempts; the loader renames it to ``b+2-1.conf`` and so on. ``b.conf`` is good, and
+``b+0-3.conf`` is bad and sorts last. Otherwise the highest ``version`` line wins. That is a counter here, so that an
+older program can be installed over a newer one.
 """
 
 import re
@@ -19,11 +19,11 @@ _VERSION: Final = re.compile(r"^version\s+(\S+)\s*$", re.MULTILINE)
 
 
 class LoaderError(Exception):
-    """What is asked of the boot loader cannot be; one line for people."""
+    """A boot loader operation is not possible. The message is one line for the user."""
 
 
 class Entry(NamedTuple):
-    """``left`` tries, None when it is not counted (any more)."""
+    """A boot entry. ``left`` is the number of remaining attempts, or None if they are not counted."""
 
     slot: str
     left: int | None
@@ -31,24 +31,24 @@ class Entry(NamedTuple):
     path: Path
 
     def rank(self) -> tuple[bool, list[int], int]:
-        """The highest boots; between equal ones the boot loader takes the one with more tries."""
+        """The sort key: the highest version boots, and among equal ones that with more attempts left."""
         return self.left != 0, self.numbers(), TRIES + 1 if self.left is None else self.left
 
     def numbers(self) -> list[int]:
-        """Of its version, the first counts most; an image begins with that of the program."""
+        """The parts of the entry's version, most significant first. A new image uses the program's version."""
         return [int(number) for number in re.findall(r"\d+", self.version)] or [0]
 
 
 @final
 class SystemdBoot:
-    """Over the mounted boot partition; ``booted`` is the slot that runs. Methods raise OSError and LoaderError."""
+    """Works on the mounted boot partition. ``booted`` is the running slot. Methods raise OSError and LoaderError."""
 
     def __init__(self, boot: Path, booted: str) -> None:
         self._boot = boot
         self._booted = booted
 
     def entries(self) -> list[Entry]:
-        """The one that boots next first."""
+        """List the entries, starting with the one that boots next."""
         found = []
         for path in (self._boot / FOLDER).glob("*.conf"):
             name = _NAME.fullmatch(path.name)
@@ -66,27 +66,27 @@ class SystemdBoot:
         return found[0].slot
 
     def is_there(self, slot: str) -> bool:
-        """Whether anything was made bootable in it, good or bad."""
+        """Tell whether the slot has a boot entry, good or bad."""
         return self._entry(slot) is not None
 
     def is_good(self, slot: str) -> bool:
-        """Whether it can be booted: it is there, and its tries have not run out."""
+        """Tell whether the slot has a boot entry with attempts left."""
         entry = self._entry(slot)
         return entry is not None and entry.left != 0
 
     def is_on_trial(self, slot: str) -> bool:
-        """Whether its tries are counted still."""
+        """Tell whether the slot's boot attempts are still counted."""
         entry = self._entry(slot)
         return entry is not None and entry.left is not None
 
     def install(self, slot: str, files: Path) -> None:
-        """What a bundle brings for the boot partition: kernel, initramfs, and entry.conf."""
+        """Install a bundle's kernel, initramfs and entry.conf."""
         self.set_bad(slot)
         put_folder(files, self._boot / slot, slot)
         self._put(f"{slot}+{TRIES}.conf", (self._boot / slot / "entry.conf").read_text())
 
     def set_primary(self, slot: str) -> None:
-        """It boots next, with the tries that it has."""
+        """Make the slot boot next, with its remaining attempts."""
         entry = self._entry(slot)
         if entry is None:
             raise LoaderError(f"slot {slot} is empty")
@@ -97,7 +97,7 @@ class SystemdBoot:
                 remove(entry.path)
 
     def set_good(self, slot: str) -> None:
-        """No try is counted any more."""
+        """Stop counting the slot's boot attempts."""
         entry = self._entry(slot)
         if entry is None:
             raise LoaderError(f"slot {slot} is empty")
@@ -105,7 +105,10 @@ class SystemdBoot:
             rename(entry.path, f"{slot}.conf")
 
     def set_bad(self, slot: str) -> None:
-        """It boots no more: the one that runs as the last resort only, the other one never, since it is overwritten."""
+        """Mark a slot as bad.
+
+        The running slot stays as a last resort; the other is removed before it is overwritten.
+        """
         for entry in self.entries():
             if entry.slot != slot:
                 continue
@@ -118,14 +121,14 @@ class SystemdBoot:
         return next((entry for entry in self.entries() if entry.slot == slot), None)
 
     def _put(self, name: str, text: str) -> None:
-        """With a version above all others."""
+        """Write an entry with a version above all others."""
         version = f"version {1 + max((entry.numbers()[0] for entry in self.entries()), default=0)}"
         text = _VERSION.sub(version, text) if _VERSION.search(text) else f"{text.rstrip()}\n{version}\n"
         put_file(self._boot / FOLDER / name, text)
 
 
 def tidy(boot: Path) -> None:
-    """Take away what a power cut left half written. Raises OSError."""
+    """Remove files that a power cut left half written. Raises OSError."""
     for slot in SLOTS:
         for left in (boot / FOLDER).glob(f"{slot}*.conf.new"):
             left.unlink()

@@ -1,4 +1,4 @@
-"""What became of updates, kept on the data partition, which both systems share."""
+"""The update history, stored on the data partition, which both slots share."""
 
 import dataclasses
 import json
@@ -21,7 +21,7 @@ KEPT: Final = "kept, though unhealthy"
 @final
 @dataclass(frozen=True)
 class Version:
-    """A program in a slot: what its data look like, and from which version of them on others can read them."""
+    """A program version, the store schema that it writes, and the oldest schema that can read that."""
 
     version: str
     schema: int
@@ -31,7 +31,7 @@ class Version:
 @final
 @dataclass(frozen=True)
 class Pending:
-    """What was made to boot next, and is not confirmed yet; ``boot_id`` is of the system that did it."""
+    """An unconfirmed update that boots next. ``boot_id`` identifies the boot that installed it."""
 
     slot: str
     version: str
@@ -43,7 +43,7 @@ class Pending:
 @final
 @dataclass(frozen=True)
 class Ended:
-    """An update that is over: in which way, why, and when (UTC)."""
+    """A finished update: its result, the reason, and the time in UTC."""
 
     version: str
     outcome: str
@@ -54,7 +54,7 @@ class Ended:
 @final
 @dataclass
 class Journal:
-    """``slots``: what was put into each, as far as it is known. ``ended``: the newest last."""
+    """``slots``: the version in each slot, if known. ``ended``: the finished updates, newest last."""
 
     folder: Path
     slots: dict[str, Version] = field(default_factory=dict)
@@ -62,19 +62,19 @@ class Journal:
     ended: list[Ended] = field(default_factory=list)
 
     def end(self, version: str, outcome: str, reason: str, at: str) -> None:
-        """One more; nothing is pending now."""
+        """Record a finished update and clear the pending one."""
         self.pending = None
         self.ended = [*self.ended, Ended(version, outcome, reason, at)][-HISTORY_MAX:]
 
     def write(self) -> None:
-        """On disk, as a whole. Raises OSError."""
+        """Write the history atomically and durably. Raises OSError."""
         text = json.dumps(plain(self), indent=1)
         with locked(self.folder / FILE):
             replace(self.folder / FILE, text.encode())
 
 
 def read_journal(folder: Path) -> Journal:
-    """Empty where there is none, or none that can be read: an update must not fail for its history."""
+    """Read the history. A missing or unreadable file counts as empty, so that it cannot block an update."""
     try:
         told = json.loads((folder / FILE).read_text())
         return Journal(
@@ -88,5 +88,5 @@ def read_journal(folder: Path) -> Journal:
 
 
 def plain(journal: Journal) -> dict[str, Any]:
-    """For JSON."""
+    """Convert to JSON values."""
     return {name: value for name, value in dataclasses.asdict(journal).items() if name != "folder"}

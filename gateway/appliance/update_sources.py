@@ -1,4 +1,4 @@
-"""Where an update comes from: a file, a USB stick, a web server."""
+"""Fetch an update bundle from a file, a USB stick or a web server."""
 
 import contextlib
 import hashlib
@@ -35,7 +35,7 @@ Progress = Callable[[int, int], None]
 
 
 class SourceError(Exception):
-    """No update is to be had there; one line for people."""
+    """No update can be fetched from this source. The message is one line for the user."""
 
 
 def is_web(source: str) -> bool:
@@ -43,12 +43,12 @@ def is_web(source: str) -> bool:
 
 
 def index_name(compatible: str) -> str:
-    """What lies beside the bundles on a web server and says which is the newest."""
+    """Return the name of the index file that identifies the newest bundle on a web server."""
     return f"{compatible}.json"
 
 
 def write_index(bundle: Path, compatible: str, version: str) -> Path:
-    """Beside the bundle. It is signed by nobody and trusted with nothing: what counts is in the bundle."""
+    """Write the index beside the bundle. It is unsigned and untrusted; only the bundle is verified."""
     with bundle.open("rb") as source:
         checksum = hashlib.file_digest(source, "sha256").hexdigest()
     told = {"version": version, "bundle": bundle.name, "bytes": bundle.stat().st_size, "sha256": checksum}
@@ -58,7 +58,7 @@ def write_index(bundle: Path, compatible: str, version: str) -> Path:
 
 
 def newest(url: str, compatible: str) -> dict[str, Any]:
-    """What a web server has for this board, without the bundle. Raises SourceError.
+    """Look up the newest bundle for this board on a web server, without downloading it. Raises SourceError.
 
     ``url`` ends with .raucb for one bundle, else it is the folder of the index.
     """
@@ -78,7 +78,7 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
 
 
 def download(url: str, target: Path, progress: Progress, room: Room) -> None:
-    """Fetch all of it, or leave nothing. Raises SourceError."""
+    """Download the whole file, or leave nothing behind. Raises SourceError."""
     with _open(url) as answer:
         _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress, room)
 
@@ -127,7 +127,7 @@ def _store(name: str, read: Callable[[], bytes], total: int, target: Path, progr
 
 @contextmanager
 def stick(compatible: str) -> Iterator[Path]:
-    """The newest bundle for this board on a removable disk, mounted read-only meanwhile. Raises SourceError."""
+    """Mount a removable disk read-only, and yield its newest bundle for this board. Raises SourceError."""
     looked = []
     for device, mounts in removable():
         looked.append(device)

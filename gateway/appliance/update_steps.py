@@ -1,6 +1,6 @@
-"""The way of an update: install it in the other slot, let it boot, keep it when it is healthy, else go back.
+"""The steps of an update: install into the inactive slot, boot it, and confirm it if healthy or else roll back.
 
-Data are never taken back: both systems work on the same ones, and the older must be able to read what the newer left.
+Data is never rolled back. Both slots use the same data, so the older version must be able to read it.
 """
 
 import os
@@ -39,14 +39,14 @@ Loader = SystemdBoot | PiBoot
 
 @dataclass(frozen=True)
 class Verdict:
-    """What ``confirm`` found, and why."""
+    """The result of ``confirm``, with its reason."""
 
     result: str
     reason: str = ""
 
 
 def loader_of(where: Appliance) -> Loader:
-    """What boots this machine. Raises NoApplianceError."""
+    """Return this machine's boot loader. Raises NoApplianceError."""
     if (where.boot / FOLDER).is_dir():
         return SystemdBoot(where.boot, where.slot)
     if (where.boot / CONFIG).is_file():
@@ -56,7 +56,7 @@ def loader_of(where: Appliance) -> Loader:
 
 @final
 class Updates:
-    """Of one appliance; ``own`` is the program that runs, ``now`` gives the time as text.
+    """The updates of one appliance. ``own`` is the running version; ``now`` returns the time as text.
 
     Methods raise OSError, LoaderError, BundleError and NoApplianceError.
     """
@@ -78,11 +78,11 @@ class Updates:
             )
 
     def require_fit(self, bundle: Bundle, data_min_reader: int, no_rollback: bool) -> None:
-        """Raise BundleError when it must not be installed here."""
+        """Raise BundleError if the bundle must not be installed here."""
         require_fit(bundle, self.where.compatible, self.own, data_min_reader, no_rollback)
 
     def install(self, bundle: Bundle, no_rollback: bool, progress: Callable[[int, str], None]) -> None:
-        """Put a bundle that was checked into the other slot; the next boot is its trial."""
+        """Install a verified bundle into the inactive slot, for a trial at the next boot."""
         slot = other(self.where.slot)
         conf = rauc.write_conf(self.where)
         # what is overwritten boots no more; then its name, so that also what a power cut leaves has one
@@ -100,7 +100,7 @@ class Updates:
             raise told from None
 
     def roll_back(self, data_min_reader: int) -> str:
-        """The other slot boots next; its version."""
+        """Make the other slot boot next, and return its version."""
         slot = other(self.where.slot)
         before = self.journal.slots.get(slot)
         if not self.loader.is_good(slot):
@@ -118,7 +118,7 @@ class Updates:
         return version
 
     def confirm(self, problem: Callable[[], str], data_min_reader: Callable[[], int] = lambda: 0) -> Verdict:
-        """Once after each start. ``problem`` says why the gateway is not healthy, or "" when it is."""
+        """Confirm or roll back a trial, once per boot. ``problem`` says why the gateway is unhealthy, or is ""."""
         pending, slot = self.journal.pending, self.where.slot
         if pending is not None and pending.slot != slot:
             if pending.boot_id == self.where.boot_id:
@@ -141,11 +141,11 @@ class Updates:
         return self._leave(reason)
 
     def fail(self, reason: str) -> Verdict:
-        """The system itself says that it cannot serve: as confirm, with that as the problem."""
+        """Fail a trial because the system reports that it cannot serve."""
         return self.confirm(lambda: reason)
 
     def status(self) -> dict[str, Any]:
-        """For ``forebay update status``."""
+        """Return the report for ``forebay update status``."""
         where, slots = self.where, self.journal.slots
         return {
             "board": where.compatible,
@@ -162,7 +162,7 @@ class Updates:
         }
 
     def place(self, slot: str) -> None:
-        """What RAUC asks for when a slot is written: kernel and initramfs from the mounted bundle, then the entry."""
+        """Install the kernel, initramfs and boot entry from the mounted bundle, when RAUC has written a slot."""
         if self.loader.is_good(slot):
             with writable(self.where.boot):
                 self.loader.set_primary(slot)
@@ -182,13 +182,13 @@ class Updates:
             (self.loader.set_good if good else self.loader.set_bad)(slot)
 
     def _failed(self, version: str, reason: str) -> None:
-        """Nothing of it boots."""
+        """Record a failed installation and make its slot unbootable."""
         self.journal.slots.pop(other(self.where.slot), None)
         self.journal.end(version, FAILED, reason, self._now())
         self.journal.write()
 
     def _last_words(self) -> str:
-        """What was left to be told, once."""
+        """Return and clear the failure reason that the trial boot left."""
         path = self.where.state_dir / LAST_WORDS
         try:
             words = path.read_text(errors="replace")
@@ -206,7 +206,7 @@ class Updates:
         return Verdict(DONE, reason)
 
     def _leave(self, reason: str) -> Verdict:
-        """The reason first: without it a way back would be silent."""
+        """Roll back, recording the reason first so that the rollback is never silent."""
         self.journal.end(self.where.version, ROLLED_BACK, reason, self._now())
         self.journal.write()
         with writable(self.where.boot):
@@ -215,7 +215,7 @@ class Updates:
         return Verdict(LEAVE, reason)
 
     def _came_back(self, pending: Pending) -> Verdict:
-        """What was to boot did not come so far as to say why."""
+        """Record a trial that failed before it could report a reason."""
         if not self.loader.is_there(pending.slot):
             self._failed(pending.version, "the installation was interrupted")
             return Verdict(DONE, f"version {pending.version}: the installation was interrupted")
@@ -229,11 +229,11 @@ class Updates:
 
 
 def download_path(where: Appliance) -> Path:
-    """Of a bundle from a web server."""
+    """Return the path for a downloaded bundle."""
     return where.state_dir / "download.raucb"
 
 
 def forget_download(where: Appliance) -> None:
-    """Its room is the queue's. Raises OSError."""
+    """Delete the downloaded bundle, to free its space for the queues. Raises OSError."""
     for path in where.state_dir.glob(f"{download_path(where).name}*"):
         remove(path)

@@ -1,7 +1,7 @@
-"""The hash tree over a bundle's payload, as dm-verity and RAUC define it: version 1, SHA-256, blocks of 4096 bytes.
+"""Compute the dm-verity hash tree of a RAUC bundle's payload: version 1, SHA-256, 4096-byte blocks.
 
-RAUC checks a block when it is read, so a payload that somebody changed would be found out in the middle of writing a
-slot. Its root hash is signed; computed here beforehand, it says whether all of the payload is as it was signed.
+RAUC verifies each block only when it reads it, so it would find a modified payload while writing a slot. Comparing the
+signed root hash beforehand verifies the whole payload first.
 """
 
 import hashlib
@@ -13,7 +13,7 @@ _READ: Final = 256 * _BLOCK
 
 
 def root_hash(path: Path, count: int, salt: bytes) -> bytes:
-    """Over the first ``count`` bytes, whole blocks. Raises OSError, and ValueError for a file that is shorter."""
+    """Return the root hash of the first ``count`` bytes. Raises OSError, or ValueError if the file is shorter."""
     hashes: list[bytes] = []
     salted = hashlib.sha256(salt)
     with path.open("rb") as source:

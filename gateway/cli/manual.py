@@ -1,6 +1,6 @@
-"""The man page from the commands: ``python -m gateway.cli.manual > forebay.1``.
+"""Generate the man page from the commands: ``python -m gateway.cli.manual > forebay.1``.
 
-Its date is that of SOURCE_DATE_EPOCH, or of the newest file that it was made from, so that one tree gives one page.
+It is dated by SOURCE_DATE_EPOCH, or else by the newest source file, so that the output is reproducible.
 """
 
 import os

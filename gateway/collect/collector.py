@@ -1,4 +1,4 @@
-"""Takes messages from a broker into a file, and acknowledges what is on disk there and nothing else."""
+"""Store a broker's messages in a file, and acknowledge each only after it is on disk."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ _RECEIVED: Final = "forebay-received"
 @final
 @dataclass(slots=True)
 class Totals:
-    """What was done; ``lag_ms`` of the newest message that says when its gateway got it, -1 when none does."""
+    """The counters of a run. ``lag_ms``: the age of the newest message with an arrival time, or -1."""
 
     stored: int = 0
     repeated: int = 0
@@ -33,7 +33,7 @@ class Totals:
 
 @final
 class Identity:
-    """A client id for the life of an output: in a file beside it, which is locked as long as this is."""
+    """The client id of an output file. It is stored in a file beside it, which stays locked while in use."""
 
     def __init__(self, output: Path) -> None:
         self._path = output.with_name(output.name + ".id")
@@ -74,14 +74,13 @@ class Identity:
 
 @final
 class Collector:
-    """Batches close at ``batch`` messages or 20 ms after their first; while one is written the next gathers.
+    """Writes messages in batches, collecting the next batch while one is written.
 
-    They also close at the number at which the last two of them ended, all the same: a broker sends no more than its
-    window before it gets an answer, and waiting for more would be in vain.
+    A batch closes at ``batch`` messages, 20 ms after its first one, or at the size of the last two batches if they were
+    equal: that size is probably the broker's inflight limit.
 
-    A file that cannot be written is tried again for ever, while the broker keeps what it did not get acknowledged;
-    ``said`` gets a line for people about it. With ``count`` it ends after so many (0 = it takes none until stopped);
-    what is more stays with the broker.
+    A failed write is retried indefinitely and reported through ``said``; the broker keeps the unacknowledged messages.
+    With ``count``, the run ends after that many messages (0 = no limit).
     """
 
     def __init__(self, file: File, batch: int, said: Callable[[str], object], count: int | None = None) -> None:
@@ -97,11 +96,11 @@ class Collector:
         self._last = 0  # of the batch before
 
     def attach(self, client: Client) -> None:
-        """The client whose reading stops where no Receive Maximum bounds what comes."""
+        """Set the client, whose reading is paused if no Receive Maximum limits the messages."""
         self._client = client
 
     def deliver(self, one: Delivery) -> None:
-        """Take a message."""
+        """Add a message to the current batch."""
         if self._left is not None:
             if self._left <= 0:
                 return
@@ -115,14 +114,14 @@ class Collector:
                 self._client.hold(True)
 
     def stop(self) -> None:
-        """Store what was taken, and end."""
+        """Store the received messages and stop."""
         self.ended.set()
         self._left = 0
         self._came.set()
         self._full.set()
 
     async def run(self) -> None:
-        """Until stopped or ``count`` is reached, and all that was taken is stored and acknowledged."""
+        """Run until stopped or ``count`` is reached, and all received messages are stored and acknowledged."""
         while True:
             while not self._waiting:
                 if self.ended.is_set():
@@ -140,7 +139,7 @@ class Collector:
                 self.ended.set()
 
     async def _gathered(self) -> None:
-        """The batch is whole."""
+        """Wait until the batch is complete."""
         is_late = False
         if len(self._waiting) < self._goal and not self.ended.is_set():
             self._full.clear()
@@ -176,13 +175,13 @@ class Collector:
 
 
 def _row(one: Delivery) -> Row:
-    """As it is stored."""
+    """Convert a delivery to the row that is stored."""
     properties, ingest = _properties(one)
     return Row(one.topic, one.payload, one.qos, one.retain, time.time_ns() // 1_000_000, properties, ingest)
 
 
 def _properties(one: Delivery) -> tuple[dict[str, Any], str]:
-    """Those of MQTT 5.0 that are there, and the gateway's name for the message: its ingest id and time."""
+    """Return the MQTT 5.0 properties, and the gateway's ingest id and arrival time."""
     found = one.properties
     said: dict[str, Any] = {}
     if found.user_properties:

@@ -1,4 +1,4 @@
-"""Where a collector puts what it took: a SQLite database, or a file of JSON lines. On disk when ``write`` returns."""
+"""The output formats of a collector: SQLite and JSON Lines. Data is on disk when ``write`` returns."""
 
 import base64
 import json
@@ -20,7 +20,7 @@ class FileError(Exception):
 
 
 class Row(NamedTuple):
-    """One message; ``received`` in UTC ms, ``ingest`` what a gateway calls it, "" when it does not."""
+    """One message. ``received`` is in UTC ms; ``ingest`` is the gateway's ingest id, or ""."""
 
     topic: str
     payload: bytes
@@ -32,13 +32,13 @@ class Row(NamedTuple):
 
 
 class File(Protocol):
-    """What a collector writes to; all calls come from one thread at a time."""
+    """The output of a collector. Only one thread may call it at a time."""
 
     def open(self) -> None:
         """Raises FileError."""
 
     def write(self, rows: Sequence[Row]) -> int:
-        """Store them, without those that are there already; how many that were. Raises FileError."""
+        """Store the rows, skipping duplicates, and return the number of duplicates. Raises FileError."""
 
     def close(self) -> None: ...
 
@@ -106,7 +106,7 @@ class Lines:
         self._ingested: dict[str, None] = {}
 
     def open(self) -> None:
-        """What a crash left behind the last whole line was never acknowledged: it goes, and comes again."""
+        """Open the file and remove a torn last line. It was never acknowledged, so it is delivered again."""
         try:
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             size = os.fstat(self._file).st_size
@@ -151,7 +151,7 @@ class Lines:
         return len(fresh)
 
     def _is_new(self, ingest: str, seen: set[str]) -> bool:
-        """Neither in the file nor in this batch, whose own is ``seen``."""
+        """Tell whether a row is neither in the file nor in ``seen``, the current batch."""
         if ingest in self._ingested or ingest in seen:
             return False
         seen.add(ingest)
@@ -170,7 +170,7 @@ class Lines:
 
 
 def _is_torn(rest: bytes) -> bool:
-    """Whether a crash may have left this behind the last whole line; anything else somebody will want to keep."""
+    """Tell whether the text after the last complete line may be a torn write. Anything else must be preserved."""
     return _HEAD.startswith(rest[: len(_HEAD)]) or not rest.strip(b"\0")
 
 
@@ -191,7 +191,7 @@ def _text(properties: dict[str, Any]) -> str:
 
 
 def file_at(path: Path) -> File:
-    """Which kind a path asks for by its ending. Raises FileError."""
+    """Choose the output format by the path's extension. Raises FileError."""
     if path.suffix in (".jsonl", ".ndjson"):
         return Lines(path)
     if path.suffix in (".db", ".sqlite", ".sqlite3"):

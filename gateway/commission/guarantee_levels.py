@@ -1,9 +1,9 @@
-"""Which step of the ladder holds for a node, why, what may still be lost, and what to set on the device.
+"""Determine a node's delivery guarantee level, its remaining risk, and the advice for the device.
 
-From the best to the last: the device itself sends again (DEVICE); it stores and forwards by itself (NATIVE); what
-arrives at QoS 0 is made durable on arrival (INGEST, which goes on at every step); holes are closed by a rebirth, which
-brings current values and no history (REBIRTH); all that is left is to notice a dead link sooner (KEEP_ALIVE).
-A step counts as reached only when a probe or the wire showed it: a profile, or a QoS in a header, is a promise.
+From best to worst: the device retransmits (DEVICE); it has its own store-and-forward (NATIVE); QoS 0 data is stored on
+arrival (INGEST, which applies at every level); a rebirth restores current values but no history (REBIRTH); a dead link
+is only detected sooner (KEEP_ALIVE). A level counts only if a probe or the traffic has shown it; a profile or a QoS
+flag is not proof.
 """
 
 import dataclasses
@@ -18,7 +18,7 @@ VERDICTS: Final = (*RESENT, "qos1_no_retry", "qos0_native_sf", "qos0_lossy", "un
 
 
 class Step(enum.Enum):
-    """The value is the step's name in profiles and output."""
+    """A guarantee level. The value is its name in profiles and output."""
 
     DEVICE = "device"
     NATIVE = "native"
@@ -30,7 +30,7 @@ class Step(enum.Enum):
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Probed:
-    """The verdict of a probe on this very node."""
+    """The result of a probe of this node."""
 
     verdict: str
     date: str
@@ -40,7 +40,7 @@ class Probed:
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Advice:
-    """What to do; ``upgrade`` when it sets the QoS of the device, by ``ncmd`` where a node command can."""
+    """A recommendation. ``upgrade``: it changes the device's QoS, through ``ncmd`` if a node command can."""
 
     to: Step
     text: str
@@ -51,7 +51,7 @@ class Advice:
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Standing:
-    """Where a node stands. ``why`` tells the way down, the reason for each step that was passed."""
+    """A node's guarantee level. ``why`` gives the reason for each higher level that it does not reach."""
 
     step: Step
     verdict: str
@@ -62,7 +62,7 @@ class Standing:
 
 
 def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | None, host_id: str = "") -> Standing:
-    """The step that holds for a node. ``host_id`` is the gateway's own STATE id, for the text of the advice."""
+    """Return a node's guarantee level. ``host_id`` is the gateway's own STATE id, for the advice."""
     why: list[str] = []
     verdict, source = _verdict(profile, facts, probed, why)
     advice: list[Advice] = []
@@ -86,7 +86,7 @@ def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | Non
 def _verdict(
     profile: Profile | None, facts: NodeFacts | None, probed: Probed | None, why: list[str]
 ) -> tuple[str, str]:
-    """The best founded verdict, and what it rests on."""
+    """Return the verdict with the best evidence, and that evidence."""
     firmware = facts.firmware if facts is not None else ""
     if probed is not None and probed.verdict != "unknown":
         if firmware and probed.firmware and firmware != probed.firmware:

@@ -1,4 +1,4 @@
-"""A node's place on the ladder, from the profiles that fit it and what was seen of it."""
+"""Derive a node's guarantee level from the matching profiles and its observed behaviour."""
 
 import dataclasses
 from collections.abc import Iterable
@@ -9,9 +9,9 @@ from gateway.services.nodes.facts import NodeFacts
 
 
 def known(profiles: Iterable[Profile], facts: NodeFacts) -> tuple[Profile | None, Probed | None]:
-    """The profile that fits a node best, and the verdict of a probe on it: a probed profile that names this node.
+    """Return the best matching profile, and the verdict from a probe of this node.
 
-    The family's profile is preferred, since it tells what can be set; without one the probed one stands for it.
+    The device family's profile is preferred, because it lists the settings; otherwise the probed profile is used.
     """
     found = match(profiles, client_id=facts.client_id, make=facts.make, model=facts.model, topic=facts.node)
     probes = [one.profile for one in found if "topic" in one.by and one.profile.evidence.method == "probe"]
@@ -26,9 +26,9 @@ def known(profiles: Iterable[Profile], facts: NodeFacts) -> tuple[Profile | None
 
 
 def standing(profiles: Iterable[Profile], facts: NodeFacts, host_id: str = "") -> tuple[str, Standing]:
-    """The name of the profile that was used ("" = none), and where the node stands.
+    """Return the name of the profile used ("" = none) and the node's guarantee level.
 
-    ``host_id`` is the id under which the gateway itself is a primary host, "" = it is none.
+    ``host_id`` is the gateway's own primary host id, or "".
     """
     profile, probed = known(profiles, facts)
     return profile.name if profile is not None else "", stand(profile, facts, probed, host_id)

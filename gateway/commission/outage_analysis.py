@@ -1,4 +1,4 @@
-"""What became of the messages that a device made while its link was gone: by a counter, else by their time stamps."""
+"""Determine what happened to a device's messages during an outage, from a counter metric or from their timestamps."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ WITH_SEQ: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH")
 @final
 @dataclass(frozen=True, slots=True)
 class Window:
-    """``messages[start:]`` came since the cut; all times gateway ms."""
+    """``messages[start:]`` arrived after the link was cut. All times are gateway ms."""
 
     start: int
     cut_at: int
@@ -27,7 +27,7 @@ class Window:
 @final
 @dataclass(slots=True)
 class Outage:
-    """None = not known."""
+    """The result of an outage. None means unknown."""
 
     away_ms: int = 0
     made: int | None = None  # data made from the cut to the last that came
@@ -49,7 +49,7 @@ class Outage:
 
 
 def account(messages: Sequence[Message], window: Window, counter: str | None, interval_ms: int) -> Outage:
-    """What became of what was made within the window. ``interval_ms`` is the usual time between two data messages."""
+    """Analyse the messages created within the window. ``interval_ms`` is the usual time between data messages."""
     outage = Outage(away_ms=window.back_at - window.cut_at)
     before = [message for message in messages[: window.start] if message.type in DATA]
     since = [message for message in messages[window.start :] if message.type in DATA]
@@ -67,13 +67,13 @@ def account(messages: Sequence[Message], window: Window, counter: str | None, in
 
 
 def _offset(before: Sequence[Message]) -> int | None:
-    """Gateway ms minus the device's clock, from messages that came as they were made."""
+    """Return gateway time minus the device's clock, estimated from live messages."""
     found = [message.at - message.made_at for message in before[-20:] if message.made_at is not None]
     return int(median(found)) if found else None
 
 
 def _made(message: Message, offset: int) -> int:
-    """Gateway ms; that of its arrival where it does not say."""
+    """Return a message's creation time in gateway ms, or its arrival time if it has no timestamp."""
     return message.at if message.made_at is None else message.made_at + offset
 
 
@@ -81,7 +81,7 @@ def _by_counter(
     outage: Outage, before: Sequence[Message], since: Sequence[Message], window: Window, counter: str,
     interval_ms: int, offset: int | None,
 ) -> list[Message]:  # fmt: skip
-    """Which counts are there? The late messages are returned."""
+    """Count the missing counter values, and return the late messages."""
     counts_before = [count for message in before for count in message.integers.get(counter, ())]
     counted = [message for message in since if counter in message.integers]
     if not counts_before or not counted:
@@ -124,14 +124,14 @@ def _among(message: Message, counter: str, low: int, high: int) -> bool:
 
 
 def _resent(message: Message, before: Sequence[Message]) -> bool:
-    """One that was there before the cut; how many may be under way at once bounds how far to look."""
+    """Tell whether a message is a retransmission from before the cut. The inflight limit bounds the search."""
     return any(message.digest == other.digest for other in before[-1000:])
 
 
 def _by_time(
     outage: Outage, since: Sequence[Message], window: Window, interval_ms: int, offset: int | None
 ) -> list[Message]:
-    """Without a counter: how many say by their time that they were made within?"""
+    """Count the messages whose timestamp lies in the window, for a node without a counter."""
     if offset is None:
         return [message for message in since if message.historical]
     edge = max(SLACK_MS, interval_ms)
@@ -149,7 +149,7 @@ def _by_time(
 
 
 def _place(outage: Outage, messages: Sequence[Message], window: Window, late: Sequence[Message]) -> None:
-    """Where the late ones stand: against the new birth, the live data, and in seq."""
+    """Determine the order of the late messages relative to the new birth, the live data and seq."""
     session = [message for message in messages[window.start :] if message.at >= window.back_at]
     born = next((at for at, message in enumerate(session) if message.type == "NBIRTH"), None)
     if born is not None:
@@ -168,7 +168,7 @@ def _place(outage: Outage, messages: Sequence[Message], window: Window, late: Se
 
 
 def _seq_given(before: Sequence[Message], session: Sequence[Message], at: int) -> str | None:
-    """When the first late message got its seq: when it was queued, or when it was sent."""
+    """Tell whether the first late message got its seq when it was queued or when it was sent."""
     seq = session[at].seq
     ahead = [message.seq for message in session[:at] if message.type in WITH_SEQ and message.seq is not None]
     older = [message.seq for message in before if message.type in WITH_SEQ and message.seq is not None]

@@ -1,8 +1,8 @@
-"""The commissioning steps against a live node, as a pure state machine.
+"""The commissioning probe of a live node, as a state machine without I/O.
 
-In: what the node did (``feed``), the time (``tick``), the operator's answers (``answer``). Out (``take``): what is to
-be done to its connection, questions, and lines to show. No I/O and no clock: times are gateway ms of the sightings.
-``findings`` fill as it goes; they are judged in ``verdict.py``.
+The inputs are the node's events (``feed``), the time (``tick``) and the operator's answers (``answer``). ``take``
+returns connection actions, questions and output lines. Times are gateway ms. ``probe_verdict.py`` evaluates the
+resulting ``findings``.
 """
 
 from collections.abc import Callable, Generator
@@ -21,7 +21,7 @@ UNACKED: Final = 3  # messages that must wait for their PUBACK before the link i
 @final
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How long to wait for what, ms; ``steps`` of STEPS."""
+    """The timeouts of a probe in ms, and its ``steps``, a subset of STEPS."""
 
     steps: tuple[str, ...] = ("acknowledge", "outage", "half_open", "reboot")
     counter: str | None = None  # a metric that counts up; None = found among the whole-number metrics
@@ -47,7 +47,7 @@ class Do:
 @final
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """A question to the operator; the machine stands until answer()."""
+    """A question to the operator. The probe pauses until ``answer`` is called."""
 
     text: str
     by_hand: bool = False  # somebody must do something at the device
@@ -66,7 +66,7 @@ Script = Generator[None, None, None]
 @final
 @dataclass(slots=True)
 class Findings:
-    """What the steps showed; None = the step was not done or told nothing."""
+    """The results of the steps. None means that a step was skipped or inconclusive."""
 
     connect: Connected | None = None
     qos: dict[str, int] = field(default_factory=dict)  # by message type, the lowest seen
@@ -94,7 +94,7 @@ class Findings:
 
 @final
 class Probe:
-    """One run. Call take() after each of the others, and do what it says; ``done`` when there is no more."""
+    """One probe run. Call ``take`` after each other method and perform its actions, until ``done``."""
 
     def __init__(self, node: str, plan: Plan, now: int) -> None:
         self.findings = Findings()
@@ -111,7 +111,7 @@ class Probe:
         self._script = self._run()
 
     def feed(self, sighting: Sighting) -> None:
-        """What the node did, in its order."""
+        """Handle the node's next event."""
         self._now = max(self._now, sighting.at)
         if isinstance(sighting, Connected):
             self._connected = True
@@ -126,7 +126,7 @@ class Probe:
             self._message(sighting)
 
     def tick(self, now: int) -> None:
-        """The time, after what was fed."""
+        """Advance the time, after feeding the events up to it."""
         self._now = max(self._now, now)
         if self._asking or self.done:
             return
@@ -179,7 +179,7 @@ class Probe:
         self._output.append(Tell(text))
 
     def _back(self) -> Generator[None, None, bool]:
-        """Wait for a connection that is newer than those there are."""
+        """Wait for the node to reconnect."""
         count = len(self._connections)
         came = yield from self._until(lambda: len(self._connections) > count, self._plan.reconnect_ms)
         if not came:
@@ -193,9 +193,9 @@ class Probe:
         return message.integers.get(self.findings.counter or "", ())
 
     def _settled(self, start: int) -> Generator[None, None, None]:
-        """Until no late message has come for a while: what is live goes on for ever.
+        """Wait until no late message has arrived for a while.
 
-        It has begun to speak by then: a device may take its time after it has connected.
+        The wait begins with the node's first message, which may come some time after it connects.
         """
         link = len(self._connections)
         yield from self._until(lambda: any(one.connection >= link for one in self._data(start)), self._plan.samples_ms)
@@ -275,7 +275,7 @@ class Probe:
         return sum(name in message.integers for message in data) >= RISING
 
     def _acknowledge(self) -> Script:
-        """Withhold PUBACK, cut, and see whether the same topic and payload come again."""
+        """Withhold PUBACK, cut the connection, and check whether the message is retransmitted."""
         findings, plan = self.findings, self._plan
         if not findings.data_qos():
             findings.skipped["acknowledge"] = "data at QoS 0 is never acknowledged"
@@ -305,7 +305,7 @@ class Probe:
             ]
 
         def over() -> bool:
-            """All came, or for a while only what is new."""
+            """Tell whether all messages were retransmitted, or only new ones have arrived for a while."""
             if len({message.digest for message in came()}) == len(set(waiting)):
                 return True
             fresh = [one.at for one in self._data(again) if one.connection >= link and one.digest not in waiting]
@@ -340,7 +340,10 @@ class Probe:
     def _away(
         self, wait: Callable[[], Generator[None, None, bool]], making_ms: int = 0
     ) -> Generator[None, None, Outage | None]:
-        """Refuse and cut, wait, admit, and look at what comes; None when ``wait`` says no or it stays away."""
+        """Simulate an outage and analyse the result.
+
+        Return None if ``wait`` declines or the node does not reconnect.
+        """
         start, cut_at = len(self._messages), self._now
         self._do("refuse", "cut")
         go = yield from wait()
@@ -356,7 +359,7 @@ class Probe:
         return account(self._messages, window, self.findings.counter, self.findings.interval_ms)
 
     def _half_open(self) -> Script:
-        """Nothing is read or written any more, nothing closed: when does it notice, and what is lost till then?"""
+        """Simulate a half-open connection, to measure when the node notices it and what it loses."""
         findings, plan = self.findings, self._plan
         alive = findings.connect.keep_alive_s if findings.connect is not None else 0
         self._tell("simulating a half-open connection")
@@ -400,7 +403,7 @@ class Probe:
 
 
 def _interval(counted: list[Message], counter: str | None) -> int:
-    """Ms from one to the next on the whole: they may come in bursts."""
+    """Return the mean interval between messages in ms, which allows for bursts."""
     first, last = counted[0], counted[-1]
     steps = len(counted) - 1
     if counter is not None:
@@ -409,7 +412,7 @@ def _interval(counted: list[Message], counter: str | None) -> int:
 
 
 def _counter(data: list[Message]) -> str | None:
-    """A whole-number metric that goes up by one each time it comes, and comes most often."""
+    """Find the most frequent integer metric that increases by one each time."""
     values: dict[str, list[int]] = {}
     for message in data:
         for name, held in message.integers.items():

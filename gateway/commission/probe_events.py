@@ -1,4 +1,4 @@
-"""What a probe sees of a node: the events of the control socket, with their Sparkplug payloads understood."""
+"""Decode the control socket's events for a probed node, including their Sparkplug payloads."""
 
 import base64
 import hashlib
@@ -70,7 +70,7 @@ Sighting = Connected | Closed | Refused | Message
 
 @final
 class Eyes:
-    """Reads one node's events in their order; births say what aliases and datatypes mean.
+    """Decodes one node's events in order, using its births for aliases and datatypes.
 
     ``properties`` are the texts of its births ("Properties/Hardware Make"), ``aliases`` whether data came by alias.
     ``qos_metric`` is the name and datatype of a node metric that looks like a QoS setting.
@@ -84,7 +84,7 @@ class Eyes:
         self._types: dict[str, dict[int | str, int]] = {}
 
     def see(self, event: dict[str, Any]) -> Sighting | None:
-        """What an event was; None for a message that is no Sparkplug message of the node or cannot be read."""
+        """Decode an event. Return None for a message that is invalid or not a Sparkplug message of this node."""
         kind, at = event["kind"], event["at"]
         if kind == "connected":
             return self._connected(event)
@@ -154,7 +154,7 @@ class Eyes:
 
 
 def _bdseq(payload: Payload) -> tuple[int | None, int]:
-    """Its value and datatype."""
+    """Return the value and datatype of the bdSeq metric."""
     for metric in payload.metrics:
         if metric.name == "bdSeq" and isinstance(metric.value, int):
             return metric.value, metric.datatype
@@ -162,6 +162,6 @@ def _bdseq(payload: Payload) -> tuple[int | None, int]:
 
 
 def _made_at(payload: Payload) -> int | None:
-    """The oldest time in it."""
+    """Return the oldest timestamp in a payload."""
     times = [metric.timestamp for metric in payload.metrics if metric.timestamp is not None]
     return min(times) if times else payload.timestamp

@@ -1,4 +1,4 @@
-"""What a probe's findings amount to: the verdict, the evidence for it in words, and a profile of the node."""
+"""Turn a probe's findings into a verdict, its evidence, and a draft profile of the node."""
 
 import re
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ class Judged:
 
 
 def judge(findings: Findings) -> Judged:
-    """The verdict; "unknown" when the probe could not be carried through."""
+    """Return the verdict, which is "unknown" if the probe could not be completed."""
     qos = findings.data_qos()
     evidence = _evidence(findings)
     if qos is None or (findings.failed and findings.outage is None):
@@ -44,7 +44,7 @@ def judge(findings: Findings) -> Judged:
 
 
 def _stores(outage: Outage | None) -> bool | None:
-    """Whether it keeps what it makes while it is away."""
+    """Tell whether the node buffers its data while offline."""
     if outage is None:
         return None
     if outage.before_birth and not outage.historical:
@@ -55,7 +55,7 @@ def _stores(outage: Outage | None) -> bool | None:
 
 
 def _survived(findings: Findings) -> bool | None:
-    """Whether what it had stored before it was restarted came afterwards."""
+    """Tell whether the node's buffered data survived its restart."""
     outage, before = findings.reboot, findings.outage
     if outage is None or (before is not None and before.idle):
         return None
@@ -115,7 +115,7 @@ def draft(
     date: str,
     qos_metric: tuple[str, str] | None = None,
 ) -> dict[str, Any]:
-    """A profile of this node as the values of its file; what the probe did not show is left out.
+    """Return a draft profile of this node, without the properties that the probe did not determine.
 
     ``properties`` are the texts of its births, ``aliases`` is whether its data came by alias, ``date`` is today, as in
     2026-11-30. ``qos_metric`` is the name and datatype of its QoS setting.
@@ -151,7 +151,7 @@ def name_of(node: str) -> str:
 
 
 def _literal(node: str) -> str:
-    """As a pattern that fits itself: a Sparkplug id holds no wildcard of MQTT, but may hold * and ?."""
+    """Escape * and ?, which a Sparkplug id may contain, so that the pattern matches only this text."""
     return node.replace("*", "?")
 
 

@@ -145,7 +145,7 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     idle = quiet + ids_bytes_s(load)
 
     def lasting(away_share: float) -> float:
-        """Return the long-run write rate: pacing holds it down to what is earned, as far as it can."""
+        """Return the long-term write rate, which commit pacing limits to the wear allowance where possible."""
         share = away_share if deferred else 1.0
         least, most = (share * (one.written + quiet) + (1 - share) * idle for one in (paced, fast))
         return min(most, max(least, earned + (reserve * 1000 / LIFE_MS if away_share else 0)))

@@ -1,4 +1,4 @@
-"""Where the broker is: ``mqtt://user:password@host:port`` and ``mqtts://``."""
+"""Parse a broker URL: ``mqtt://user:password@host:port`` or ``mqtts://``."""
 
 import ssl
 from typing import Final, NamedTuple, final
@@ -22,7 +22,7 @@ class Address(NamedTuple):
 
 
 def address_of(url: str, password: str | None = None, tls: ssl.SSLContext | None = None) -> Address:
-    """What a URL says; ``password`` and ``tls`` are for what should not stand in one. Raises DeclarationError."""
+    """Parse a URL. ``password`` and ``tls`` are given separately to keep them out of it. Raises DeclarationError."""
     allowed = 'expected "mqtt://[USER[:PASSWORD]@]HOST[:PORT]" or "mqtts://..."'
     try:
         parts = urlsplit(url)
@@ -48,7 +48,7 @@ def address_of(url: str, password: str | None = None, tls: ssl.SSLContext | None
 
 
 def _hidden(url: str) -> str:
-    """Without what may be a password."""
+    """Mask a possible password in a URL."""
     before, at, after = url.rpartition("@")
     scheme, slashes, user = before.partition("://")
     return f"{scheme}{slashes}{user.partition(':')[0]}{at}{after}" if at else url

@@ -1,4 +1,4 @@
-"""The connection to a broker, as handlers and copies need it."""
+"""The broker connection of a consumer, for its handlers and retry copies."""
 
 import asyncio
 import logging
@@ -19,9 +19,9 @@ _log = logging.getLogger("forebay.consumer")
 
 @final
 class BrokerTransport:
-    """One client's, for which the broker is asked to keep its session ``expiry_s`` seconds.
+    """The transport of one client, whose session the broker keeps for ``expiry_s`` seconds.
 
-    ``attach`` comes before anything else.
+    Call ``attach`` first.
     """
 
     def __init__(self, receive_maximum: int, expiry_s: int) -> None:
@@ -71,7 +71,7 @@ class BrokerTransport:
         self._judge_session(session_present)
 
     def _judge_session(self, is_present: bool) -> None:
-        """Say what a session cannot keep, since that is lost without anybody being told."""
+        """Warn if the session cannot queue messages, because that loss is otherwise silent."""
         about = {"client_id": self._client.client_id}
         if self._subscribed and self._expiry_s and not is_present:
             _log.warning("the broker no longer has the session; its queued messages are lost", extra=about)
@@ -85,7 +85,7 @@ class BrokerTransport:
         _log.warning("%s", reason, extra={"client_id": self._client.client_id})
 
     async def subscribe(self, wanted: Sequence[Wanted]) -> None:
-        """Where the connection breaks meanwhile it is done with the next. Raises RefusedError."""
+        """Subscribe. If the connection breaks meanwhile, the next one subscribes again. Raises RefusedError."""
         tell_apart = self._client.peer.identifiers
         asked = [
             Subscription(one.wire_filter, one.qos, one.identifier if tell_apart else 0, retain_handling=1)
@@ -108,7 +108,7 @@ class BrokerTransport:
 
 
 async def first(*what: "asyncio.Task[None] | asyncio.Event") -> None:
-    """Wait for the first of these."""
+    """Wait until the first of these completes."""
     tasks = [asyncio.ensure_future(one.wait()) if isinstance(one, asyncio.Event) else one for one in what]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

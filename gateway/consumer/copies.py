@@ -1,4 +1,4 @@
-"""Copies on their way: at once, through the broker's ``$delayed``, or through the journal on our own disk.
+"""Publish retry copies: at once, through the broker's ``$delayed`` topics, or through the local journal.
 
 A copy is safe when ``make`` says so: the broker has acknowledged it, or the journal has it on disk.
 """
@@ -52,7 +52,7 @@ def _boot() -> str:
 
 @final
 class Copies:
-    """``through_broker`` says whether the broker of this connection has ``$delayed``."""
+    """``through_broker`` tells whether the connected broker supports ``$delayed``."""
 
     def __init__(self, publish: Publish, journal: Path, clock_ms: Callable[[], int] = _boottime_ms) -> None:
         self.through_broker: bool = False
@@ -71,7 +71,7 @@ class Copies:
         self._changed = asyncio.Event()
 
     async def make(self, message: Outgoing, delay_s: float) -> bool:
-        """Whether the copy is safe now; False where nobody takes it, which is logged."""
+        """Publish or store a copy, and return whether it is safe. A failure is logged."""
         if delay_s <= 0:
             return await self._send(message)
         seconds = math.ceil(delay_s)
@@ -120,7 +120,10 @@ class Copies:
     # The journal
 
     async def start(self) -> None:
-        """Take up what an earlier run left, later where another process has it locked. Raises JournalError."""
+        """Resume the journal of an earlier run, or retry later if another process has locked it.
+
+        Raises JournalError.
+        """
         if not self._path.exists():
             return
         try:
@@ -175,7 +178,7 @@ class Copies:
         return True
 
     async def _commit(self) -> None:
-        """Write all that gathered while the last was written, as one."""
+        """Write the copies that accumulated during the previous write, in one transaction."""
         try:
             while self._adding:
                 adding, self._adding = [one for one in self._adding if not one[2].done()], []
@@ -221,7 +224,7 @@ class Copies:
                     await self._changed.wait()
 
     async def _publish_some(self, journal: Journal) -> float:
-        """Publish what is due; returns for how many seconds there is nothing to do."""
+        """Publish the copies that are due, and return the seconds until the next one."""
         now_ms = self._clock_ms()
         damaged = journal.damaged
         waiting = await self._in_thread(partial(journal.due, now_ms, _BURST))
@@ -259,7 +262,7 @@ class Copies:
         return True
 
     async def close(self) -> None:
-        """Nothing is published any more; what waits is on disk."""
+        """Stop publishing. Waiting copies stay on disk."""
         if self._committing is not None:
             await self._committing
         for task in (self._opening, self._publishing):

@@ -1,4 +1,4 @@
-"""Registrations, and all that can be known to be wrong about them before a connection is open."""
+"""Handler registrations, and their validation before connecting."""
 
 import inspect
 import zlib
@@ -21,7 +21,7 @@ Handler = Callable[..., Any]
 @final
 @dataclass(frozen=True)
 class Registration:
-    """One handler and what it reads."""
+    """One handler and its subscription."""
 
     handler: Handler
     source: Source
@@ -37,17 +37,17 @@ class Registration:
 
     @property
     def name(self) -> str:
-        """For people and metrics."""
+        """The handler's name in logs and metrics."""
         return getattr(self.handler, "__name__", type(self.handler).__name__)
 
     @property
     def wire_filter(self) -> str:
-        """As SUBSCRIBE has it."""
+        """The filter as it is sent in SUBSCRIBE."""
         return f"$share/{self.shared}/{self.source.filter}" if self.shared else self.source.filter
 
     @property
     def declared(self) -> Declared:
-        """What holds for every delivery; a topic of copies that a function makes is not in it."""
+        """Return the retry settings common to all deliveries, without a retry topic that a function computes."""
         retry_to = self.source.retry_to
         return Declared(self.max_attempts, self.dead_letter, retry_to if isinstance(retry_to, str) else None)
 
@@ -57,7 +57,7 @@ class Registration:
         return any(map(inspect.iscoroutinefunction, (self.handler, type(self.handler).__call__)))
 
     def check(self, version: int) -> None:
-        """What is wrong with it alone. Raises DeclarationError."""
+        """Validate one registration. Raises DeclarationError."""
         where = f"{self.name}: {self.source!r}"
         if not isinstance(self.source, MqttTopic | MqttFilter):
             raise DeclarationError(f"{where}: expected a topic, MqttTopic or MqttFilter")
@@ -92,7 +92,7 @@ class Registration:
             )
 
     def _makes_copies(self) -> bool:
-        """Whether what is declared can lead to a copy that is not a dead letter."""
+        """Tell whether the registration can produce retry copies, other than dead letters."""
         policies = (self.on_error, self.on_decode_error)
         after = any(isinstance(policy, Outcome) and policy.kind is Kind.RETRY_AFTER for policy in policies)
         cap = self.declared.cap
@@ -108,8 +108,9 @@ def _check_policy(where: str, policy: object, words: tuple[str, ...]) -> None:
 @final
 @dataclass(frozen=True)
 class Subscription:
-    """One filter on the wire and those whose handlers take turns at it. ``identifier`` is made from the filter, so that
-    what a session kept for an earlier run finds its handler in a later one with other registrations."""
+    """One subscription and the handlers that share it in turn. ``identifier`` is derived from the filter, so that
+    messages queued for an earlier run reach their handler even if the registrations have changed.
+    """
 
     wire_filter: str
     plain: str
@@ -119,7 +120,7 @@ class Subscription:
 
 
 def subscriptions(registrations: Sequence[Registration], version: int) -> list[Subscription]:
-    """All that goes on the wire, topics of copies that nobody reads included. Raises DeclarationError."""
+    """Return all subscriptions, including retry topics without a handler of their own. Raises DeclarationError."""
     if not registrations:
         raise DeclarationError("no handlers are registered: call @app.subscribe(...) before run()")
     found: dict[str, Subscription] = {}
@@ -145,7 +146,7 @@ def subscriptions(registrations: Sequence[Registration], version: int) -> list[S
 
 
 def _check_dead_letters(registrations: Sequence[Registration], found: dict[str, Subscription]) -> None:
-    """Once more, since the topics of copies have come in."""
+    """Check the dead-letter topics again, now that the retry topics are included."""
     for one in registrations:
         for subscription in found.values():
             if one.dead_letter is not None and matches(subscription.plain, one.dead_letter):
@@ -169,7 +170,10 @@ def _add(found: dict[str, Subscription], one: Registration, wire: str, plain: st
 
 
 def check_overlaps(wanted: Sequence[Subscription], why: str) -> None:
-    """Refuse filters that only identifiers can tell apart, where there are none: ``why``. Raises DeclarationError."""
+    """Refuse overlapping filters if subscription identifiers are unavailable, citing ``why``.
+
+    Raises DeclarationError.
+    """
     for i, one in enumerate(wanted):
         for other in wanted[:i]:
             if overlap(one.plain, other.plain):

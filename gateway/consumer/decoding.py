@@ -20,9 +20,9 @@ class DecodeError(Exception):
 
 
 def decoder(decode: Decode) -> Callable[[bytes], Any] | None:
-    """What makes the value of a payload; None: the payload itself. Raises DeclarationError.
+    """Return the function that decodes a payload, or None for raw bytes. Raises DeclarationError.
 
-    The function that comes out raises DecodeError, and a function that was given raises what it does.
+    A built-in decoder raises DecodeError; a custom function raises its own exceptions.
     """
     name = decode.__name__ if isinstance(decode, types.ModuleType) else decode
     if name == "bytes" or name is bytes:
@@ -121,7 +121,7 @@ def _object(model: type[Any], said: object, where: str) -> Any:
 
 
 def _value(kind: Any, said: object, where: str) -> Any:
-    """``said`` as ``kind`` asks for; a kind that JSON does not know is taken as it is."""
+    """Convert the JSON value ``said`` to ``kind``. Types that JSON lacks are left unchanged."""
     origin, inner = get_origin(kind), get_args(kind)
     if origin in (Union, types.UnionType):
         return _one_of(inner, said, where)

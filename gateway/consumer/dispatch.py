@@ -1,4 +1,4 @@
-"""From the connection to the handlers and back: whose a delivery is, what is held, and the end of it all."""
+"""Route deliveries from the connection to their handlers, and coordinate shutdown."""
 
 import asyncio
 import logging
@@ -21,33 +21,33 @@ _log = logging.getLogger("forebay.consumer")
 
 
 class Transport(Protocol):
-    """Where messages come from and go to."""
+    """The interface through which a consumer receives and publishes messages."""
 
     @property
     def connected(self) -> bool:
-        """A connection is open, and its subscriptions are made."""
+        """Whether a connection is open and subscribed."""
         ...
 
     @property
     def receive_maximum(self) -> int: ...
     @property
     def slots(self) -> int:
-        """Of the Receive Maximum that are taken on this connection."""
+        """The number of Receive Maximum slots in use on this connection."""
         ...
 
     @property
     def left(self) -> int:
-        """Of these, those that nothing will be answered to."""
+        """The number of those slots whose deliveries will not be acknowledged."""
         ...
 
     async def publish(self, message: Outgoing) -> int:
-        """The broker's reason code, once it has the message."""
+        """Publish a message and return the broker's reason code."""
         ...
 
 
 @final
 class _Route:
-    """Those who take turns at one subscription."""
+    """The handlers that share one subscription in turn."""
 
     __slots__ = ("handlings", "turn")
 
@@ -64,7 +64,7 @@ class _Route:
 
 @final
 class Dispatcher:
-    """Everything behind one transport. ``failure`` is what ended it, where ``stopped`` is set for that."""
+    """Dispatches the deliveries of one transport. ``failure`` is the error that set ``stopped``, if any."""
 
     def __init__(
         self, subscriptions: Sequence[Subscription], transport: Transport, journal: Path, count_name: str, version: int
@@ -96,13 +96,13 @@ class Dispatcher:
         return known
 
     async def start(self) -> None:
-        """Handlers can take deliveries. Raises JournalError."""
+        """Start the handlers. Raises JournalError."""
         for handling in self._handlings.values():
             handling.start()
         await self.copies.start()
 
     def on_connected(self, session_present: bool, identifiers: bool, delayed: bool) -> None:
-        """A connection is open, nothing has come on it yet. Raises DeclarationError where this broker cannot do it."""
+        """Prepare for a new connection. Raises DeclarationError if this broker lacks a required feature."""
         if not identifiers:
             why = "MQTT 3.1.1 has no subscription identifiers" if self._version < 5 else (
                 "this broker has no subscription identifiers")  # fmt: skip
@@ -116,7 +116,7 @@ class Dispatcher:
                 handling.forget()
 
     def deliver(self, delivery: Delivery) -> None:
-        """Hand it to its handler, or to each of several."""
+        """Pass a delivery to each matching handler."""
         identifiers = delivery.subscription_identifiers
         if len(identifiers) == 1:
             route = self._routes.get(identifiers[0])
@@ -136,7 +136,7 @@ class Dispatcher:
             handling.put(joint, delivery.qos)
 
     def _of_topic(self, topic: str) -> list[_Route]:
-        """Where identifiers say nothing: without them at most one filter matches, since overlaps are refused."""
+        """Route by topic, without subscription identifiers. Overlaps are refused, so at most one filter matches."""
         routes = self._by_topic.get(topic)
         if routes is None:
             if len(self._by_topic) >= _ROUTES_MAX:
@@ -147,7 +147,7 @@ class Dispatcher:
         return routes
 
     def _unroutable(self, delivery: Delivery) -> None:
-        """The session has a subscription of an earlier run that no handler here reads."""
+        """Handle a message from an earlier run's subscription that has no handler now."""
         self.unrouted += 1
         if self.unrouted == 1:
             _log.warning(
@@ -158,7 +158,7 @@ class Dispatcher:
         delivery.ack()
 
     def _note_left(self) -> None:
-        """Say when the window fills up with what will never be acknowledged."""
+        """Warn when unacknowledged deliveries are filling the Receive Maximum."""
         left, window = self._transport.left, self._transport.receive_maximum
         about = {"unsettled": left, "receive_maximum": window}
         if left >= window and self._warned < 2:
@@ -176,21 +176,21 @@ class Dispatcher:
             )
 
     def fail(self, error: Exception) -> None:
-        """End: deliveries that nobody has taken stay unacknowledged. The first error is the one that is told."""
+        """Stop with an error, leaving queued deliveries unacknowledged. Only the first error is reported."""
         if self.failure is None:
             self.failure = error
         self.stop()
 
     def stop(self) -> None:
-        """Stop taking."""
+        """Stop accepting deliveries."""
         for handling in self._handlings.values():
             handling.stop_taking()
         self.stopped.set()
 
     async def finish(self, timeout_s: float | None, *, reachable: bool = True) -> None:
-        """Let handlers end and copies leave, for ``timeout_s`` at most; what is not done by then comes again.
+        """Wait up to ``timeout_s`` for handlers and retry copies. Unfinished deliveries are redelivered later.
 
-        Copies cannot leave where the broker is not ``reachable`` any more.
+        Copies cannot be published if the broker is no longer ``reachable``.
         """
         self.stop()
         loop = asyncio.get_running_loop()
@@ -209,7 +209,7 @@ class Dispatcher:
 
     @property
     def busy(self) -> bool:
-        """Whether something waits for a handler, is in one, or is being settled."""
+        """Whether any delivery is queued, being handled or being settled."""
         return any(one.waiting or one.running or one.settler.tasks for one in self._handlings.values())
 
     def stats(self) -> Stats:

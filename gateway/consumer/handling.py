@@ -1,4 +1,4 @@
-"""Runs one handler: deliveries wait their turn, workers take them, what comes out is settled."""
+"""Run one handler: queue its deliveries, pass them to workers, and settle the outcomes."""
 
 import asyncio
 import logging
@@ -58,7 +58,7 @@ class Handling:
 
     @property
     def waiting(self) -> int:
-        """Deliveries that no worker has taken."""
+        """The number of deliveries that wait for a worker."""
         return len(self._queue)
 
     def start(self) -> None:
@@ -69,13 +69,13 @@ class Handling:
             worker.add_done_callback(self._ended)
 
     def _ended(self, worker: "asyncio.Task[None]") -> None:
-        """Nobody would take what comes where a worker has died of what it does not expect."""
+        """Stop the consumer if a worker died of an unexpected exception."""
         error = None if worker.cancelled() else worker.exception()
         if error is not None:
             self._policy("stop", error, "the handler's outcome cannot be applied")
 
     def put(self, item: Item, qos: int) -> None:
-        """One more delivery; when stopping it stays where it is."""
+        """Queue a delivery, unless the consumer is stopping."""
         self.stats.received += 1
         if self._stopping:
             return
@@ -96,7 +96,7 @@ class Handling:
         self.stats.overflowed += 1
 
     def forget(self) -> None:
-        """A session resumed on another connection: what waits of QoS 1 comes again, of QoS 2 it is still this."""
+        """Drop the queued QoS 1 deliveries after a reconnect, since they are resent. Those of QoS 2 stay."""
         kept = [(i, item) for i, item in enumerate(self._queue) if _delivery(item).qos != 1]
         came = list(self._came)
         self._queue = deque(item for _, item in kept)
@@ -110,7 +110,7 @@ class Handling:
                 return
 
     async def _wait(self, seconds: float | None = None) -> None:
-        """Until something comes, or for so long."""
+        """Wait for a delivery or the timeout."""
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[None] = loop.create_future()
         timer = None if seconds is None else loop.call_later(seconds, _release, waiter)
@@ -196,7 +196,7 @@ class Handling:
                 self._wrong(one, [item])
 
     def _message(self, item: Item) -> Message[Any] | None:
-        """None where the payload does not decode; what follows that is done then."""
+        """Decode a delivery. On failure, apply the decode error policy and return None."""
         delivery = _delivery(item)
         payload: Any = delivery.payload
         if self._decode is not None:
@@ -220,7 +220,7 @@ class Handling:
         return Message(payload, delivery, self._count_name)
 
     async def _outcome(self, argument: object, items: list[Item]) -> Any:
-        """What the handler returned or raised of its own will; after a failure, what its policy says."""
+        """Return the outcome that the handler returned or raised, or that of the error policy."""
         started = time.perf_counter()
         self.running += 1
         try:
@@ -263,7 +263,7 @@ class Handling:
             self.settler.settle(item, outcome)
 
     def _wrong(self, said: object, items: list[Item]) -> None:
-        """A handler that answers with something else is a handler that failed."""
+        """Treat an invalid return value as a failure of the handler."""
         self.stats.handler_errors += 1
         error = TypeError(f"returned {said!r}, expected nothing, ack(), drop(), retry() or retry_after(d)")
         _log.error("%s: %s", self.name, error, extra={"handler": self.name})
@@ -272,7 +272,7 @@ class Handling:
     # The end
 
     def stop_taking(self) -> None:
-        """Workers end with what they have in hand; what waits stays unacknowledged and holds back no answer."""
+        """Let the workers finish their current deliveries. Queued ones stay unacknowledged and block no others."""
         self._stopping = True
         for item in self._queue:
             item.leave()
@@ -282,7 +282,7 @@ class Handling:
             self._wake()
 
     async def finish(self, timeout_s: float | None) -> bool:
-        """Wait for handlers; after ``timeout_s`` they are cancelled and what they had is let go. False then."""
+        """Wait for the handlers. After ``timeout_s``, cancel them, leave their deliveries and return False."""
         if not self._workers:
             return True
         _, late = await asyncio.wait(self._workers, timeout=timeout_s)

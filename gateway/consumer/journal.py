@@ -1,8 +1,7 @@
-"""Copies that wait for their time on our own disk, where the broker has no ``$delayed``.
+"""Store delayed retry copies on the local disk, for brokers without ``$delayed``.
 
-Times are milliseconds since the machine started, an argument like the name of that start (``boot``): what waits over a
-reboot waits its whole delay once more, so never too short. Two consumers may share a file, as when one takes over from
-the other.
+Times are milliseconds since the boot that ``boot`` identifies. After a reboot, a copy waits its whole delay again, so
+it is never early. Two consumers may share a file, for example during a handover.
 """
 
 import contextlib
@@ -41,7 +40,7 @@ class JournalError(Exception):
 
 @final
 class Waiting(NamedTuple):
-    """A copy and when it is due."""
+    """A retry copy and its due time."""
 
     id: int
     message: Outgoing
@@ -57,7 +56,7 @@ class Journal:
         self._database: sqlite3.Connection | None = None
 
     def open(self, now_ms: int) -> str:
-        """Open, made anew where there is none; returns what had to be set aside, for the log."""
+        """Open or create the journal. Return a log line if a damaged file was set aside."""
         try:
             return self._open(now_ms, "")
         except sqlite3.DatabaseError as error:
@@ -91,7 +90,7 @@ class Journal:
         return self._path.rename(aside)
 
     def add(self, copies: Sequence[tuple[Outgoing, int]], now_ms: int) -> None:
-        """(message, delay in ms) of each; on disk when this returns, all of them or none."""
+        """Store (message, delay in ms) pairs atomically and durably."""
         rows = [(now_ms + delay_ms, delay_ms, self._boot, _frame(message)) for message, delay_ms in copies]
         with self._using() as database, synced(self._path.parent):
             database.execute("BEGIN IMMEDIATE")
@@ -104,7 +103,7 @@ class Journal:
                 raise
 
     def due(self, now_ms: int, limit: int) -> list[Waiting]:
-        """The first ``limit`` that are due, in their order."""
+        """Return the first ``limit`` copies that are due, in order."""
         with self._using() as database:
             rows = database.execute(
                 "SELECT id, frame FROM copies WHERE due_ms <= ? ORDER BY due_ms, id LIMIT ?", (now_ms, limit)
@@ -121,29 +120,29 @@ class Journal:
         return message
 
     def next_due_ms(self) -> int | None:
-        """When the first is due; None with an empty journal."""
+        """Return the earliest due time, or None if the journal is empty."""
         with self._using() as database:
             found: tuple[int | None] = database.execute("SELECT min(due_ms) FROM copies").fetchone()
         return found[0]
 
     def remove(self, ids: Sequence[int]) -> None:
-        """They are published."""
+        """Remove copies that were published."""
         with self._using() as database:
             database.executemany("DELETE FROM copies WHERE id = ?", [(id,) for id in ids])
 
     def postpone(self, id: int, due_ms: int) -> None:
-        """It could not be published."""
+        """Postpone a copy that could not be published."""
         with self._using() as database:
             database.execute("UPDATE copies SET due_ms = ? WHERE id = ?", (due_ms, id))
 
     def count(self) -> int:
-        """Copies that wait."""
+        """Return the number of waiting copies."""
         with self._using() as database:
             found: tuple[int] = database.execute("SELECT count(*) FROM copies").fetchone()
         return found[0]
 
     def close(self) -> None:
-        """Nothing is lost by not closing."""
+        """Close the file. No data is lost if this is not called."""
         if self._database is not None:
             self._database.close()
             self._database = None
@@ -178,7 +177,7 @@ def _named(where: str, error: sqlite3.Error | OSError) -> JournalError:
 
 
 def _frame(message: Outgoing) -> bytes:
-    """As a PUBLISH of MQTT 5.0, which holds all there is to a message."""
+    """Encode a message as an MQTT 5.0 PUBLISH, which holds all its fields."""
     encoded = encode_properties(message.properties, packets.PUBLISH)
     skip = 1  # the length field
     while encoded[skip - 1] & 0x80:
@@ -187,7 +186,7 @@ def _frame(message: Outgoing) -> bytes:
 
 
 def _message(frame: bytes) -> Outgoing | None:
-    """None for what makes no sense."""
+    """Decode a stored message, or return None if it is invalid."""
     try:
         decoder = Decoder(0, V5)
         decoder.feed(frame)

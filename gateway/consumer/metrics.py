@@ -1,4 +1,4 @@
-"""The consumer's numbers for Prometheus: read when they are asked for, so that they cost a delivery nothing."""
+"""Export the consumer's statistics to Prometheus. They are read at each scrape, at no cost per delivery."""
 
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, final
@@ -32,13 +32,13 @@ _GAUGES: Final = {
 
 @final
 class StatsCollector:
-    """What prometheus_client calls a collector."""
+    """A custom collector for prometheus_client."""
 
     def __init__(self, stats: Callable[[], Stats]) -> None:
         self._stats = stats
 
     def collect(self) -> "Iterable[Metric]":
-        """All families, named ``forebay_consumer_...``."""
+        """Yield all metric families, named ``forebay_consumer_...``."""
         from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
         stats = self._stats()
@@ -70,7 +70,7 @@ class StatsCollector:
 
 
 def register(stats: Callable[[], Stats], registry: "CollectorRegistry | None" = None) -> None:
-    """Show them in a registry; without one, in the default one of prometheus_client. Needs that package."""
+    """Register the metrics in a registry, by default the global one. Needs prometheus_client."""
     from prometheus_client import REGISTRY
 
     (REGISTRY if registry is None else registry).register(StatsCollector(stats))

@@ -1,6 +1,6 @@
-"""What follows an outcome, as actions in their order: pure, so that the order stands in one place.
+"""Map a handler's outcome to an ordered list of actions, without I/O.
 
-A copy comes before the acknowledgement of its original: who dies between the two leaves a message twice, never none.
+A copy is made before its original is acknowledged, so a crash between the two can duplicate a message but not lose it.
 """
 
 from typing import Final, NamedTuple, TypeAlias, final
@@ -26,7 +26,7 @@ class AckError(Exception):
 
 @final
 class Declared(NamedTuple):
-    """What a registration says of retries. ``copy_to`` is the topic of copies, None where it has none."""
+    """The retry settings of a registration. ``copy_to`` is the retry topic, or None."""
 
     max_attempts: int | None = None
     dead_letter: str | None = None
@@ -34,13 +34,13 @@ class Declared(NamedTuple):
 
     @property
     def cap(self) -> int | None:
-        """Deliveries that one message gets, the first one included. A dead-letter topic alone lets one fail once."""
+        """The maximum number of attempts per message. With only a dead-letter topic, it is one."""
         return self.max_attempts if self.max_attempts is not None else None if self.dead_letter is None else 1
 
 
 @final
 class Copy(NamedTuple):
-    """Publish a copy, and go on when it is safe: acknowledged by the broker, or on our disk.
+    """Publish a copy, and continue once it is acknowledged by the broker or stored in the journal.
 
     ``tries`` is its retry count; None leaves the properties as they came.
     """
@@ -57,19 +57,19 @@ class Acknowledge(NamedTuple):
 
 @final
 class Leave(NamedTuple):
-    """Nothing is sent for the original; its slot stays taken."""
+    """Leave the original unacknowledged, occupying its slot."""
 
 
 @final
 class Report(NamedTuple):
-    """Say that this cannot be done."""
+    """Report that the outcome cannot be carried out."""
 
     error: AckError
 
 
 @final
 class GiveUp(NamedTuple):
-    """Say that the message had its last attempt and there is no dead-letter topic."""
+    """Report that the message failed its last attempt and has no dead-letter topic."""
 
 
 Action: TypeAlias = Copy | Acknowledge | Leave | Report | GiveUp
@@ -84,7 +84,7 @@ _NO_TOPIC: Final = Report(AckError("there is no topic for the copy: the filter h
 
 
 def settle(qos: int, count: int, outcome: Outcome, declared: Declared) -> tuple[Action, ...]:
-    """What to do for a delivery of this QoS and retry count, in this order; each action waits for the one before."""
+    """Return the actions for a delivery of this QoS and retry count. Each must complete before the next."""
     kind = outcome.kind
     if kind is Kind.ACK or kind is Kind.DROP:
         return _ACKNOWLEDGE if qos else (_NO_ACK,)
@@ -110,14 +110,14 @@ def _leave(qos: int) -> tuple[Action, ...]:
 
 
 def undecoded(qos: int, declared: Declared) -> tuple[Action, ...]:
-    """What follows a payload that does not decode, without another policy: the dead letter if there is one."""
+    """Return the default actions for an undecodable payload: dead-letter it, if a topic is set."""
     if declared.dead_letter is None:
         return _acknowledge(qos)
     return (Copy(declared.dead_letter, None), *_acknowledge(qos))
 
 
 def count_of(user_properties: list[tuple[str, str]], name: str = RETRY_COUNT) -> int:
-    """How often the message was tried before; absent or malformed = 0."""
+    """Return the message's retry count, or 0 if it is absent or malformed."""
     for key, value in user_properties:
         if key == name:
             plain = value.isascii() and value.isdigit() and len(value) <= 20
@@ -126,5 +126,5 @@ def count_of(user_properties: list[tuple[str, str]], name: str = RETRY_COUNT) ->
 
 
 def counted(user_properties: list[tuple[str, str]], count: int, name: str = RETRY_COUNT) -> list[tuple[str, str]]:
-    """The same properties in the same order, with this retry count instead of any other."""
+    """Return the properties in their order, with the retry count replaced."""
     return [pair for pair in user_properties if pair[0] != name] + [(name, str(count))]

@@ -1,4 +1,4 @@
-"""Carries out what ``settlement`` decides: publish, acknowledge, leave, and say what cannot be done."""
+"""Perform the actions from ``settlement``: publish, acknowledge, leave and report."""
 
 import asyncio
 import logging
@@ -32,7 +32,7 @@ _log = logging.getLogger("forebay.consumer")
 
 @final
 class Settler:
-    """For the deliveries of one handler. ``left`` is told of each that stays unacknowledged."""
+    """Settles the deliveries of one handler. ``left`` is called for each that stays unacknowledged."""
 
     def __init__(
         self, registration: Registration, copies: Copies, stats: HandlerStats, count_name: str, version: int,
@@ -47,7 +47,7 @@ class Settler:
         self._told: set[str] = set()
 
     def settle(self, item: Delivery | Joint, outcome: Outcome) -> None:
-        """Begin what follows the outcome, and end it at once unless a copy must be safe first."""
+        """Perform an outcome's actions. They finish at once, unless a copy has to be confirmed first."""
         delivery = item.delivery if isinstance(item, Joint) else item
         stats, kind = self._stats, outcome.kind
         if kind is Kind.ACK and delivery.qos:
@@ -80,7 +80,7 @@ class Settler:
         return self._declared._replace(copy_to=topic)
 
     def undecoded(self, item: Delivery | Joint) -> None:
-        """The payload did not decode: to the dead-letter topic, or gone."""
+        """Dead-letter or drop a message whose payload could not be decoded."""
         delivery = item.delivery if isinstance(item, Joint) else item
         if self._declared.dead_letter is None:
             self._stats.dropped += 1
@@ -126,7 +126,7 @@ class Settler:
         self._left()
 
     async def _copy(self, item: Delivery | Joint, delivery: Delivery, copy: Copy, then: tuple[Action, ...]) -> None:
-        """What follows waits until the copy is safe; what is not safe is not acknowledged."""
+        """Make a copy, and continue only once it is safe. Otherwise the original stays unacknowledged."""
         try:
             safe = await self._safe(delivery, copy)
         except asyncio.CancelledError:
@@ -165,7 +165,7 @@ class Settler:
         return True
 
     def _properties(self, delivery: Delivery, copy: Copy) -> Properties:
-        """Those that a publisher gave, with the retry count of the copy."""
+        """Return the publisher's properties, with the copy's retry count."""
         given, made = delivery.properties, Properties()
         made.payload_format_indicator = given.payload_format_indicator
         made.message_expiry_interval = given.message_expiry_interval

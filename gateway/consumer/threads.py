@@ -17,8 +17,8 @@ class _Call(NamedTuple):
 
 @final
 class Threads:
-    """At most ``count`` of them. They are daemons, unlike those of a ThreadPoolExecutor: a handler that never returns
-    must not keep the process from ending.
+    """A pool of at most ``count`` daemon threads. Unlike a ThreadPoolExecutor, it lets the process exit although a
+    handler never returns.
     """
 
     def __init__(self, count: int, name: str) -> None:
@@ -27,7 +27,7 @@ class Threads:
         self._started = 0
 
     async def call(self, function: Callable[[Any], Any], argument: object) -> Any:
-        """What the function returns or raises. Who is cancelled leaves it to itself."""
+        """Run a function in a thread and return its result. Cancelling the caller does not stop the function."""
         loop = asyncio.get_running_loop()
         done: asyncio.Future[Any] = loop.create_future()
         self._calls.put(_Call(function, argument, loop, done))
@@ -37,7 +37,7 @@ class Threads:
         return await done
 
     def close(self) -> None:
-        """Each ends when it has nothing in hand."""
+        """Let each thread exit once it is idle."""
         for _ in range(self._started):
             self._calls.put(None)
 

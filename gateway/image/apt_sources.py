@@ -1,4 +1,4 @@
-"""Where packages come from: the Debian entries of the build machine's own apt, so that the project names no mirror."""
+"""Derive the package sources from the build machine's apt configuration, so that the project names no mirror."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ class Source:
     signed_by: str = ""
 
     def line(self) -> str:
-        """As apt reads it."""
+        """Format the entry for sources.list."""
         return f"deb [signed-by={self.signed_by or KEYRING}] {self.uri} {self.suite} {' '.join(self.components)}"
 
 
@@ -66,7 +66,7 @@ def _with(components: Sequence[str], more: Sequence[str]) -> tuple[str, ...]:
 
 
 def parse_lines(text: str) -> Iterator[Source]:
-    """Entries of the one-line style."""
+    """Parse entries in apt's one-line format."""
     for line in text.splitlines():
         words = line.partition("#")[0].split()
         if len(words) < 4 or words[0] != "deb":
@@ -82,7 +82,7 @@ def parse_lines(text: str) -> Iterator[Source]:
 
 
 def parse_deb822(text: str) -> Iterator[Source]:
-    """Entries of the style with fields."""
+    """Parse entries in apt's deb822 format."""
     for paragraph in text.split("\n\n"):
         fields: dict[str, str] = {}
         key = ""

@@ -1,4 +1,4 @@
-"""What the boot partition holds: loader, kernel and initrd of slot a, or the Raspberry Pi's firmware beside them."""
+"""Fill the boot partition: slot a's kernel and initrd, with systemd-boot or the Raspberry Pi firmware."""
 
 import shutil
 from collections.abc import Sequence
@@ -18,19 +18,19 @@ TREE_ALIASES: Final = {"bcm2712-d-rpi-5-b.dtb": ("bcm2712d0-rpi-5-b.dtb",)}
 
 
 def loader_entry(plan: Plan, version: str, slot: str) -> str:
-    """Of systemd-boot, for one slot; among several the highest version is started."""
+    """Return the systemd-boot entry of one slot. The entry with the highest version boots."""
     lines = [f"title Forebay {version} ({slot})", "sort-key forebay", f"version {version}"]
     lines += [f"linux /{slot}/vmlinuz", f"initrd /{slot}/initrd.img", f"options {plan.command_line(slot)}"]
     return "".join(line + "\n" for line in lines)
 
 
 def loader_settings() -> str:
-    """Of systemd-boot: no menu, and nobody edits the command line at the console."""
+    """Return the systemd-boot settings: no menu, and no editing of the kernel command line."""
     return "timeout 0\neditor no\nauto-entries no\n"
 
 
 def pi_settings(slot: str) -> str:
-    """``config.txt`` of the Pi's firmware: everything of a slot lies in a folder of its own."""
+    """Return the Pi firmware's ``config.txt``. Each slot's files are in their own folder."""
     lines = [f"# Updates replace this file. Put your own lines in {OWNER_SETTINGS}."]
     lines += [f"include {OWNER_SETTINGS}", "[all]"]  # first, so that it cannot override what selects the slot
     lines += ["arm_64bit=1", f"os_prefix={slot}/", "kernel=vmlinuz", "initramfs initrd.img followkernel"]

@@ -1,4 +1,4 @@
-"""From packages to an image that can be flashed: the steps of ``forebay image build`` in their order."""
+"""The steps of ``forebay image build``, from packages to a flashable image."""
 
 import fcntl
 import os
@@ -31,7 +31,7 @@ _SITES: Final = "opt/forebay/lib/python3*/site-packages"
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What is to be built from what. ``tree``: the sources, with ``images``; ``packages``: Forebay's own .deb files."""
+    """The inputs of a build. ``tree``: the source tree, with ``images``; ``packages``: Forebay's .deb files."""
 
     plan: Plan
     tree: Path
@@ -43,7 +43,7 @@ class Order:
 
 
 def source_epoch(tree: Path) -> int:
-    """Seconds: SOURCE_DATE_EPOCH, else when the last change of the sources was committed. Raises BuildError."""
+    """Return SOURCE_DATE_EPOCH, or else the time of the last commit, in seconds. Raises BuildError."""
     given = os.environ.get("SOURCE_DATE_EPOCH", "")
     if not given:
         command = ["git", "-C", str(tree), "log", "-1", "--format=%ct"]
@@ -58,7 +58,7 @@ def source_epoch(tree: Path) -> int:
 
 @contextmanager
 def alone_in(folder: Path) -> Iterator[None]:
-    """A second build there would begin by deleting this one's work. Raises BuildError when this is the second."""
+    """Lock the work folder, which a second build would delete. Raises BuildError if it is in use."""
     folder.mkdir(parents=True, exist_ok=True)
     held = os.open(folder, os.O_RDONLY)
     try:
@@ -72,7 +72,7 @@ def alone_in(folder: Path) -> Iterator[None]:
 
 
 def build(order: Order, say: Callable[[str], None]) -> Path:
-    """Build it; the path of the compressed image, beside which the other files lie. Raises BuildError."""
+    """Build the image and return the path of the compressed file, beside the other outputs. Raises BuildError."""
     require()
     allow(order.plan)
     with alone_in(order.out):
@@ -106,7 +106,7 @@ def _build(order: Order, say: Callable[[str], None]) -> Path:
 
 
 def make_initrd(order: Order, root: Path) -> bytes:
-    """The initrd, compressed as the kernel takes it."""
+    """Build the compressed initrd."""
     init = (order.tree / "images/initramfs/init").read_bytes()
     archive = newc(entries(root, kernel_release(root), init, order.plan.modules_early))
     return run(["zstd", "-q", "-15", "-c"], environment(order.epoch), archive)
@@ -119,7 +119,7 @@ def _check_size(path: Path, mib: int, key: str) -> None:
 
 
 def _make_parts(order: Order, work: Path, boot: Path) -> None:
-    """The file systems beside the root."""
+    """Build the file systems other than the root."""
     plan, fat = order.plan, order.tree / "images/fat"
     for name in ("forebay.toml", "README.txt"):
         settings = work / "settings" if plan.is_gpt else boot
@@ -134,7 +134,7 @@ def _make_parts(order: Order, work: Path, boot: Path) -> None:
 
 
 def _publish(order: Order, work: Path, disk: Path, bill: str) -> Path:
-    """What is left in the output folder: new files take the place of those of an earlier build one by one."""
+    """Move the results to the output folder, replacing those of an earlier build one by one."""
     plan, out = order.plan, order.out
     base = f"forebay-{__version__}-{plan.board}"
     image = out / f"{base}.img.zst"

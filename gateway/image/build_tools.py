@@ -1,4 +1,4 @@
-"""Programs of the build machine: found before the work begins, run with a clean environment, heard when they fail."""
+"""Find and run build tools with a clean environment, and report their failures."""
 
 import os
 import shutil
@@ -26,7 +26,7 @@ PACKAGES: Final = {  # program -> Debian package
 
 
 def environment(epoch: int, more: Mapping[str, str] | None = None) -> dict[str, str]:
-    """What a program gets to see, so that its output depends on nothing else; ``epoch``: seconds, its time of day."""
+    """Return a minimal environment for reproducible output. ``epoch`` is the build time in seconds."""
     return {
         "PATH": PATH,
         "HOME": "/root",
@@ -41,7 +41,7 @@ def environment(epoch: int, more: Mapping[str, str] | None = None) -> dict[str, 
 
 
 def require(programs: Sequence[str] = tuple(PACKAGES)) -> None:
-    """Raises BuildError that names the packages to install."""
+    """Raise BuildError, naming the packages to install, if a tool is missing."""
     missing = [name for name in programs if shutil.which(name, path=PATH) is None]
     if missing:
         packages = " ".join(sorted(PACKAGES[name] for name in missing))
@@ -51,7 +51,7 @@ def require(programs: Sequence[str] = tuple(PACKAGES)) -> None:
 
 
 def run(command: Sequence[str | Path], env: Mapping[str, str], stdin: bytes = b"", cwd: Path | None = None) -> bytes:
-    """The program's output. Raises BuildError with its last line on stderr."""
+    """Run a tool and return its output. Raises BuildError with the last line of its stderr."""
     try:
         done = subprocess.run([str(word) for word in command], env=dict(env), input=stdin, capture_output=True, cwd=cwd)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Updates: what a build left for a slot, as a bundle that appliances of that board take from this signer."""
+"""Pack the slot files of a build into a signed update bundle for one board."""
 
 import os
 import shutil
@@ -19,9 +19,9 @@ _ANY: Final = "@"  # stands for the letter of the slot that it will be written t
 
 
 def make_bundle(plan: Plan, built: Path, version: Version, signing: Signing, out: Path) -> Path:
-    """``forebay-VERSION-BOARD.raucb`` in ``out``, with its index beside it. Raises BuildError.
+    """Write ``forebay-VERSION-BOARD.raucb`` and its index to ``out``. Raises BuildError.
 
-    ``built``: the output folder of a build of that board; ``version``: of the program in it, and of its data.
+    ``built``: the output folder of a build for that board; ``version``: its program and data versions.
     """
     slot = built / SLOT
     if not (slot / ROOT).is_file():
@@ -50,7 +50,7 @@ def make_bundle(plan: Plan, built: Path, version: Version, signing: Signing, out
 
 
 def manifest(compatible: str, version: Version) -> str:
-    """As RAUC reads it."""
+    """Return the RAUC manifest."""
     return (
         f"[update]\ncompatible={compatible}\nversion={version.version}\nbuild={build_field(version)}\n\n"
         f"[bundle]\nformat=verity\n\n[image.root]\nfilename={ROOT}\n"
@@ -58,7 +58,7 @@ def manifest(compatible: str, version: Version) -> str:
 
 
 def pack(content: Path, bundle: Path, signing: Signing) -> None:
-    """Sign and pack; what is in it is packed already. Raises BuildError."""
+    """Create and sign the bundle, whose contents are already compressed. Raises BuildError."""
     if shutil.which("rauc") is None:
         raise BuildError("rauc: not found: run apt-get install rauc")
     bundle.unlink(missing_ok=True)

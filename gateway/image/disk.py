@@ -1,4 +1,4 @@
-"""The disk image: file systems made without mounting anything, put together by genimage."""
+"""Create the file systems without mounting them, and assemble the disk image with genimage."""
 
 import os
 import shutil
@@ -14,18 +14,18 @@ _SPACE: Final = uuid.UUID("5b0c3e9e-6d0e-4b53-9a55-0d6a3f0b6d1c")
 
 
 def ident(plan: Plan, version: str, name: str) -> uuid.UUID:
-    """The id of the disk or a partition as shipped: the same in each build of one version."""
+    """Return the initial id of the disk or a partition. It is the same in each build of a version."""
     return uuid.uuid5(_SPACE, f"{plan.board}/{version}/{name}")
 
 
 def disk_id(plan: Plan, version: str) -> str:
-    """As sfdisk shows it."""
+    """Return the disk id in sfdisk's format."""
     whole = ident(plan, version, "disk")
     return str(whole).upper() if plan.is_gpt else f"0x{whole.time_low:08x}"
 
 
 def layout(plan: Plan, version: str, files: Mapping[str, str]) -> str:
-    """The configuration of genimage; ``files``: the image of each partition that has one."""
+    """Return the genimage configuration. ``files`` has the image of each partition that has one."""
     lines = ["image disk.img {", "  hdimage {", "    align = 1M"]
     if plan.is_gpt:
         lines += ['    partition-table-type = "gpt"', f'    disk-uuid = "{ident(plan, version, "disk")}"']
@@ -48,7 +48,7 @@ def layout(plan: Plan, version: str, files: Mapping[str, str]) -> str:
 
 
 def make_fat(path: Path, mib: int, label: str, serial: uuid.UUID, content: Path, epoch: int) -> None:
-    """A FAT file system that holds what is in the folder ``content``."""
+    """Create a FAT file system with the files in the folder ``content``."""
     env = environment(epoch)
     path.unlink(missing_ok=True)
     kind = "32" if mib > 64 else "16"
@@ -62,7 +62,7 @@ def make_fat(path: Path, mib: int, label: str, serial: uuid.UUID, content: Path,
 
 
 def make_data(path: Path, mib: int, number: uuid.UUID, epoch: int) -> None:
-    """An empty ext4 that can grow to the size of any disk."""
+    """Create an empty ext4 file system that can grow to the size of any disk."""
     path.unlink(missing_ok=True)
     command = ["mke2fs", "-q", "-F", "-t", "ext4", "-T", "default", "-b", "4096", "-m", "1", "-J", "size=16"]
     command += ["-L", "data", "-U", str(number), "-E", f"hash_seed={number},lazy_itable_init=0,lazy_journal_init=0"]
@@ -70,7 +70,7 @@ def make_data(path: Path, mib: int, number: uuid.UUID, epoch: int) -> None:
 
 
 def assemble(plan: Plan, version: str, folder: Path, epoch: int) -> Path:
-    """``disk.img`` in the folder, from ``boot.fat``, ``root.squashfs``, ``settings.fat`` and ``data.ext4`` there."""
+    """Build ``disk.img`` from ``boot.fat``, ``root.squashfs``, ``settings.fat`` and ``data.ext4`` in the folder."""
     files = {"boot": "boot.fat", "root-a": "root.squashfs", "settings": "settings.fat", "data": "data.ext4"}
     config = folder / "genimage.cfg"
     config.write_text(layout(plan, version, files))
@@ -95,5 +95,5 @@ def assemble(plan: Plan, version: str, folder: Path, epoch: int) -> Path:
 
 
 def fits(size: int, mib: int) -> bool:
-    """Whether so many bytes go into a partition."""
+    """Tell whether this many bytes fit into a partition."""
     return size <= mib * MIB

@@ -1,4 +1,4 @@
-"""Programs of another architecture on the build machine: QEMU runs them, once the kernel knows which and how."""
+"""Run programs of another architecture on the build machine, through QEMU and binfmt_misc."""
 
 import os
 from pathlib import Path
@@ -14,7 +14,7 @@ RULES: Final = Path(
 
 
 def allow(plan: Plan, binfmt: Path = BINFMT, rules: Path = RULES) -> None:
-    """Put QEMU's own rule for the plan's programs in force where that is needed. Raises BuildError."""
+    """Register QEMU for the plan's architecture, if necessary. Raises BuildError."""
     if os.uname().machine == plan.machine:
         return
     name = f"qemu-{plan.machine}"

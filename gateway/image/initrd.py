@@ -13,7 +13,7 @@ _TRAILER: Final = "TRAILER!!!"
 
 
 class Entry(NamedTuple):
-    """One name of the archive. ``mode`` as stat has it."""
+    """One entry of the archive. ``mode`` is as in ``stat``."""
 
     name: str
     mode: int
@@ -21,7 +21,7 @@ class Entry(NamedTuple):
 
 
 def newc(entries: Iterable[Entry]) -> bytes:
-    """A cpio archive of the kind that the kernel unpacks, all owned by root and as old as the epoch."""
+    """Return a newc cpio archive whose files belong to root and are dated at the epoch."""
     out = bytearray()
     for number, entry in enumerate([*entries, Entry(_TRAILER, 0)], 1):
         name = entry.name.encode() + b"\0"
@@ -35,7 +35,7 @@ def newc(entries: Iterable[Entry]) -> bytes:
 
 
 def dependencies(text: str) -> dict[str, list[str]]:
-    """``modules.dep``: the file of each module -> the files that it needs, the nearest first."""
+    """Parse ``modules.dep`` into each module's dependencies, the direct ones first."""
     found = {}
     for line in text.splitlines():
         path, colon, needs = line.partition(":")
@@ -45,12 +45,12 @@ def dependencies(text: str) -> dict[str, list[str]]:
 
 
 def module_name(path: str) -> str:
-    """As modprobe knows it: ``kernel/fs/ext4/ext4.ko.xz`` is ext4."""
+    """Return a module's name for modprobe: ``kernel/fs/ext4/ext4.ko.xz`` is ext4."""
     return path.rpartition("/")[2].partition(".")[0].replace("-", "_")
 
 
 def kept(needs: Mapping[str, Sequence[str]], prefixes: Sequence[str]) -> set[str]:
-    """The files of all modules below these paths, and of all that they need."""
+    """Return the files of all modules below these paths, with their dependencies."""
     whole = tuple(f"kernel/{prefix}" for prefix in prefixes)
     found: set[str] = set()
     for path, others in needs.items():
@@ -61,7 +61,7 @@ def kept(needs: Mapping[str, Sequence[str]], prefixes: Sequence[str]) -> set[str
 
 
 def named(needs: Mapping[str, Sequence[str]], names: Sequence[str]) -> list[str]:
-    """The files of these modules and of what they need, sorted; those that are built in, or not there, have none."""
+    """Return the sorted files of these modules and their dependencies. Built-in and missing modules have none."""
     by_name = {module_name(path): path for path in needs}
     found: set[str] = set()
     for name in names:
@@ -72,7 +72,7 @@ def named(needs: Mapping[str, Sequence[str]], names: Sequence[str]) -> list[str]
 
 
 def entries(root: Path, release: str, init: bytes, early: Sequence[str]) -> list[Entry]:
-    """What the initrd of this root holds; ``release`` is the kernel's."""
+    """List the initrd's entries for this root. ``release`` is the kernel release."""
     modules = Path("lib/modules") / release
     needs = dependencies((root / modules / "modules.dep").read_text())
     files = named(needs, early)
@@ -92,7 +92,7 @@ def entries(root: Path, release: str, init: bytes, early: Sequence[str]) -> list
 
 
 def _with_folders(found: Mapping[str, Entry]) -> list[Entry]:
-    """Folders before what they hold."""
+    """Add the parent folders, each before its contents."""
     folders = {"dev", "proc", "sys", "run", "root"}
     folders.update(str(parent) for name in found for parent in Path(name).parents if str(parent) != ".")
     return [

@@ -1,4 +1,4 @@
-"""What was built: names, sizes and SHA-256 of the files, in a file that is signed."""
+"""The signed manifest of a build: the names, sizes and SHA-256 digests of its files."""
 
 import hashlib
 import json
@@ -47,7 +47,10 @@ def stem(image: Path) -> Path:
 
 
 def verify(image: Path, authority: Path) -> dict[str, Any]:
-    """The manifest of an image that is what was signed, with all that lies beside it. Raises BuildError."""
+    """Verify the signature and checksums of an image and its companion files; return the manifest.
+
+    Raises BuildError.
+    """
     base = stem(image)
     text = base.with_name(base.name + SUFFIX)
     check(text, base.with_name(base.name + SIGNATURE), authority)

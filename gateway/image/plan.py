@@ -1,4 +1,4 @@
-"""What an image consists of: ``images/BOARD/image.toml``, read and checked."""
+"""Read and validate the description of an image, ``images/BOARD/image.toml``."""
 
 import tomllib
 from dataclasses import dataclass
@@ -14,13 +14,13 @@ PI: Final = "pi"
 
 
 class BuildError(Exception):
-    """One line: what cannot be built or verified, and why."""
+    """A build or verification failed. The message is one line."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """``start`` and ``size`` are MiB; ``kind`` is the type as genimage takes it."""
+    """``start`` and ``size`` are in MiB; ``kind`` is the partition type for genimage."""
 
     name: str
     start: int
@@ -54,7 +54,7 @@ class Plan:
 
     @property
     def machine(self) -> str:
-        """The architecture as Python and the kernel call it."""
+        """The architecture name that Python and the kernel use."""
         return ARCHITECTURES[self.arch]
 
     @property
@@ -67,7 +67,7 @@ class Plan:
         return len(self.partitions())
 
     def partitions(self) -> list[Partition]:
-        """In the order of the disk; the settings have one of their own where the table has room for it."""
+        """List the partitions in disk order. The settings get their own if the partition table has room."""
         data, linux = ("L", "L") if self.is_gpt else ("0x83", "0x83")
         rows = [("boot", self.boot_mib, "U" if self.is_gpt else "0x0c")]
         rows += [("root-a", self.slot_mib, linux), ("root-b", self.slot_mib, linux)]
@@ -81,7 +81,7 @@ class Plan:
         return found
 
     def command_line(self, slot: str) -> str:
-        """Of the kernel, for one slot."""
+        """Return the kernel command line of one slot."""
         words = [
             f"forebay.slot={slot}",
             f"rauc.slot={slot}",

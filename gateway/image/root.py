@@ -99,7 +99,7 @@ _COMPILE: Final = (
 
 
 def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], root: Path, epoch: int) -> None:
-    """Debian's packages and these .deb files, unpacked and set up in ``root``. Raises BuildError."""
+    """Install Debian's packages and these .deb files into ``root``. Raises BuildError."""
     listed = root.with_name("sources.list")
     listed.write_text("".join(source.line() + "\n" for source in sources))
     setup = ["mkdir -p $1/forebay-packages", *(f"cp {quote(str(path))} $1/forebay-packages/" for path in packages)]
@@ -128,7 +128,7 @@ def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], r
 
 
 def kernel_release(root: Path) -> str:
-    """Of the one kernel that is in the root. Raises BuildError."""
+    """Return the release of the only kernel in the root. Raises BuildError."""
     found = sorted(path.name for path in (root / "lib/modules").iterdir())
     if len(found) != 1:
         raise BuildError(f"{root}/lib/modules: expected one kernel, found {', '.join(found) or 'none'}")
@@ -158,7 +158,7 @@ def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
 
 
 def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) -> None:
-    """Put in what is ours and take out what an appliance has no use for."""
+    """Add Forebay's files, and remove those that an appliance does not need."""
     for pattern in _REMOVED:
         for path in sorted(root.glob(pattern)):
             if path.is_dir() and not path.is_symlink():
@@ -187,7 +187,7 @@ def finish(plan: Plan, root: Path, overlay: Path, keyring: bytes, disk_id: str) 
 
 
 def copy_tree(source: Path, target: Path) -> None:
-    """Files and links into the root, readable for all, executable where the source is."""
+    """Copy files and links into the root, world-readable, and executable if the source is."""
     for path in sorted(source.rglob("*")):
         to = target / path.relative_to(source)
         if path.is_symlink():
@@ -212,7 +212,7 @@ def _link(path: Path, to: str) -> None:
 
 
 def squash(root: Path, out: Path, epoch: int) -> None:
-    """The root as a squashfs, the same bytes for the same files."""
+    """Pack the root into a reproducible squashfs."""
     out.unlink(missing_ok=True)
     command: list[str | Path] = [
         "mksquashfs",

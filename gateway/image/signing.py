@@ -1,4 +1,4 @@
-"""Who built an image: a folder with an authority and a signer, and signatures that ``openssl cms`` makes and checks.
+"""Sign and verify images with ``openssl cms``, using a folder with a CA and a signing certificate.
 
 Updates are signed by the same signer. The private keys stay on the build machine.
 """
@@ -17,13 +17,13 @@ _DAYS: Final = "7305"
 @final
 @dataclass(frozen=True, slots=True)
 class Signing:
-    """The files of the folder."""
+    """The files of the signing folder."""
 
     folder: Path
 
     @property
     def authority(self) -> Path:
-        """What devices and people check against."""
+        """The CA certificate that verifies the signatures."""
         return self.folder / "ca.crt"
 
     @property
@@ -36,7 +36,7 @@ class Signing:
 
 
 def open_signing(folder: Path) -> Signing:
-    """The signing folder, made with new keys when it is not there. Raises BuildError."""
+    """Open the signing folder, creating it with new keys if it is missing. Raises BuildError."""
     signing = Signing(folder)
     files = (signing.authority, signing.certificate, signing.key)
     if all(path.is_file() for path in files):
@@ -73,13 +73,13 @@ def _make(signing: Signing, env: dict[str, str]) -> None:
 
 
 def sign(signing: Signing, data: Path, signature: Path) -> None:
-    """A detached signature beside the file. Raises BuildError."""
+    """Write a detached signature beside the file. Raises BuildError."""
     command: list[str | Path] = ["openssl", "cms", "-sign", "-binary", "-md", "sha256", "-outform", "PEM", "-in", data]
     run([*command, "-signer", signing.certificate, "-inkey", signing.key, "-out", signature], environment(0))
 
 
 def check(data: Path, signature: Path, authority: Path) -> None:
-    """Raises BuildError unless a signer of this authority signed exactly this file."""
+    """Raise BuildError unless a certificate from this CA signed exactly this file."""
     for path in (data, signature, authority):
         if not path.is_file():
             raise BuildError(f"{path}: not found: expected the file that was built with the image")

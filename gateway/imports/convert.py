@@ -1,4 +1,4 @@
-"""From what a file of another broker says to lines of ours, and to remarks on what does not carry over."""
+"""Convert another broker's settings to Forebay's, with remarks on those that cannot be converted."""
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
@@ -41,16 +41,16 @@ class Imported:
 
 
 def shown(text: Text) -> str:
-    """A value on one line, cut where it is long."""
+    """Format a value on one line, truncated if it is long."""
     whole = quoted(text) if isinstance(text, str) else ", ".join(f"{quoted(k)} = {v}" for k, v in text.items())
     printable = "".join(c if c.isprintable() else "?" for c in whole)
     return printable if len(printable) <= _LONGEST else printable[: _LONGEST - 3] + "..."
 
 
 def convert(origin: Origin, given: Sequence[Given]) -> Imported:
-    """Carry the settings over; of a key given twice the last one counts.
+    """Convert the settings. If a key is given twice, the last one counts.
 
-    Raises ImportFileError for a value that the other broker would not take either, and for a bridge.
+    Raises ImportFileError for a bridge, or a value that the other broker would reject too.
     """
     result = Imported()
     last: Mapping[str, Given] = {item.name: item for item in given}
@@ -79,7 +79,7 @@ def _on(given: Mapping[str, Given], names: tuple[str, str]) -> bool:
 
 
 def _take(result: Imported, row: Mapped, text: Text, where: str) -> None:
-    """One setting with a counterpart. Raises ImportFileError."""
+    """Convert one setting that has a counterpart. Raises ImportFileError."""
     try:
         plain = row.reading.toml(text)
     except ValueError:

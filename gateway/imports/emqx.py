@@ -1,4 +1,4 @@
-"""EMQX's settings, by dotted key, and ours beside them."""
+"""Map EMQX's settings, by dotted key, to Forebay's."""
 
 from typing import Final
 

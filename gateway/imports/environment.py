@@ -1,4 +1,4 @@
-"""The files that settings of TBMQ are in: KEY=value lines, the service's own yml, a compose file, a ConfigMap."""
+"""Read TBMQ settings from KEY=value lines, the service's YAML file, a Compose file or a ConfigMap."""
 
 import re
 from collections.abc import Iterator
@@ -47,7 +47,7 @@ def _unquoted(value: str) -> str:
 
 
 def _elsewhere(value: str) -> str | None:
-    """The value of a variable; of a reference to another one its default, or None."""
+    """Return a variable's value. For a reference to another variable, return its default or None."""
     match = _SHELL.fullmatch(value)
     return match[1] if match else value
 
@@ -100,7 +100,7 @@ def _walk(node: yaml.Node, path: str, depth: int) -> Iterator[Given]:
 
 
 def _item(item: yaml.Node, path: str, depth: int) -> Iterator[Given]:
-    """An item of a list: KEY=value, or a table with name and value, or something else."""
+    """Read a list item: KEY=value, a table with name and value, or a nested structure."""
     line = item.start_mark.line + 1
     if isinstance(item, yaml.ScalarNode) and (match := _LINE.fullmatch(item.value.strip())):
         yield Given(match[1], _elsewhere(match[2]), line)
@@ -116,7 +116,7 @@ def _item(item: yaml.Node, path: str, depth: int) -> Iterator[Given]:
 
 
 def _scalar(node: yaml.ScalarNode, path: str) -> Given:
-    """``KEY: value`` under a variable's own name, or a key of the service's yml with or without ${VARIABLE:default}."""
+    """Read ``KEY: value``, where the key is a variable or a YAML setting, optionally with ${VARIABLE:default}."""
     text, line = str(node.value), node.start_mark.line + 1
     last = path.rpartition(".")[2]
     if _NAME.fullmatch(last):

@@ -1,4 +1,4 @@
-"""The part of HOCON that settings of EMQX are written in.
+"""Parse the subset of HOCON that EMQX settings use.
 
 Objects, dotted and quoted keys, ``=``, ``:`` or a bare brace, one-line and three-quote strings, lists (kept as text),
 comments with # and //. What would need other files or the environment (``include``, ``${...}``) is refused.
@@ -58,7 +58,7 @@ def _flat(tree: _Tree, above: str, maps: Set[str]) -> Iterator[Given]:
 
 @final
 class _Reader:
-    """A place in the text that moves on."""
+    """A cursor in the text."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -74,7 +74,7 @@ class _Reader:
         return self._at >= len(self._text)
 
     def rest(self) -> str:
-        """What follows on this line, cut."""
+        """Return the rest of the line, truncated."""
         return self._text[self._at :].partition("\n")[0][:40]
 
     def blank(self) -> None:
@@ -92,7 +92,7 @@ class _Reader:
         return match[0] if match else ""
 
     def members(self, tree: _Tree, closing: str, depth: int) -> None:
-        """The members of an object up to its brace, or of the file up to its end."""
+        """Read the members of an object up to its closing brace, or those of the whole file."""
         if depth > _DEPTH:
             raise self.error(f"expected at most {_DEPTH} nested braces")
         while True:
@@ -157,7 +157,7 @@ class _Reader:
         return re.sub(r"\\(u[0-9a-fA-F]{4}|.)", _unescaped, match[1])
 
     def _value(self, key: str) -> str:
-        """A string, a list as text, or the words up to the end of the member."""
+        """Read a string, a list as text, or the words up to the end of the member."""
         if self._text.startswith("[", self._at):
             return self._list(key)
         value = self._string() if self._text.startswith('"', self._at) else self._match(_UNQUOTED).strip()

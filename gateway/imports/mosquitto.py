@@ -286,7 +286,7 @@ class Conversion:
 
 
 def convert(text: str, folder: Path) -> Imported:
-    """The settings of a mosquitto.conf that lies in ``folder``. Raises ImportFileError."""
+    """Convert a mosquitto.conf that is in ``folder``. Raises ImportFileError."""
     conversion = Conversion(folder)
     for line in read(text, folder):
         conversion.take(line)
@@ -294,5 +294,5 @@ def convert(text: str, folder: Path) -> Imported:
 
 
 def known() -> set[str]:
-    """The keys of mosquitto.conf that are known here, with a counterpart or with a reason."""
+    """Return the recognized keys of mosquitto.conf, whether or not they have a counterpart."""
     return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE, *_RESTRICTIONS}

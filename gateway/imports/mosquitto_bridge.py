@@ -1,4 +1,4 @@
-"""A bridge of mosquitto.conf as an uplink."""
+"""Convert a mosquitto bridge to an uplink."""
 
 import re
 import socket
@@ -52,7 +52,7 @@ _NO_ROOT: Final = (
 
 @final
 class Bridge:
-    """What stands below ``connection NAME``."""
+    """The settings below ``connection NAME``."""
 
     def __init__(self, line: Line) -> None:
         self.line = line
@@ -67,7 +67,7 @@ class Bridge:
         self._notify = {"notifications": True, "notifications_local_only": False}
 
     def take(self, line: Line) -> bool:
-        """Whether the setting is one of a bridge. Raises ImportFileError."""
+        """Accept a setting if it belongs to a bridge, and return whether it does. Raises ImportFileError."""
         key, value = line.key, line.value
         if key in ("address", "addresses"):
             self._addresses += map(_address, line.words)
@@ -115,7 +115,7 @@ class Bridge:
         return True
 
     def row(self, queues_qos0: bool = False) -> dict[str, Any]:
-        """The uplink. Raises ImportFileError when an address or all topics are missing."""
+        """Return the uplink's table. Raises ImportFileError if it has no address or no topic."""
         where = f"{self.line.where}: connection {self.line.value}"
         if not self._addresses:
             raise ImportFileError(f"{where}: expected an address")
@@ -179,7 +179,7 @@ def _address(word: str) -> str:
 
 
 def known() -> set[str]:
-    """The keys of a bridge that are known here, with a counterpart or with a reason."""
+    """Return the recognized bridge keys, whether or not they have a counterpart."""
     own = {"address", "addresses", "topic", "keepalive_interval", "bridge_alpn", "bridge_protocol_version"}
     own |= {"bridge_insecure", "bridge_tls_version", "bridge_tls_use_os_certs", "bridge_require_ocsp"}
     return own | {"notifications", "notifications_local_only"} | set(_PLAIN) | set(_SWITCHES) | {*_WHY, *_UNSAFE}

@@ -1,4 +1,4 @@
-"""mosquitto.conf as lines, those of include_dir among them, and the acl_file and password_file that it names."""
+"""Read mosquitto.conf with its include_dir files, and the acl_file and password_file that it names."""
 
 import itertools
 import os
@@ -13,7 +13,7 @@ ACCESSES = ("read", "write", "readwrite", "deny")
 
 
 class Line(NamedTuple):
-    """One setting; ``where`` is "line 7", of an included file with its name."""
+    """One setting. ``where`` is "line 7", with the file name if it was included."""
 
     where: str
     key: str
@@ -21,7 +21,7 @@ class Line(NamedTuple):
 
     @property
     def source(self) -> str:
-        """For a comment beside what came of it."""
+        """Describe the setting's origin, for a comment in the output."""
         return f"{self.key} {self.value} ({self.where})"
 
     @property

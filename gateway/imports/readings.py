@@ -1,4 +1,4 @@
-"""How values of other brokers are read: numbers, switches, time spans, sizes, words, and tables of priorities."""
+"""Parse other brokers' values: numbers, flags, durations, sizes, words and priority tables."""
 
 import re
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ class Flag:
 
 @final
 class Whole:
-    """A whole number. ``off`` is what our setting calls a value below 1; words are the other broker's."""
+    """An integer. ``off`` is Forebay's value for a number below 1; ``words`` are the other broker's keywords."""
 
     def __init__(
         self, low: int | None, high: int | None = None, off: object = None, words: Mapping[str, object] | None = None
@@ -103,7 +103,7 @@ class Factor:
 
 @final
 class Word:
-    """One of a few words, carried over as it stands, or in small letters."""
+    """One of several keywords, converted unchanged or to lower case."""
 
     def __init__(self, *words: str, small: bool = False) -> None:
         self._words = words
@@ -118,7 +118,7 @@ class Word:
 
 @final
 class Literal:
-    """Text as it stands."""
+    """Text, unchanged."""
 
     allowed: Final = "text"
 
@@ -145,7 +145,7 @@ class Hosts:
 
 @final
 class Property:
-    """A whole number out of a list NAME:NUMBER;NAME:NUMBER, -1 = what our setting says for none; None = not in it."""
+    """An integer from a list NAME:NUMBER;NAME:NUMBER, where -1 means no limit. None if the name is absent."""
 
     def __init__(self, name: str, unit: str, off: object) -> None:
         self._name, self._unit, self._off = name, unit, off
@@ -190,7 +190,7 @@ class Rates:
 
 @final
 class RateList:
-    """Limits MESSAGES:SECONDS, separated by commas, as they stand."""
+    """Rate limits MESSAGES:SECONDS, separated by commas, unchanged."""
 
     allowed: Final = 'limits such as "100:1,1000:60"'
 

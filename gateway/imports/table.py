@@ -1,4 +1,4 @@
-"""What the importer knows of another broker's settings, and what a file says of them."""
+"""Describe another broker's settings and their Forebay counterparts."""
 
 import dataclasses
 from collections.abc import Sequence
@@ -11,18 +11,18 @@ Text = str | dict[str, str]
 
 
 class ImportFileError(Exception):
-    """One line without the file's name: which line, which key, which value, what is allowed."""
+    """An import error in one line, without the file name: the line, key, value and allowed values."""
 
 
 class Reading(Protocol):
-    """How a value of the other broker becomes the TOML value of our setting."""
+    """Converts another broker's value to the TOML value of a Forebay setting."""
 
     @property
     def allowed(self) -> str:
-        """What the other broker allows, for messages."""
+        """Describe the values that the other broker allows, for error messages."""
 
     def toml(self, text: Text) -> object:
-        """The TOML value. Raises ValueError without text when the other broker would not take ``text`` either."""
+        """Return the TOML value. Raises an empty ValueError if the other broker would reject ``text`` too."""
 
 
 @final
@@ -55,7 +55,7 @@ Row = Mapped | Unmapped
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Given:
-    """One setting of a file, under the name that the file gives it; text None = the value is elsewhere."""
+    """One setting as it is named in the file. ``text`` is None if the value is defined elsewhere."""
 
     name: str
     text: Text | None
@@ -63,7 +63,7 @@ class Given:
 
 
 def plain(name: str) -> str:
-    """A key for a message: as it stands, or quoted where it would break the line."""
+    """Format a key for a message, quoted if it contains special characters."""
     return name if name.isprintable() else "".join(c if c.isprintable() else "?" for c in quoted(name))
 
 

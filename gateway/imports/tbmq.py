@@ -1,4 +1,4 @@
-"""TBMQ's settings, by key and environment variable, and ours beside them."""
+"""Map TBMQ's settings, by key and environment variable, to Forebay's."""
 
 from typing import Final
 
@@ -21,7 +21,7 @@ _NAMES: Final = "a client id that is not a valid Kafka topic name is always hash
 
 
 def _same(key: str, env: str, reading: Flag | Whole, differs: str = "") -> Row:
-    """Ours has the very name of TBMQ's."""
+    """Map a setting that has the same name in TBMQ and Forebay."""
     return Mapped(key, key, reading, differs, env)
 
 

@@ -82,7 +82,7 @@ class Outgoing:
         return data
 
     def take_pieces(self) -> list[bytes]:
-        """All of it, once, without joining it."""
+        """Return the pieces without joining them, and empty the buffer."""
         if len(self._near):
             self._spill()
         parts = self._parts

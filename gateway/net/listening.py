@@ -160,7 +160,7 @@ class Listeners:
         return ""
 
     def _files_of(self, settings: Settings) -> Files | None:
-        """None where no listener needs them."""
+        """Return the TLS files, or None if no listener needs them."""
         if settings.tls_cert is None or settings.tls_key is None:
             return None
         if not any(listener.secure for listener in self.all):

@@ -106,7 +106,7 @@ class Probes:
         self._probes: dict[ControlProtocol, Probe] = {}
 
     def command(self, command: dict[str, Any], peer: ControlProtocol) -> Any:
-        """``probe`` opens one, ``probe_do`` acts, ``probe_events`` asks what was seen. Raises CommandError."""
+        """Handle ``probe``, ``probe_do`` and ``probe_events``. Raises CommandError."""
         if command["cmd"] == "probe":
             return self._open(command, peer)
         probe = self._probes.get(peer)

@@ -36,7 +36,7 @@ class WebSocketError(ConnectionError):
 
 @final
 class Stream(asyncio.Transport):
-    """The open connection as MQTT sees it: bytes in, bytes out. Each ``write`` is one binary frame [MQTT-6.0.0-1]."""
+    """A WebSocket connection as a byte stream. Each ``write`` is one binary frame [MQTT-6.0.0-1]."""
 
     def __init__(self, socket: asyncio.Transport, session: WSConnection) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The steps of a start that touch the machine: the disk grows, the card is read, the console tells."""
+"""The boot steps that change the machine: grow the disk, apply the card, and update the console."""
 
 import dataclasses
 import os
@@ -32,7 +32,7 @@ _PORT_S: Final = 15  # for a port on USB to appear
 
 
 def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> Outcome:
-    """All of it, for one start of the machine."""
+    """Run all steps for one boot."""
     if facts.is_writable:
         try:
             for line in grow(facts.disk, facts.data, DATA, str(about().get("disk_id", "")), uuid.uuid4):
@@ -86,7 +86,7 @@ def _links_at_boot(expected: set[str]) -> list[str]:
 
 
 def _hold(say: Callable[[str], None]) -> None:
-    """Listeners that are open before the broker is, and while it starts again; without that it opens them itself."""
+    """Let systemd hold the listening sockets, so that they stay open while the broker starts or restarts."""
     try:
         hold_listeners(PLACES, HELD)
         systemd.run("systemctl", "daemon-reload")
@@ -96,7 +96,7 @@ def _hold(say: Callable[[str], None]) -> None:
 
 @contextmanager
 def _told(say: Callable[[str], None]) -> Iterator[None]:
-    """A disk that is full or bad costs one step, not the start."""
+    """Run a step and report its failure, so that a full or bad disk cannot stop the boot."""
     try:
         yield
     except OSError as error:
@@ -104,7 +104,7 @@ def _told(say: Callable[[str], None]) -> Iterator[None]:
 
 
 def give_all() -> bool:
-    """What root has written belongs to the gateway's user; False where there is no such user."""
+    """Give the files that root wrote to the gateway's user. Return False if that user does not exist."""
     import pwd  # a card is also checked on Windows
 
     try:
@@ -119,13 +119,13 @@ def give_all() -> bool:
 
 
 def writable(folder: Path) -> AbstractContextManager[None]:
-    """The card's FAT; for as long as it takes."""
+    """Make the card's FAT partition writable for the block."""
     mount = mount_of(folder)
     return remounted(mount, remount) if mount is not None else nullcontext()
 
 
 def mount_of(folder: Path) -> Path | None:
-    """Where the file system of a folder is mounted, when that is not the root."""
+    """Return the mount point of a folder's file system, unless that is the root."""
     while not os.path.ismount(folder):
         folder = folder.parent
     return None if folder == Path("/") else folder
@@ -137,6 +137,6 @@ def remount(mount: Path, for_writing: bool) -> None:
 
 
 def ask_for_reset(folder: Path = FAT, writable: Callable[[Path], AbstractContextManager[None]] = writable) -> None:
-    """The next start deletes all data. Raises OSError."""
+    """Request a factory reset, which deletes all data at the next boot. Raises OSError."""
     with writable(folder):
         (folder / RESET_FLAG).write_bytes(b"")

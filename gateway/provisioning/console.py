@@ -1,4 +1,4 @@
-"""What a screen or a serial cable shows: how to reach this gateway, and what can be done without a network."""
+"""The console on a screen or serial port: how to reach the gateway, and actions that need no network."""
 
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
@@ -15,7 +15,7 @@ WORD: Final = "RESET"
 
 
 class View(NamedTuple):
-    """What there is to show."""
+    """The data that the console shows."""
 
     name: str
     version: str
@@ -51,7 +51,7 @@ def screen(view: View) -> str:
 
 
 class Actions(NamedTuple):
-    """What the keys do."""
+    """The actions behind the console's keys."""
 
     show: Callable[[], str]
     add_user: Callable[[str, str, str], None]  # name, password, role
@@ -60,7 +60,7 @@ class Actions(NamedTuple):
 
 
 def answer(key: str, ask: Callable[[str, bool], str], actions: Actions) -> str:
-    """What is said after a key; ``ask``: a question, and whether the answer is secret."""
+    """Handle a key and return the response. ``ask`` prompts for input, which may be secret."""
     match key.strip().lower():
         case ("a" | "u") as kind:
             name, password = ask("user", False), ask("password", True)

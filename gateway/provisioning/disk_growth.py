@@ -1,4 +1,4 @@
-"""The first start makes a disk its own: new ids, since all flashed ones are alike, and data to the end of the disk."""
+"""At the first boot, give the disk unique ids and grow the data partition to the end of the disk."""
 
 import os
 import re
@@ -14,14 +14,14 @@ _PARTITION: Final = re.compile(r"(\S+) : (.*)")
 
 
 class GrowthError(Exception):
-    """One line: what of the disk could not be changed."""
+    """The disk could not be changed. The message is one line."""
 
 
 def new_table(dump: str, disk_bytes: int, shipped_id: str, make_id: Callable[[], UUID]) -> str | None:
-    """What ``sfdisk`` is to write, from what ``sfdisk --dump`` said; None when the table can stay.
+    """Return the new partition table for the output of ``sfdisk --dump``, or None if it needs no change.
 
-    The last partition grows to the end of the disk. A disk that still has ``shipped_id`` gets ids of its own.
-    Raises GrowthError.
+    The last partition grows to the end of the disk. A disk that still has ``shipped_id`` gets new ids. Raises
+    GrowthError.
     """
     head, rows = _parsed(dump)
     if not rows or "label-id" not in head:
@@ -65,7 +65,7 @@ def _fields(text: str) -> list[tuple[str, str]]:
 
 
 def grow(disk: str, data: str, mounted: Path, shipped_id: str, make_id: Callable[[], UUID]) -> list[str]:
-    """Do it, while the data partition is in use; what was done, a line each. Raises GrowthError."""
+    """Grow the mounted data partition, and return one line per action. Raises GrowthError."""
     said = []
     dump = _run(["sfdisk", "--dump", disk])
     table = new_table(dump, _bytes(disk), shipped_id, make_id)

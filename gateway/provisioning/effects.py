@@ -43,7 +43,7 @@ DEFAULT_ROLE: Final = OPERATOR
 @final
 @dataclass(frozen=True, slots=True)
 class Places:
-    """Where things lie. ``fat``: the folder of ``forebay.toml``; ``own``: what this machine remembers of itself."""
+    """The paths that provisioning uses. ``fat``: the folder of ``forebay.toml``; ``own``: this machine's state."""
 
     fat: Path
     own: Path
@@ -54,7 +54,7 @@ class Places:
 
     @property
     def applied(self) -> Path:
-        """The digest of the file as it was applied last."""
+        """The file with the digest of the last applied card."""
         return self.own / "applied"
 
     @property
@@ -75,7 +75,7 @@ class Places:
 
 
 def name_machine(places: Places, name: str = "") -> None:
-    """The name stays what it was, unless one is given; the first one is made from the machine's id."""
+    """Set the host name if one is given. Otherwise keep it, or derive the first one from the machine id."""
     places.own.mkdir(parents=True, exist_ok=True)
     path = places.own / "hostname"
     if name or not path.exists():
@@ -86,7 +86,7 @@ def name_machine(places: Places, name: str = "") -> None:
 
 
 def hostname(places: Places) -> str:
-    """As it is kept; "forebay" where it could not be."""
+    """Return the stored host name, or "forebay" if there is none."""
     with contextlib.suppress(OSError, UnicodeDecodeError):
         return (places.own / "hostname").read_text().strip()
     return "forebay"
@@ -114,7 +114,7 @@ def _remove_damaged_networks(places: Places) -> None:
 
 
 def first_settings(places: Places, stamp: str) -> None:
-    """The file that a gateway begins with: plain MQTT for all that have a password."""
+    """Write the initial settings: plain MQTT for clients with a password."""
     if places.settings.exists():
         return
     places.settings.parent.mkdir(parents=True, exist_ok=True)

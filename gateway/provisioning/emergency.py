@@ -1,6 +1,6 @@
-"""Emergency mode of an image, where nobody can log in: the consoles say what failed, and the machine starts again.
+"""Emergency mode of an image: show the failure on the consoles, then reboot.
 
-A version on trial goes back to the one of before. One that was confirmed tries again, since what failed may pass.
+A version on trial is rolled back. A confirmed one boots again, because the failure may be temporary.
 """
 
 import subprocess
@@ -16,12 +16,12 @@ _CONSOLES: Final = Path("/sys/class/tty/console/active")
 
 
 def reason(failed: Sequence[str]) -> str:
-    """One line for ``forebay update status``. ``failed``: units."""
+    """Return the reason for ``forebay update status``. ``failed`` lists the failed units."""
     return f"{SYSTEM}: {', '.join(failed)} failed" if failed else SYSTEM
 
 
 def screen(why: str, errors: Sequence[str], minutes: float) -> str:
-    """What the consoles show."""
+    """Return the text for the consoles."""
     lines = ["", f"Forebay cannot start: {why}"]
     lines += [f"  {line}" for line in errors]
     lines.append(
@@ -31,18 +31,18 @@ def screen(why: str, errors: Sequence[str], minutes: float) -> str:
 
 
 def failed_units() -> list[str]:
-    """As systemd names them."""
+    """List the failed systemd units."""
     said = _said(["systemctl", "list-units", "--state=failed", "--plain", "--no-legend", "--full"])
     return [line.split()[0] for line in said.splitlines() if line.strip()]
 
 
 def errors() -> list[str]:
-    """The last errors that the journal has of this start."""
+    """Return the last errors of this boot from the journal."""
     return _said(["journalctl", "-b", "-p", "err", "-n", str(_ERRORS), "-o", "cat", "--no-pager"]).splitlines()
 
 
 def show(text: str, consoles: Path = _CONSOLES, devices: Path = Path("/dev")) -> None:
-    """On screen and serial ports, whichever of them the kernel uses."""
+    """Write the text to the screen and serial consoles that the kernel uses."""
     try:
         names = consoles.read_text().split()
     except OSError:
@@ -61,7 +61,7 @@ def stay(
     reboot: Callable[[], None],
     wait: Callable[[float], None] = time.sleep,
 ) -> None:
-    """All of it. ``leave`` goes back to the version of before, where this one is on trial, by a reboot of its own."""
+    """Run emergency mode. ``leave`` rolls back and reboots if this version is on trial."""
     why = reason(failed_units())
     show(screen(why, errors(), AGAIN_S / 60))
     leave(why)

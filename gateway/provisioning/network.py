@@ -26,7 +26,7 @@ _SINGLE_PORT: Final = "eth0 end0 enx*"  # boards whose only port may appear afte
 
 
 class CardError(ValueError):
-    """One line: which key, which value, what is expected."""
+    """An invalid card entry. The one-line message names the key, the value and the expected form."""
 
 
 @final
@@ -73,7 +73,7 @@ class Wifi:
 
 
 def is_host(name: str) -> bool:
-    """Whether it can be the name of a machine."""
+    """Tell whether this is a valid host name."""
     return len(name) <= 253 and _HOST.fullmatch(name) is not None
 
 
@@ -275,7 +275,7 @@ def wifi_from_file(text: str) -> Wifi:
 
 
 def wifi_file(wifi: Wifi) -> str:
-    """The settings of wpa_supplicant; the name as hexadecimal digits, so that no character means anything else."""
+    """Return the wpa_supplicant settings. The SSID is hex-encoded, so that no character needs escaping."""
     lines = ["ctrl_interface=/run/wpa_supplicant"]
     if wifi.country:
         lines.append(f"country={wifi.country}")

@@ -18,7 +18,7 @@ _GROUP_CHARS: Final = 4
 
 
 def make_code() -> str:
-    """About 59 bits, to be read off a screen."""
+    """Generate a code of about 59 bits that is easy to read from a screen."""
     words = ["".join(secrets.choice(_LETTERS) for _ in range(_GROUP_CHARS)) for _ in range(_GROUPS)]
     return "-".join(words)
 
@@ -67,7 +67,7 @@ def finish(passwords: Passwords, access: Access) -> None:
 
 
 def read(kept: Path) -> str:
-    """The code that is offered; "" for none."""
+    """Return the current setup code, or ""."""
     with contextlib.suppress(OSError):
         return kept.read_text()
     return ""

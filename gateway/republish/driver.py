@@ -1,7 +1,7 @@
-"""Runs the republisher between two brokers: a kept session at the sources' one, an edge node at the destination.
+"""Run the republisher with a persistent session at the source broker and an edge node at the destination.
 
-A message of a source is acknowledged when the destination has read what came of it. Sparkplug data go at QoS 0, which
-nobody acknowledges; but a broker answers a ping only after it has read what was sent before.
+A source message is acknowledged once the destination has read its output. Sparkplug data uses QoS 0, so a ping confirms
+it: a broker answers a ping only after it has read all earlier packets.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ _LEAVE_S: Final = 5.0
 @final
 @dataclass(slots=True)
 class Place:
-    """A broker and who we are there."""
+    """A broker's address, and the client's identity there."""
 
     host: str
     port: int
@@ -48,7 +48,7 @@ class Place:
 @final
 @dataclass(slots=True)
 class Totals:
-    """What was done."""
+    """The counters of a run."""
 
     taken: int = 0
     sent: Counter[str] = field(default_factory=Counter)
@@ -108,7 +108,7 @@ class Republishing:
         )  # fmt: skip
 
     async def run(self) -> None:
-        """Until stopped. Raises LostError, RefusedError, StateFileError."""
+        """Run until stopped. Raises LostError, RefusedError or StateFileError."""
         tasks = [asyncio.ensure_future(one) for one in (self._take(), self._give(), self._stopped())]
         counting = asyncio.ensure_future(self._count_arrivals())
         try:
@@ -129,7 +129,7 @@ class Republishing:
             task.result()
 
     def stop(self) -> None:
-        """Say goodbye and end."""
+        """Disconnect gracefully and stop."""
         self._stopping.set()
         self._wake.set()
 
@@ -143,7 +143,7 @@ class Republishing:
     # The sources
 
     async def _take(self) -> None:
-        """The session at the sources' broker, over as many connections as it takes."""
+        """Receive from the source broker, reconnecting as needed."""
         await self._source.reopen(self._first_retry_s)
         self._opened = True
         self._do(self._machine.ask_all(_now()))
@@ -182,7 +182,7 @@ class Republishing:
         one.ack()
 
     async def _pass_commands(self) -> None:
-        """As long as the connection lasts. Raises LostError."""
+        """Forward commands until the connection ends. Raises LostError."""
         losing = asyncio.ensure_future(self._source.lost.wait())
         try:
             while not self._source.lost.is_set():
@@ -221,7 +221,7 @@ class Republishing:
             self.stop()
 
     def _acknowledge(self) -> None:
-        """In the order in which they came, as MQTT wants it; what the births said is on disk before."""
+        """Acknowledge messages in arrival order, as MQTT requires, after storing their births."""
         if self._machine.births_changed:
             self._remember()
         self._done.update(self._machine.settled())
@@ -243,7 +243,7 @@ class Republishing:
     # The destination
 
     async def _give(self) -> None:
-        """One session after another. Raises LostError when none begins for ``retry_s``, RefusedError."""
+        """Run sessions at the destination. Raises LostError if none starts for ``retry_s``, or RefusedError."""
         while not self._stopping.is_set():
             try:
                 async for attempt in AsyncRetrying(
@@ -268,7 +268,7 @@ class Republishing:
                 self._acknowledge()
 
     async def _open(self) -> Client:
-        """A connection with the next will; its bdSeq is on disk before. Raises LostError, RefusedError."""
+        """Store the next bdSeq, then connect with its will. Raises LostError or RefusedError."""
         place, will = self._destinations[0], self._machine.connect(_now()).will
         self._remember()
         link = Client(
@@ -289,7 +289,7 @@ class Republishing:
         return link
 
     async def _session(self, link: Client) -> None:
-        """One connection, to its end. Raises LostError."""
+        """Run one connection until it ends. Raises LostError."""
         watching = asyncio.ensure_future(self._wake_when_lost(link))
         try:
             self._outbox.clear()
@@ -319,7 +319,7 @@ class Republishing:
         self._wake.set()
 
     async def _sleep(self) -> None:
-        """Until something comes, or the next tick."""
+        """Wait for a message or the next tick."""
         self._wake.clear()
         try:  # the source sends only a window at a time, so a long sleep would limit the drain
             async with asyncio.timeout(_BACKLOG_TICK_S if self._machine.waiting else _TICK_S):
@@ -328,7 +328,7 @@ class Republishing:
             pass
 
     async def _perform(self, link: Client) -> bool:
-        """Do what the machine said; False when it ended the session. Raises LostError."""
+        """Perform the state machine's actions. Return False if it ended the session. Raises LostError."""
         while self._outbox:
             if link.lost.is_set():
                 break

@@ -126,7 +126,7 @@ def main(told: str) -> int:
 
 @final
 class Broker:
-    """One serving broker. Everything in it runs on the event loop."""
+    """A running broker. All its methods run on the event loop."""
 
     def __init__(self, settings: Settings, log: Log, systemd: Systemd) -> None:
         self._safe_mode = SafeMode(settings, log)

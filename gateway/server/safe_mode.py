@@ -90,7 +90,7 @@ class SafeMode:
         self._log.error(f"staying in safe mode: {why}")
 
     def report(self) -> dict[str, Any] | None:
-        """For the status; None outside safe mode."""
+        """Return the safe mode part of the status, or None outside safe mode."""
         if not self.safe:
             return None
         left_ms = self._within_ms - (boottime_ms() - self._since)

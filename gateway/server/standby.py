@@ -1,4 +1,4 @@
-"""What the service's process becomes when the broker cannot start: ``python -m gateway.server.standby``.
+"""Standby, which replaces the broker process if it cannot start: ``python -m gateway.server.standby``.
 
 It falls back to the last good settings if it can. Otherwise it keeps management running and answers the control socket
 with the cause. It exits when another start is worth trying, and the service manager then starts the broker again.

@@ -1,4 +1,4 @@
-"""The settings of the log that APPLICATION clients read; a client's own rule wins over them.
+"""The settings of the log that APPLICATION clients read. A client's own rule overrides them.
 
 See docs/reference/delivery.md.
 """

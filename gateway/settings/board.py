@@ -1,4 +1,4 @@
-"""The settings that have to do with the machine, and what its board means for the others (docs/reference/boards.md)."""
+"""The hardware settings, and the defaults that a board gives to other settings (docs/reference/boards.md)."""
 
 import dataclasses
 import platform
@@ -89,14 +89,14 @@ def found(data_dir: Path) -> str:
 
 
 def defaults_of(name: str) -> Iterator[tuple[str, str, object]]:
-    """(where, name, value) of the settings that a board has defaults for."""
+    """Return (source, name, value) for each setting that the board has a default for."""
     if name != NONE:
         for key, value in flat(board(name).settings):
             yield f"board {name}", key, value
 
 
 def flat(table: dict[str, Any], above: str = "") -> Iterator[tuple[str, object]]:
-    """The dotted names and values of nested tables."""
+    """Flatten nested tables to dotted names and values."""
     for key, value in table.items():
         if isinstance(value, dict):
             yield from flat(value, f"{above}{key}.")

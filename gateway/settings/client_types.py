@@ -1,4 +1,4 @@
-"""The rows of ``client_type``: clients by name, their type, and how the log of an APPLICATION is read."""
+"""The ``client_type`` rows: client patterns, their type, and the log settings of an APPLICATION."""
 
 from typing import Final, final
 

@@ -1,4 +1,4 @@
-"""The collectors that are expected: who they are, what they are to get, and what kind of program.
+"""The declared collectors: their client ids, topics and products.
 
 See docs/reference/doctor.md.
 """
@@ -36,7 +36,7 @@ def is_sparkplug(topic: str) -> bool:
 
 @final
 class Collectors:
-    """A list of tables; as text the same in TOML, since a row holds a list."""
+    """A list of tables. The text form is TOML too, because a row contains a list."""
 
     allowed = (
         f"tables with name, client_id (a pattern with * and ?), product (one of {', '.join(PRODUCTS)}) and topics "

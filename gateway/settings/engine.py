@@ -1,4 +1,4 @@
-"""The settings of an engine that keeps the log of the APPLICATIONs (docs/how-to/use-nats-or-kafka.md)."""
+"""The settings of an external log engine for APPLICATION clients (docs/how-to/use-nats-or-kafka.md)."""
 
 import dataclasses
 import json
@@ -39,7 +39,7 @@ class Filters:
 
 @final
 class Servers:
-    """A list of addresses of one of these schemes; without schemes HOST:PORT. In text with commas."""
+    """A list of addresses with one of these schemes, or HOST:PORT if there are none. As text, separated by commas."""
 
     def __init__(self, example: str, schemes: tuple[str, ...] = (), least: int = 1) -> None:
         self.allowed = f'a list of addresses such as ["{example}"]'

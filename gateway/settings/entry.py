@@ -27,7 +27,7 @@ class RowError(ValueError):
 
 
 def shown(value: object) -> str:
-    """A value for an error or a log: on one line, not too long, without passwords."""
+    """Format a value for an error or log: one line, truncated, and without passwords."""
     text = discreet(json.dumps(value, ensure_ascii=False, default=str))
     return text if len(text) <= _SHOWN_MAX else text[: _SHOWN_MAX - 3] + "..."
 

@@ -1,7 +1,7 @@
-"""The kinds of value that a setting can have: what is allowed, how it is read, how it is written back.
+"""The value types of settings, with their validation, parsing and formatting.
 
-``parse`` takes what TOML gives (or a program passes) and raises ValueError whose text ends "expected ...";
-``from_text`` turns the text of an environment variable or ``--set`` into what TOML would have given.
+``parse`` takes a TOML value and raises a ValueError whose text ends "expected ...". ``from_text`` converts the text of
+an environment variable or ``--set`` to a TOML value.
 """
 
 import contextlib
@@ -55,14 +55,14 @@ def one_of(words: Iterable[str]) -> str:
 
 
 class Kind(Protocol):
-    """How one kind of value is read and shown."""
+    """A value type: how it is parsed and formatted."""
 
     @property
     def allowed(self) -> str:
-        """What is allowed, for messages and the reference: "an integer from 1 to 65535"."""
+        """Describe the allowed values, for errors and the reference: "an integer from 1 to 65535"."""
 
     def parse(self, value: object) -> object:
-        """The value in the program's own unit. Raises ValueError without text when it is not allowed."""
+        """Return the value in the program's unit. Raises an empty ValueError if it is not allowed."""
 
     def from_text(self, text: str) -> object:
         """Convert an environment or --set value to its TOML value. Unparsable text is returned unchanged."""
@@ -72,7 +72,7 @@ class Kind(Protocol):
 
 
 def quoted(text: str) -> str:
-    """A TOML basic string; JSON's escapes are TOML's, but for DEL."""
+    """Format a TOML basic string. JSON's escapes are valid in TOML, which also escapes DEL."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
@@ -257,7 +257,7 @@ class Boolean:
 
 @final
 class Choice:
-    """One of a few words; a TOML boolean is taken for "true" or "false" where these are among them."""
+    """One of several keywords. A TOML boolean is accepted if "true" or "false" is among them."""
 
     def __init__(self, *words: str) -> None:
         self.words = words

@@ -1,5 +1,5 @@
-"""How messages go out (docs/reference/delivery.md): the three outbound paths, under the names and with the defaults of
-TBMQ, and priorities and repetition, under those of EMQX.
+"""Outbound delivery settings (docs/reference/delivery.md). The three paths use TBMQ's names and defaults; priorities
+and retransmission use EMQX's.
 """
 
 import dataclasses

@@ -14,7 +14,7 @@ _WHO: Final = ("username", "client_id", "role")
 
 @final
 class AclRules:
-    """A list of tables {allow or deny = access, topic = filter} and, as it is wanted, username, client_id and role.
+    """A list of tables {allow or deny = access, topic = filter}, optionally with username, client_id and role.
 
     As text: allow read plant/#;role=viewer,deny write plant/+/config.
     """

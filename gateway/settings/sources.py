@@ -1,4 +1,4 @@
-"""Where settings come from, and the settings file as TOML."""
+"""The sources of settings, and reading of the TOML file."""
 
 import dataclasses
 from pathlib import Path

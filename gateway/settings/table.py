@@ -475,7 +475,7 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
 
 
 def _flat(table: dict[str, Any], where: str, above: str = "") -> Iterator[tuple[str, object]]:
-    """The dotted names and values of nested tables."""
+    """Flatten nested tables to dotted names and values."""
     for key, value in table.items():
         name = above + key
         if isinstance(value, dict) and any(known.startswith(name + ".") for known in TABLE):

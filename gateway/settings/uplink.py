@@ -1,4 +1,4 @@
-"""The settings of the uplinks: one table ``[[uplink]]`` for each broker that messages go to.
+"""The uplink settings: one ``[[uplink]]`` table for each remote broker.
 
 See docs/reference/uplinks.md.
 """
@@ -367,7 +367,7 @@ def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
 
 
 def pairs(uplink: UplinkRow) -> list[str]:
-    """``key = value`` of all that differs from its default, without the password."""
+    """Return ``key = value`` for each key that differs from its default, except the password."""
     found: list[str] = []
     defaults = PRESETS.get(uplink.preset, NO_PRESET).defaults()
     for key, field in FIELDS.items():

@@ -18,7 +18,7 @@ VERSIONS: Final = {"3.1.1": 4, "5": 5}
 
 
 class Remote(NamedTuple):
-    """Where a broker listens."""
+    """The address of a remote broker."""
 
     scheme: str
     host: str
@@ -189,7 +189,7 @@ _PREFIX: Final = 'a topic prefix without wildcards, such as "site1/"'
 
 @final
 class Rules:
-    """The rules of an uplink; every wrong one is named by its place in the list, counted from 1."""
+    """The topic rules of an uplink. Errors name a rule by its position, counted from 1."""
 
     allowed = (
         'tables with direction ("out", "in" or "both") and filter; local_prefix, remote_prefix, qos and live_first '

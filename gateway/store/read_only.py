@@ -56,7 +56,7 @@ class ReadOnlyStore:
         self._failed = 0
 
     def open(self) -> Snapshot:
-        """What can be read."""
+        """Load the readable data."""
         try:
             journal = self._journal()
             connection = retrying(self._connect)
@@ -104,10 +104,10 @@ class ReadOnlyStore:
         self._on_done(batch.number, self._reason)
 
     def set_quota(self, quota_bytes: int) -> None:
-        """Nothing is written."""
+        """Do nothing, since nothing is written."""
 
     def call(self, answer: Callable[[], None]) -> None:
-        """No thread commits, so none can hang."""
+        """Run the callback at once, since there is no writer thread."""
         answer()
 
     def read(self, token: int, ids: list[int]) -> None:
@@ -120,7 +120,7 @@ class ReadOnlyStore:
         return 0
 
     def damage(self) -> str:
-        """Nothing can be salvaged."""
+        """Report no damage, since a read-only store cannot be salvaged."""
         return ""
 
     def used_bytes(self) -> int:

@@ -122,10 +122,10 @@ def _image(values: dict[str, Any]) -> Image:
 
 
 def detect(compatible: Iterable[str], machine: str, storage: str) -> str:
-    """The name of the board, "" = none that is known.
+    """Return the name of the board, or "" if it is unknown.
 
-    ``compatible``: strings of the device tree's root, empty without one. ``machine``: uname's name of the
-    architecture. ``storage``: class of the disk that holds the data, "" = not known.
+    ``compatible``: the device tree's compatible strings, if any. ``machine``: the architecture from uname. ``storage``:
+    the class of the data disk, or "".
     """
     said = set(compatible)
     for path in sorted(BOARDS.glob("*.toml")):

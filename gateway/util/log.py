@@ -100,7 +100,7 @@ class Log:
         self._noise.clear()
 
     def after(self, number: int) -> list[Line]:
-        """The lines above this number that are still kept, the oldest first."""
+        """Return the buffered lines above this number, oldest first."""
         return [line for line in self._recent if line.number > number]
 
     def _counts(self, kind: str) -> bool:

@@ -151,7 +151,7 @@ class Access:
             self._ended.popitem(last=False)
 
     def has_users(self) -> bool:
-        """Whether anybody could log in."""
+        """Tell whether any user can log in."""
         self._refresh()
         return any(self._roles.operates(name) for name in self._passwords.names())
 

@@ -147,7 +147,7 @@ def words(entry: Entry) -> list[str]:
 
 
 def value_of(settings: Settings, name: str) -> str:
-    """As TOML."""
+    """Return a setting's value as TOML."""
     entry = TABLE[name]
     return entry.kind.show(getattr(settings, entry.field))
 

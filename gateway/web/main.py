@@ -1,6 +1,6 @@
-"""The process of the status page: ``python -m gateway.web.main`` with the sources of the settings, as JSON.
+"""The web process: ``python -m gateway.web.main``, with the sources of the settings as JSON.
 
-The broker starts it beside itself and ends it by ending its standard input.
+The broker starts it as a child process, and stops it by closing its standard input.
 """
 
 import asyncio

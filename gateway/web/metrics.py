@@ -1,7 +1,7 @@
-"""Metrics in Prometheus' text formats, made of a report of the broker (docs/reference/metrics.md).
+"""Convert a broker report to Prometheus metrics (docs/reference/metrics.md).
 
-Counters count from the start of the broker: what earlier runs counted is left out, since a crash may have cost some of
-it, and a counter that falls a little looks like one that began anew.
+Counters start at zero with each broker process. A crash can lose some stored counts, and Prometheus would read a small
+decrease as a reset.
 """
 
 import os

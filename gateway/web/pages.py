@@ -171,7 +171,7 @@ class PageHandlers:
         return await live(self._site, request)
 
     async def login(self, request: Request, visitor: Visitor, form: Form) -> Response:
-        """GET shows the form, POST takes it."""
+        """Show the login form on GET, and check the credentials on POST."""
         to = form.get("to", request.query_params.get("to", "/"))
         if request.method == "GET":
             return self._login_page(visitor, to, "", 200)

@@ -18,7 +18,7 @@ class Roles:
         self._read_at: tuple[int, int] | None = None
 
     def operates(self, user: str) -> bool:
-        """May see the pages and use their forms."""
+        """Tell whether the user may see the pages and use their forms."""
         return self._role(user) == OPERATOR
 
     def management_role(self, user: str) -> str:
@@ -26,7 +26,7 @@ class Roles:
         return self._access.role_of(user) if self.operates(user) else ""
 
     def reads(self, user: str) -> bool:
-        """May see the metrics."""
+        """Tell whether the user may read the metrics."""
         return self._role(user) in READERS
 
     def _role(self, user: str) -> str:

@@ -55,7 +55,7 @@ class Site:
         self._errors_until = 0.0
 
     async def view(self, name: str, subject: str = "") -> Markup:
-        """The live part of a page, made once for each report of the broker."""
+        """Render the live part of a page, once per broker report."""
         number, made = self._made.get((name, subject), (-1, Markup()))
         if number == self.poll.number:
             return made

@@ -85,7 +85,7 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
 
 
 def is_late(record: Record, message: Pb) -> bool:
-    """The gateway also calls a message late whose first metric is historical; its metrics speak for themselves."""
+    """Tell whether a message is late. One that is only flagged for a historical first metric is not."""
     if record.origin is not Origin.UNKNOWN:
         return True
     return record.late and not (message.metrics and message.metrics[0].is_historical)

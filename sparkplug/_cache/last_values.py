@@ -324,7 +324,7 @@ def _births(source: SourceCache) -> dict[int, Birth]:
 
 
 def _pack_lineage(source: SourceCache) -> dict[str, Any]:
-    """Return what version 0.2.0 does not know: each epoch's own offset and earlier births."""
+    """Serialize the fields that version 0.2.0 lacks: each epoch's own offset and earlier births."""
     earlier = {one.offset: one for _, birth in source.epochs if birth for one in birth.earlier}
     return {
         "earlier": [[one.offset, one.late, _pack(one)] for one in earlier.values()],

@@ -1,4 +1,4 @@
-"""What is unusual in a payload that was decoded nevertheless."""
+"""List the anomalies of a payload that could still be decoded."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -18,9 +18,9 @@ _USUAL: Final[dict[int, str]] = {
 
 
 def remarks(payload: Payload) -> list[str]:
-    """A line for each, empty for a payload as the specification has it.
+    """Return one line for each deviation from the specification.
 
-    What only the message type decides (a seq in a command, a birth without datatypes) is not said here.
+    Rules that depend on the message type (a seq in a command, a birth without datatypes) are not checked.
     """
     return [*_of_payload(payload), *(f"{label(m.name, m.alias)}: {said}" for m in payload.metrics for said in _of(m))]
 

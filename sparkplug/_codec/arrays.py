@@ -29,10 +29,9 @@ _BITS: Final = tuple(tuple(bool(byte >> (7 - bit) & 1) for bit in range(8)) for 
 
 
 def unpack(raw: bytes, datatype: int) -> list[Any]:
-    """The elements of an array.
+    """Decode the elements of an array.
 
-    Raises:
-        PayloadError: the bytes are no array of that datatype.
+    Raises PayloadError if the bytes are not an array of that datatype.
     """
     if datatype == DataType.BooleanArray:
         return _unpack_booleans(raw)
@@ -69,10 +68,9 @@ def _unpack_strings(raw: bytes) -> list[str]:
 
 
 def pack(value: object, datatype: int) -> bytes:
-    """The bytes of an array.
+    """Encode an array.
 
-    Raises:
-        PayloadError: no list, or an element of another type or out of range.
+    Raises PayloadError if the value is not a list, or an element has the wrong type or is out of range.
     """
     if not isinstance(value, list | tuple):
         raise wrong_type(value, datatype)

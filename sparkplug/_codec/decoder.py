@@ -1,8 +1,7 @@
-"""From protobuf messages to the model: lenient where senders are known to differ, and bounded.
+"""Convert protobuf messages to the model, with bounded effort and tolerance for known sender quirks.
 
-The loop over metrics is what decoding costs, so it reads the usual case itself and leaves the rest to functions. A
-field that has a value other than its default is there; only a default needs to be asked whether it is, and not even
-that where the tag of such a field, which the bytes of a canonical payload would show, is nowhere in them.
+The loop over metrics dominates the cost, so it handles the common case inline. Field presence is checked only for
+default values, and not at all if the field's tag occurs nowhere in a canonical payload.
 """
 
 from collections.abc import Mapping
@@ -41,7 +40,7 @@ TOO_MANY: Final = "too many metrics, properties, cells and elements for one payl
 
 
 def _usual() -> list[tuple[str, int, Read] | None]:
-    """For each datatype the field in which the specification puts it: its name, number and how it is read."""
+    """Map each datatype to its specified protobuf field: name, number and reader."""
     table: list[tuple[str, int, Read] | None] = [None] * (max(DataType) + 1)
     wide = (DataType.Int64, DataType.UInt64, DataType.DateTime, DataType.Double)
     for datatype, readers in READERS.items():
@@ -54,12 +53,12 @@ _USUAL: Final = _usual()
 
 
 def label(name: object, alias: int | None) -> str:
-    """How an error names a metric."""
+    """Return the label of a metric for error messages."""
     return f"metric {name!r}" if name is not None else "metric without a name" if alias is None else f"alias {alias}"
 
 
 def parse(data: bytes) -> Pb:
-    """The protobuf message. Raises PayloadError."""
+    """Parse the protobuf message. Raises PayloadError."""
     message = Pb()
     try:
         message.ParseFromString(data)
@@ -71,10 +70,10 @@ def parse(data: bytes) -> Pb:
 
 
 class Reader:
-    """One decoding: what is left of its budget, and what does not occur in these bytes and need not be looked for.
+    """The state of one decoding: the remaining item budget, and the fields that cannot occur in these bytes.
 
-    ``canonical``: the bytes, if they are those that protobuf makes of the message. ``keep``: there are fields that the
-    schema does not know, somewhere.
+    ``canonical``: the bytes, if protobuf would serialize the message identically. ``keep``: the payload has fields
+    outside the schema.
     """
 
     __slots__ = (
@@ -106,7 +105,7 @@ class Reader:
             raise PayloadError(TOO_MANY)
 
     def unknown(self, message: Message) -> bytes:
-        """The fields of a message that the schema does not know, as they came."""
+        """Return the raw bytes of the fields that are not in the schema."""
         if not self._keep:
             return b""
         rest = type(message)()
@@ -116,7 +115,7 @@ class Reader:
         return rest.SerializeToString()
 
     def metrics(self, raw: Any, types: Mapping[Any, int], depth: int = 0) -> list[Metric]:
-        """The metrics of a payload or a template; ``types`` gives the datatype, by alias or name, of those without."""
+        """Decode the metrics of a payload or template. ``types`` supplies missing datatypes by alias or name."""
         self._spend(len(raw))
         empty_names, zero_aliases, zero_times = self._empty_names, self._zero_aliases, self._zero_times
         flags, keep = self._flags, self._keep
@@ -175,7 +174,9 @@ class Reader:
         return found
 
     def _unusual(self, message: Any, datatype: int, is_null: bool, depth: int) -> tuple[Any, int, bytes]:
-        """Value, field and what must be kept of it: nulls, arrays, data sets, templates, other fields than usual."""
+        """Decode nulls, arrays, data sets, templates and values in unexpected fields: return value, field and extra
+        data.
+        """
         field = message.WhichOneof("value")
         if field is None:
             return None, 0, b""
@@ -243,7 +244,7 @@ class Reader:
         return found
 
     def _basic(self, field: str, raw: Any, datatype: int) -> Any:
-        """The value of a property, parameter or cell that is neither null nor a set of properties."""
+        """Decode a scalar value of a property, parameter or cell."""
         if datatype in READERS:
             return read_scalar(field, raw, datatype)
         if 0 < datatype <= DataType.DateTimeArray or field.startswith("property"):

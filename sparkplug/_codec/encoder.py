@@ -1,4 +1,4 @@
-"""From the model to protobuf messages: strict, one form for each value."""
+"""Convert the model to protobuf messages. Each value has exactly one encoding."""
 
 from typing import Any, Final
 
@@ -35,14 +35,14 @@ _QUALITIES: Final = (0, 192, 500)
 
 
 def number(value: object, what: str) -> int:
-    """An unsigned integer of 64 bits."""
+    """Validate an unsigned 64-bit integer."""
     if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= UINT64_MAX:
         raise PayloadError(f"{what} must be an integer from 0 to 2^64-1, not {value!r}")
     return value
 
 
 def string(value: object, what: str) -> str:
-    """Text that UTF-8 can hold."""
+    """Validate that text can be encoded as UTF-8."""
     if not isinstance(value, str):
         raise PayloadError(f"{what} must be a string, not {value!r}")
     utf8(value, what)
@@ -55,7 +55,7 @@ def _known(datatype: object) -> bool:
 
 
 def _raw(message: Any, field: str | None, value: object, datatype: int) -> None:
-    """A value without a datatype, or of one that nobody knows, into the field where it came from."""
+    """Write a value with a missing or unknown datatype to its original field."""
     if field not in _RAW:
         raise PayloadError(f"a value needs a datatype, not {type_name(datatype)}")
     expected, highest = _RAW[field]
@@ -65,7 +65,7 @@ def _raw(message: Any, field: str | None, value: object, datatype: int) -> None:
 
 
 class Writer:
-    """One encoding; ``uint32_as_long`` for peers that read a UInt32 in long_value only."""
+    """The state of one encoding. ``uint32_as_long`` is for peers that read a UInt32 only from long_value."""
 
     __slots__ = ("_uint32_as_long",)
 
@@ -73,7 +73,7 @@ class Writer:
         self._uint32_as_long = uint32_as_long
 
     def metric(self, message: Any, metric: Metric, with_datatype: bool = True, depth: int = 0) -> None:
-        """Fills a Metric message.
+        """Fill a Metric message.
 
         Raises:
             PayloadError: names the metric.
@@ -190,7 +190,7 @@ class Writer:
         put_back(message, entry.unknown)
 
     def _basic(self, message: Any, value: object, datatype: int, field: str | None) -> None:
-        """Into a cell, a parameter or a property."""
+        """Write a scalar value to a cell, parameter or property."""
         if not _known(datatype):
             _raw(message, field, value, datatype)
         elif datatype in BASIC:
@@ -254,7 +254,7 @@ class Writer:
 
 
 def put_back(message: Any, unknown: bytes) -> None:
-    """Puts back fields that the schema does not know."""
+    """Restore the fields that are not in the schema."""
     if not unknown:
         return
     try:

@@ -1,8 +1,8 @@
-"""Payloads as plain data for JSON, in which nothing is rounded.
+"""Convert payloads to JSON values without rounding.
 
-Integer and floating values are strings, since many readers of JSON keep 53 bits and JSON has no NaN; so are aliases.
-Bytes are hex. Elements of arrays are numbers up to 32 bits and strings beyond. What is absent is left out, except
-``seq`` of a payload, which is null where there is none.
+Integers, floats and aliases become strings, because many JSON readers keep only 53 bits and JSON has no NaN. Bytes
+become hex. Array elements are numbers up to 32 bits and strings beyond. Absent fields are omitted, except a payload's
+``seq``, which is null.
 """
 
 from typing import Any, Final
@@ -23,7 +23,7 @@ _NARROW_ARRAYS: Final = frozenset(
 
 
 def plain(payload: Payload) -> dict[str, Any]:
-    """A payload as dicts, lists and strings."""
+    """Convert a payload to dicts, lists and strings."""
     found: dict[str, Any] = {}
     if payload.timestamp is not None:
         found["timestamp"] = payload.timestamp

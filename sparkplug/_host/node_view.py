@@ -1,7 +1,7 @@
-"""One edge node with its devices as a host application sees it.
+"""The state of one edge node and its devices, as a host application sees it.
 
-Messages go in as they come, what they mean comes out in the order in which they were sent. ``wants_rebirth`` is set
-when only a rebirth can help; the host asks for it within its budget.
+Messages are passed in as they arrive, and actions are returned in sequence order. ``wants_rebirth`` is set when only a
+rebirth can resolve the state; the host requests it within its rate limit.
 """
 
 from collections import deque
@@ -23,7 +23,7 @@ _ANSWER_MS: Final = 30_000  # a node whose death is in doubt must show itself wi
 
 
 class _Raw(NamedTuple):
-    """A message that waits; decoded when it is its turn, since a birth before it says how."""
+    """A buffered message. It is decoded later, because an earlier birth may define its datatypes."""
 
     topic: Topic
     data: bytes
@@ -31,7 +31,7 @@ class _Raw(NamedTuple):
 
 @final
 class NodeView:
-    """State of a node; times are UTC ms. Without ``online`` all of its metrics and devices are stale."""
+    """The state of a node; times are UTC ms. Unless it is ``online``, all its metrics and devices are stale."""
 
     def __init__(self, id: NodeId, reorder_ms: int) -> None:
         self.id = id
@@ -60,14 +60,14 @@ class NodeView:
 
     @property
     def armed(self) -> bool:
-        """Time alone may change something."""
+        """Whether a timer is running."""
         return self.order.since is not None or self._early_since is not None or self._doubt_since is not None
 
     def source(self, device: str | None) -> Source | None:
         return self.node if device is None else self.devices.get(device)
 
     def receive(self, topic: Topic, data: bytes, now: int) -> list[Action]:
-        """A message of this node. Raises PayloadError when it cannot be read."""
+        """Handle a message of this node. Raises PayloadError if it cannot be decoded."""
         if topic.type is MessageType.NBIRTH:
             return self._on_birth(topic, data, now)
         if topic.type is MessageType.NDEATH:
@@ -77,7 +77,7 @@ class NodeView:
         return self._in_order(topic, data, now)
 
     def tick(self, now: int) -> list[Action]:
-        """The reorder timer, the wait for a birth, and a death in doubt."""
+        """Run the timers for reordering, a missing birth and an unconfirmed death."""
         actions: list[Action] = []
         while self.node.online and self.order.expired(now):
             actions += self._give_up(now)
@@ -90,7 +90,7 @@ class NodeView:
         return actions
 
     def link_lost(self, now: int) -> list[Action]:
-        """The host lost its own connection: nothing is known of the node until its next birth."""
+        """Handle the loss of the host's connection: the node's state is unknown until its next birth."""
         actions = self._go_offline(now)
         return actions + [self._late(raw) for raw in self._take_early()]
 
@@ -127,7 +127,7 @@ class NodeView:
         return actions
 
     def _doubt(self, at: int, bd_seq: int | None, digest: int, seq: int) -> str | None:
-        """Why this birth is not believed; an unheard-of one that comes after a request for a rebirth is."""
+        """Return the reason to reject this birth. A new birth that answers a rebirth request is accepted."""
         if seq >= SEQ_COUNT:
             return f"seq {seq} is out of range"
         if self.node.online and at < self._birth_at:
@@ -183,7 +183,7 @@ class NodeView:
     # Messages with a seq
 
     def _hold_early(self, topic: Topic, data: bytes, now: int) -> list[Action]:
-        """Its birth is on the way, or a rebirth must be asked for."""
+        """Buffer data until its birth arrives, or a rebirth has to be requested."""
         self._early.append(_Raw(topic, data))
         self._early_bytes += len(data)
         if self._early_since is None:
@@ -309,7 +309,9 @@ class NodeView:
         return actions
 
     def _alias_fault(self, device: str | None, metrics: list[Metric], owners: dict[int, str | None]) -> str | None:
-        """An alias that means two metrics would give values to the wrong one [tck-id-payloads-alias-uniqueness]."""
+        """Detect a duplicate alias, which would assign values to the wrong metric
+        [tck-id-payloads-alias-uniqueness].
+        """
         seen: set[int] = set()
         for metric in metrics:
             alias = metric.alias
@@ -320,7 +322,7 @@ class NodeView:
         return None
 
     def _late(self, raw: _Raw) -> Action:
-        """History, whatever its metrics say of themselves; births and deaths of another time change nothing."""
+        """Report late data as history, whatever its flags. Late births and deaths do not change the state."""
         topic = raw.topic
         if topic.type in (MessageType.DBIRTH, MessageType.DDEATH):
             return Refused(str(topic), "belongs to an earlier session")
@@ -339,7 +341,7 @@ class NodeView:
         return Data(self.id, topic.device, payload, True, named)
 
     def _source_then(self, device: str | None, at: int | None) -> Source | None:
-        """The names that were in force at that time: an alias may mean something else in each session."""
+        """Return the metric table that applied at that time, since aliases can change with each session."""
         if at is None or at >= self._birth_at:
             return self.source(device)
         return self._before.get(device) if at >= self._before_at else None

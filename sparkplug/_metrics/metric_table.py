@@ -16,7 +16,7 @@ GOOD: Final = 192
 
 @final
 class Source:
-    """What a birth named, with the latest live values. Of ``device`` None: the node itself."""
+    """The metrics of a birth, with their latest live values. ``device`` is None for the node itself."""
 
     __slots__ = ("at", "by_alias", "device", "metrics", "online", "types")
 
@@ -37,13 +37,13 @@ class Source:
             self.types[metric.alias] = metric.datatype
 
     def replace(self, metrics: Iterable[Metric]) -> None:
-        """The metrics of a birth in place of the former ones."""
+        """Replace the metrics with those of a new birth."""
         self.metrics, self.by_alias, self.types = {}, {}, {}
         for metric in metrics:
             self.add(metric)
 
     def find(self, metric: Metric) -> Metric | None:
-        """The metric of the birth that is meant, by its alias or else its name."""
+        """Look up a metric of the birth by alias, or else by name."""
         if metric.alias is not None:
             found = self.by_alias.get(metric.alias)
             if found is not None or metric.name is None:
@@ -52,7 +52,7 @@ class Source:
 
 
 def bd_seq_of(metrics: Iterable[Metric]) -> int | None:
-    """The bdSeq of a birth or death; Int64, or UInt64 as before 3.0."""
+    """Return the bdSeq of a birth or death: an Int64, or a UInt64 before Sparkplug 3.0."""
     for metric in metrics:
         if metric.name == BD_SEQ and isinstance(metric.value, int) and not isinstance(metric.value, bool):
             return metric.value
@@ -60,12 +60,12 @@ def bd_seq_of(metrics: Iterable[Metric]) -> int | None:
 
 
 def asks_rebirth(metrics: Iterable[Metric]) -> bool:
-    """A command holds the request for a rebirth [tck-id-operational-behavior-data-commands-ncmd-rebirth-value]."""
+    """Tell whether a command requests a rebirth [tck-id-operational-behavior-data-commands-ncmd-rebirth-value]."""
     return any(metric.name == REBIRTH and metric.value is True for metric in metrics)
 
 
 def name_fault(metrics: Iterable[Metric]) -> str | None:
-    """Why the metrics of a birth cannot be told apart by name; None when they can."""
+    """Return why the metrics of a birth have no unique names, or None if they have."""
     names: set[str] = set()
     for metric in metrics:
         if not metric.name:
@@ -77,7 +77,7 @@ def name_fault(metrics: Iterable[Metric]) -> str | None:
 
 
 def update(current: Metric, metric: Metric, at: int | None) -> None:
-    """The live value becomes that of a data message; ``at`` is the payload's time, for a metric without one."""
+    """Set a live value from a data message. ``at`` is the payload's timestamp, for a metric without one."""
     value = metric.value
     if isinstance(value, Template) and isinstance(current.value, Template):
         value = _merged(current.value, value)
@@ -99,7 +99,7 @@ def _merged_properties(whole: PropertySet | None, part: PropertySet | None) -> P
 
 
 def _merged(whole: Template, part: Template) -> Template:
-    """In data an instance may hold some of its members only [tck-id-payloads-template-instance-members-data]."""
+    """Merge a template instance that has only some members [tck-id-payloads-template-instance-members-data]."""
     members = {member.name: member for member in whole.metrics}
     for member in part.metrics:
         merged = members[member.name] = replace(members.get(member.name, member))

@@ -20,7 +20,7 @@ TEXT_CHARS_MAX: Final = 4_194_304  # of the names, units and qualities of one me
 
 
 class _Definition(NamedTuple):
-    """What a birth says of a metric or template member."""
+    """The definition of a metric or template member in a birth."""
 
     name: str
     datatype: int
@@ -69,7 +69,7 @@ class Dictionary:
 
 
 class _Inherited(NamedTuple):
-    """What a metric takes from its payload, or a member from its template instance."""
+    """The fields that a metric inherits from its payload, or a member from its template instance."""
 
     timestamp: int
     quality: object

@@ -1,5 +1,5 @@
-"""The births of one edge node and its devices by the time from which they hold: an alias means what the birth in force
-said when the message was sent, and may mean something else after the next one.
+"""The birth history of one edge node and its devices. An alias is resolved by the birth that was in force when the
+message was sent.
 """
 
 from bisect import bisect_right, insort
@@ -29,7 +29,7 @@ class Birth(NamedTuple):
 
 @final
 class Epochs:
-    """Of one edge node (device None) and its devices."""
+    """The births of one edge node (device None) and its devices."""
 
     def __init__(self) -> None:
         self._births: dict[str | None, list[Birth]] = {}
@@ -39,7 +39,7 @@ class Epochs:
     def add(
         self, device: str | None, at: int, topic: str, data: bytes, metrics: Iterable[Metric], *, current: bool
     ) -> Source:
-        """A birth; ``current``: in force from now on, whatever its time."""
+        """Add a birth. With ``current``, it is in force from now on, whatever its timestamp."""
         births = self._births.setdefault(device, [])
         if not current and (known := next((one for one in births if one.data == data), None)):
             return known.source
@@ -63,7 +63,7 @@ class Epochs:
         return self._current.get(device)
 
     def then(self, device: str | None, at: int | None) -> Source | None:
-        """What was in force at that time (None: now); None when no birth of that time is known for certain."""
+        """Return the birth in force at that time (None: now), or None if it is not known for certain."""
         births = self._births.get(device, [])
         if at is None:
             birth = self._current.get(device) or (births[-1] if births else None)
@@ -104,7 +104,7 @@ class Epochs:
         return message.SerializeToString()
 
     def __iter__(self) -> Iterator[Birth]:
-        """All that are kept, those in force last of their source."""
+        """Yield all stored births, with each source's current birth last."""
         for device, births in self._births.items():
             current = self._current.get(device)
             yield from (birth for birth in births if birth is not current)

@@ -1,6 +1,6 @@
-"""What goes out to the destination: our node, what waits for its turn, and which messages are settled.
+"""The republisher's output: its edge node, the queued messages, and the tracking of their confirmation.
 
-Each of our devices has a queue: births and deaths wait for what was said before them, the backlog for the rate.
+Each device has a queue. Births and deaths wait for the data before them, and the backlog for the rate limit.
 """
 
 from collections import OrderedDict, deque
@@ -23,7 +23,7 @@ _BURST_S: Final = 0.25  # of the rate may go out at once
 
 @final
 class Outflow:
-    """``rate``: messages of the backlog a second, 0 = all at once. ``window_ms``: the replay window, 0 = none.
+    """``rate``: backlog messages per second, 0 = unlimited. ``window_ms``: the replay window, 0 = none.
 
     The queues of the nodes in ``blocked`` wait.
     """
@@ -51,7 +51,7 @@ class Outflow:
         return len(self._sent)
 
     def begin(self, key: Hashable) -> bool:
-        """A message comes in; False when it is under way or done already. ``done`` ends what this begins."""
+        """Start tracking a message until ``done``. Return False if it is already in progress or finished."""
         if key in self._open:
             return False
         if key in self._recent:
@@ -61,7 +61,7 @@ class Outflow:
         return True
 
     def done(self, key: Hashable | None) -> None:
-        """One part of the message less; with the last it is settled."""
+        """Finish one part of a message. After the last part, the message can be acknowledged."""
         if key is None:
             return
         self._open[key] -= 1
@@ -78,7 +78,7 @@ class Outflow:
         return found
 
     def lost(self) -> None:
-        """The destination: what it did not confirm waits again."""
+        """Requeue the unconfirmed messages after the destination was lost."""
         for _, entry in reversed(self._sent):
             if entry.kind is Kind.DATA:
                 entry.target.queue.appendleft(entry)
@@ -87,7 +87,7 @@ class Outflow:
         self._sent.clear()
 
     def confirmed(self, mark: int) -> None:
-        """The destination has all that was said up to ``sent`` == mark."""
+        """Note that the destination has received everything that was sent up to ``sent`` == mark."""
         while self._sent and self._sent[0][0] <= mark:
             position, entry = self._sent.popleft()
             self.done(entry.key)
@@ -103,18 +103,18 @@ class Outflow:
         self._window.clear()
 
     def counted(self, entry: Entry) -> Entry:
-        """One more part of its message, to be said now or queued."""
+        """Count one more part of the entry's message, which is then sent or queued."""
         if entry.key is not None:
             self._open[entry.key] += 1
         return entry
 
     def queue(self, entry: Entry) -> None:
-        """Births and deaths come after what was said before them, history when the rate allows."""
+        """Queue an entry. Births and deaths follow earlier data, and history follows the rate limit."""
         entry.target.barriers += entry.kind is not Kind.DATA
         entry.target.queue.append(self.counted(entry))
 
     def advance(self, now: int) -> list[Told]:
-        """All that may go out now: births and deaths once their turn comes, and what the rate allows of the backlog."""
+        """Send the births and deaths that are due, and as much backlog as the rate limit allows."""
         self._now = now
         if self.node.phase is Phase.BORN:
             safe = self._window.host_seen(now)
@@ -171,7 +171,7 @@ class Outflow:
         return define(target.name, target.latest.metrics().values(), now) + self.node.device_back(target.name, now)
 
     def say(self, entry: Entry, now: int) -> list[Told]:
-        """One DATA; before it a birth, where the device is not online or its birth lacks a metric of another epoch."""
+        """Send one DATA message, preceded by a birth if the device is offline or its birth lacks one of the metrics."""
         target, node, announced = entry.target, self.node, entry.target.announced
         assert announced is not None
         known = announced.datatypes
@@ -216,7 +216,7 @@ class Outflow:
 
 
 def sayable(metric: Metric) -> Metric | None:
-    """The metric as far as it can be written: without what is only about it, if need be."""
+    """Return the metric in a form that can be encoded, without its metadata and properties if necessary."""
     if not metric.datatype:
         return None
     if try_encode(metric) is not None:

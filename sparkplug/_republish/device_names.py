@@ -1,8 +1,8 @@
-"""What the sources of many edge nodes are called as devices of one.
+"""Name the sources of many edge nodes as devices of a single edge node.
 
-The edge node ``g/e`` becomes the device ``g:e``, its device ``d`` becomes ``g:e:d``; ``:`` and ``%`` within an id are
-written %3A and %25, so that no two names are the same. Metrics keep their names. A template definition ``T`` becomes
-``g:e:T``, since definitions of all sources stand in one birth, and so do the references to it.
+The edge node ``g/e`` becomes the device ``g:e``, and its device ``d`` becomes ``g:e:d``. ``:`` and ``%`` in an id are
+written %3A and %25, so that names stay unique. Metrics keep their names. A template definition ``T`` and its references
+become ``g:e:T``, because all definitions share one birth.
 """
 
 from collections.abc import Callable
@@ -18,19 +18,19 @@ _STALE: Final = 500
 
 
 def own_device(id: NodeId, device: str | None) -> str:
-    """The device that stands for a source."""
+    """Return the device id that represents a source."""
     levels = [id.group, id.node] if device is None else [id.group, id.node, device]
     return ":".join(level.replace("%", "%25").replace(":", "%3A") for level in levels)
 
 
 def to_own(metric: Metric, id: NodeId) -> Metric:
-    """A metric of a source as one of ours: templates refer to our definitions, and qualities are standard."""
+    """Convert a source's metric for republishing: qualify template references and standardize the quality."""
     prefix = own_device(id, None) + ":"
     return _with_standard_quality(_renamed(metric, lambda name: prefix + name))
 
 
 def to_source(metric: Metric, id: NodeId) -> Metric:
-    """A metric of ours as the source knows it."""
+    """Convert a republished metric back to the source's form."""
     prefix = own_device(id, None) + ":"
     return _renamed(metric, lambda name: name.removeprefix(prefix))
 

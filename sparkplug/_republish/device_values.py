@@ -1,4 +1,4 @@
-"""The last-value cache of one republished device: ``cache.Values``, read and written as decoded metrics."""
+"""The last-value cache of one republished device: ``last_values.Values``, read and written as decoded metrics."""
 
 import sys
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""What the republisher knows of its sources: their births, and what of each is still to be said."""
+"""The republisher's records of its sources: their births and their unsent messages."""
 
 from collections import deque
 from collections.abc import Hashable, Iterable
@@ -17,7 +17,7 @@ from sparkplug.topic import NodeId
 @final
 @dataclass(frozen=True, slots=True)
 class ToSource:
-    """Publish this at the broker of the sources: a command, at QoS 0 and not retained."""
+    """A command to publish at the source broker, at QoS 0 and not retained."""
 
     topic: str
     payload: bytes
@@ -45,7 +45,7 @@ class Kind(Enum):
 
 @final
 class Node:
-    """An edge node of the sources."""
+    """A source edge node."""
 
     __slots__ = ("alive", "asked_at", "bd_seq", "epochs", "id", "sequences")
 
@@ -60,7 +60,7 @@ class Node:
 
 @final
 class Target:
-    """Our device for a node (``device`` None) or a device of the sources."""
+    """The republished device for a source node (``device`` None) or a source device."""
 
     __slots__ = (
         "alive",
@@ -92,7 +92,7 @@ class Target:
 
 @final
 class Entry:
-    """A part of a source's message that is to be said of one device."""
+    """The part of a source message that is to be published for one device."""
 
     __slots__ = ("key", "kind", "metrics", "target")
 
@@ -104,5 +104,5 @@ class Entry:
 
 
 def shape(metrics: Iterable[Metric]) -> dict[str | None, tuple[int, PropertySet | None]]:
-    """What makes a birth another one, values aside."""
+    """Return the fields that distinguish one birth from another, ignoring values."""
     return {metric.name: (metric.datatype, metric.properties) for metric in metrics}

@@ -18,7 +18,7 @@ _PLAIN: Final = tuple(f"conformance-mqtt-{what}" for what in ("qos0", "qos1", "w
 
 @final
 class _Kept:
-    """What a topic should hold, and what it held until a moment ago: a delivery may have been on its way."""
+    """The expected retained message of a topic, and the previous one, which may still be in transit."""
 
     __slots__ = ("_at", "_before", "_now")
 
@@ -40,7 +40,7 @@ class _Kept:
 
 @final
 class BrokerWatch:
-    """One server, judged by what goes in and what comes out."""
+    """Checks one server by the messages that it receives and delivers."""
 
     def __init__(self, verdicts: Verdicts, grace_ms: int) -> None:
         self._verdicts = verdicts
@@ -60,7 +60,7 @@ class BrokerWatch:
             self._births.setdefault(message.topic, _Kept()).set(message.payload, at, self._grace_ms)
 
     def on_will(self, will: Publish, at: int) -> None:
-        """A client is gone in a way that has its will published."""
+        """Note a disconnect that must cause the client's will to be published."""
         self._wills.append(will)
         self._keep(will, at)
 
@@ -101,7 +101,7 @@ class BrokerWatch:
         return False
 
     def _restamped(self, will: Publish, message: Publish, at: int) -> bool:
-        """The same NDEATH with another time, which is allowed if it is that of now."""
+        """Tell whether this is the same NDEATH with a new timestamp, which is allowed if that is the current time."""
         if f"/{MessageType.NDEATH}/" not in will.topic:
             return False
         before, after = read(will.payload), read(message.payload)
@@ -125,7 +125,7 @@ class BrokerWatch:
             verdicts.met(f"{_AWARE}-{kind}-mqtt-retain")
 
     def conclude(self) -> None:
-        """An aware server is one that does all that any other does."""
+        """Add the final results: an aware server must also meet all requirements on an ordinary one."""
         if all(self._verdicts.exercised(id) for id in _PLAIN):
             good = not self._verdicts.failed(_PLAIN)
             self._verdicts.expect(good, "the broker is not conformant", f"{_AWARE}-basic")

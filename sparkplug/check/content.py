@@ -1,6 +1,6 @@
-"""Requirements on metrics: what a birth says of them, and whether data and commands keep to it.
+"""Requirements on metrics: their definition in a birth, and whether data and commands match it.
 
-Read from the protobuf message itself, since the model has already forgiven what is to be judged here.
+The checks read the protobuf message directly, because decoding to the model tolerates these faults.
 """
 
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ _OF_DEVICE: Final = "dbirth", "ddata"
 
 
 def read(payload: bytes) -> Any:
-    """The protobuf message, None when it is none."""
+    """Parse the protobuf message, or return None if it is invalid."""
     try:
         return parse(payload)
     except PayloadError:
@@ -72,7 +72,7 @@ class Content:
         self._definitions: dict[str, Any] | None = None
 
     def birth(self, device: str | None, where: str, message: Any, at: int) -> None:
-        """Judge a birth, and know its metrics from now on."""
+        """Check a birth and record its metrics."""
         verdicts, kind = self._verdicts, "nbirth" if device is None else "dbirth"
         if device is None:
             self.sources, self._aliases = {}, {}
@@ -118,7 +118,7 @@ class Content:
         self.sources[device] = known
 
     def data(self, device: str | None, where: str, message: Any, at: int) -> None:
-        """Judge data against the birth, if that was seen."""
+        """Check data against its birth, if that was seen."""
         verdicts, source = self._verdicts, self.sources.get(device)
         kind, birth = ("ndata", "nbirth") if device is None else ("ddata", "dbirth")
         verdicts.expect(len(message.metrics) > 0, f"{where}: no metrics", f"topics-{kind}-payload")
@@ -149,7 +149,7 @@ class Content:
         verdicts.expect(changed or not repeated, f"{where}: nothing changed", *soft)
 
     def command(self, device: str | None, where: str, message: Any, at: int) -> None:
-        """Judge what a host wants to write."""
+        """Check the metrics of a command."""
         verdicts, source = self._verdicts, self.sources.get(device)
         kind = "ncmd" if device is None else "dcmd"
         verdicts.expect(len(message.metrics) > 0, f"{where}: no metrics", f"topics-{kind}-payload")
@@ -174,7 +174,7 @@ class Content:
             verdicts.expect(metric.boolean_value, f"{where}: its value is not true", f"{ids}-value")
 
     def _known(self, source: dict[str, Known] | None, metric: Any, where: str) -> tuple[Known | None, str]:
-        """The metric of the birth that is meant, and how to call it."""
+        """Look up the metric in the birth; return it with a label for messages."""
         label = f"{where}: metric {metric.name!r}" if metric.name else f"{where}: alias {metric.alias}"
         if source is None:
             return None, label
@@ -183,7 +183,7 @@ class Content:
         return next((one for one in source.values() if one.alias == metric.alias), None), label
 
     def _check_reference(self, metric: Any, known: Known | None, label: str) -> None:
-        """How data and commands name their metrics."""
+        """Check how data and commands identify their metrics."""
         verdicts = self._verdicts
         named = bool(metric.name) or metric.HasField("alias")
         verdicts.expect(named, f"{label}: neither name nor alias", "payloads-name-requirement")
@@ -194,7 +194,7 @@ class Content:
         verdicts.expect(bare, f"{label} has a datatype", "payloads-metric-datatype-not-req")
 
     def _check_value(self, metric: Any, label: str, type: MessageType, at: int) -> None:
-        """Time, properties, data set and template of a metric in a birth or in data."""
+        """Check the timestamp, properties, data set and template of a metric."""
         verdicts = self._verdicts
         timed = metric.HasField("timestamp")
         verdicts.expect(timed, f"{label} has no timestamp", "payloads-name-birth-data-requirement")
@@ -212,7 +212,7 @@ class Content:
 
 
 def check_sent(verdicts: Verdicts, type: MessageType, where: str, message: Any, at: int) -> None:
-    """The time at which a message says that it was sent."""
+    """Check the payload's timestamp."""
     kind = type.lower()
     ids = [f"payloads-{kind}-timestamp"]
     if type is not MessageType.DDEATH:

@@ -43,13 +43,13 @@ _SEQ_THERE_IDS: Final = {
 
 
 def bd_seq(message: Any) -> Any:
-    """The metric of that name, None without it."""
+    """Return the bdSeq metric, or None."""
     return next((metric for metric in message.metrics if metric.name == BD_SEQ), None)
 
 
 @final
 class EdgeWatch:
-    """One edge node. ``grace_ms``: how long data may still be on its way after what should have stopped it."""
+    """Checks one edge node. ``grace_ms``: how long data may still arrive after the node should have stopped."""
 
     def __init__(self, verdicts: Verdicts, id: NodeId, servers: int, grace_ms: int) -> None:
         self.id = id
@@ -157,7 +157,7 @@ class EdgeWatch:
     # What it reads
 
     def on_state(self, topic: StateTopic, payload: bytes, at: int) -> None:
-        """A STATE was delivered to it."""
+        """Note a STATE that was delivered to the node."""
         if topic != self._primary:
             self._reasons = "wait-id"
             return
@@ -176,7 +176,7 @@ class EdgeWatch:
         self._offline_at = at if not said.online and self._born else None
 
     def on_command(self, message: Publish, at: int) -> None:
-        """A command was delivered to it, or published for it."""
+        """Note a command that was delivered to the node, or published for it."""
         found = read(message.payload)
         if found is None or message.topic.split("/")[2] != MessageType.NCMD:
             return
@@ -223,7 +223,7 @@ class EdgeWatch:
             self._on_data(topic, message, where, at)
 
     def _check_stopped(self, type: MessageType, where: str, at: int) -> None:
-        """Some things must have made the node stop; data that comes long after them has not."""
+        """Report data that arrives long after an event that requires the node to stop."""
         verdicts = self._verdicts
         if self._stale_offline:
             self._stale_offline = False

@@ -27,7 +27,7 @@ MQTT5: Final = 5
 
 @final
 class _Order:
-    """What was delivered of one node's messages."""
+    """The sequence of one node's messages, as delivered to the host."""
 
     __slots__ = ("asked", "missing", "next")
 
@@ -127,7 +127,7 @@ class HostWatch:
     # What it says
 
     def on_state(self, topic: StateTopic, seen: Published, servers: int) -> None:
-        """It published a STATE; ``servers``: how many the same host is on."""
+        """Check a STATE that the host published. ``servers``: the number of servers that it is connected to."""
         verdicts, message = self._verdicts, seen.message
         if self.topic is None:
             self.topic = topic
@@ -186,7 +186,7 @@ class HostWatch:
         verdicts.expect(own and data, why, f"{_TOPIC}-birth-sub-required", f"{_FLOW}-subscription")
 
     def _contradicted(self, said: state.State | None, at: int) -> None:
-        """It read that it is offline: the next that it says must be the opposite."""
+        """Check that a host that has received its own offline STATE publishes an online one next."""
         if self._contradict_at is None:
             return
         self._contradict_at = None
@@ -210,7 +210,7 @@ class HostWatch:
         return said
 
     def on_command(self, topic: Topic, seen: Published, content: Content) -> None:
-        """It published a command; ``content`` is what the node's births say."""
+        """Check a command that the host published, against the node's births in ``content``."""
         verdicts, where = self._verdicts, f"{topic.type} for {topic.id}"
         check_outside(verdicts, topic.type, seen.message)
         self._check_first(False)
@@ -231,7 +231,7 @@ class HostWatch:
     # What it reads
 
     def on_own_state(self, payload: bytes, at: int) -> None:
-        """Its own STATE was delivered to it."""
+        """Note that the host received its own STATE."""
         try:
             said = state.decode(payload)
         except state.StateError:
@@ -240,7 +240,7 @@ class HostWatch:
             self._contradict_at = at
 
     def on_delivered(self, topic: Topic, message: Any, at: int) -> None:
-        """A message of a node was delivered to it."""
+        """Note that the host received a message of a node."""
         id = topic.id
         if topic.type is MessageType.NDEATH:
             self._dead[id] = at
@@ -276,7 +276,7 @@ class HostWatch:
             del self._dead_devices[key]
 
     def on_marked(self, seen: Marked) -> None:
-        """It took somebody for gone."""
+        """Note that the host marked a node or device offline."""
         verdicts, where = self._verdicts, f"{self.name}: {seen.id}/{seen.device or ''}"
         died = self._dead.get(seen.id)
         times = self._dead_devices.get((seen.id, seen.device), set()) if seen.device is not None else set()

@@ -2,7 +2,7 @@
 
 
 def matches(name: str, topic: str) -> bool:
-    """The filter ``name`` takes the topic [MQTT-4.7.1-2, MQTT-4.7.1-3, MQTT-4.7.2-1]."""
+    """Tell whether the filter ``name`` matches the topic [MQTT-4.7.1-2, MQTT-4.7.1-3, MQTT-4.7.2-1]."""
     levels, wanted = topic.split("/"), name.split("/")
     if topic.startswith("$") and wanted[0] in ("+", "#"):
         return False

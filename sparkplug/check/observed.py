@@ -1,6 +1,6 @@
-"""What somebody saw of MQTT clients and a server, as plain records. ``at`` is UTC ms, when it was seen.
+"""Observed events of MQTT clients and servers, as plain records. ``at`` is the time of observation in UTC ms.
 
-``client`` tells clients apart: a client id, or any other name that stays the same; ``server`` likewise.
+``client`` identifies a client, by its client id or any other stable name; ``server`` likewise.
 """
 
 from dataclasses import dataclass
@@ -71,7 +71,7 @@ class Delivered:
 @final
 @dataclass(frozen=True, slots=True)
 class Marked:
-    """A host application took a node (``device`` None) or a device for gone since ``since``, its metrics for stale."""
+    """A host application marked a node (``device`` None) or device offline and its metrics stale, as of ``since``."""
 
     client: str
     at: int

@@ -13,7 +13,7 @@ _EXTENSION: Final = "extension_value"
 
 
 def check_properties(verdicts: Verdicts, properties: Any, label: str, born: bool, depth: int = 0) -> None:
-    """``born``: it stands in a birth, where types must be given."""
+    """Check a property set. ``born``: it is part of a birth, where types are required."""
     even = len(properties.keys) == len(properties.values)
     verdicts.expect(
         even,

@@ -1,4 +1,4 @@
-"""The normative requirements of Sparkplug 3.0.0 by id, each with whom it binds, how strictly, and what it comes to."""
+"""The normative requirements of Sparkplug 3.0.0: the id, subject, level and summary of each."""
 
 from dataclasses import dataclass
 from typing import Final, final
@@ -332,7 +332,7 @@ MAY an NDEATH may get the time of its delivery
 @final
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """``id`` without the prefix that all have; ``level`` is MUST, SHOULD or MAY, also where the text says NOT."""
+    """``id`` omits the common prefix. ``level`` is MUST, SHOULD or MAY, also for prohibitions."""
 
     id: str
     role: str

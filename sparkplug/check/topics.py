@@ -1,4 +1,4 @@
-"""Requirements on topics, QoS and retain: all that the outside of a PUBLISH shows."""
+"""Requirements on the topic, QoS and retain flag of a PUBLISH."""
 
 from typing import Final
 
@@ -41,13 +41,13 @@ _ID_IDS: Final = (
 
 
 def is_ours(topic: str) -> bool:
-    """The topic is meant to be Sparkplug's: what else clients publish is not judged."""
+    """Tell whether the topic is in the Sparkplug namespace. Other topics are not checked."""
     first = topic.split("/", 1)[0]
     return first.lower().startswith("spbv") or (first == STATE and topic.count("/") == 1)
 
 
 def check_topic(verdicts: Verdicts, topic: str) -> Topic | None:
-    """Judge a topic that is_ours; returns what it says, None when it is STATE or cannot be read."""
+    """Check a Sparkplug topic and return it parsed, or None for a STATE or an invalid topic."""
     levels = topic.split("/")
     if levels[0] == STATE:
         return None
@@ -84,6 +84,6 @@ def _check_ids(verdicts: Verdicts, topic: str, values: list[str]) -> None:
 
 
 def check_outside(verdicts: Verdicts, type: MessageType, message: Publish) -> None:
-    """Judge QoS and retain of a message."""
+    """Check the QoS and retain flag of a message."""
     verdicts.expect(message.qos == 0, f"{message.topic}: QoS {message.qos}", *_QOS_IDS.get(type, ()))
     verdicts.expect(not message.retain, f"{message.topic}: retained", *_RETAIN_IDS.get(type, ()))

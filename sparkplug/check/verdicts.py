@@ -1,4 +1,4 @@
-"""What came of each requirement: how often it was met, and what did not meet it."""
+"""The result for each requirement: how often it was met, and its violations."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ class Outcome(StrEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One requirement: ``met`` and ``unmet`` count the occasions, ``evidence`` holds the first of those unmet."""
+    """The result for one requirement: ``met`` and ``unmet`` are counts, and ``evidence`` has the first violations."""
 
     id: str
     role: str
@@ -34,7 +34,7 @@ class Finding:
 
 @final
 class Verdicts:
-    """Collected as traffic passes; ids are written without the prefix that all have."""
+    """Collects the results as traffic passes. Ids omit the common prefix."""
 
     def __init__(self) -> None:
         self._met: Counter[str] = Counter()
@@ -42,7 +42,7 @@ class Verdicts:
         self._evidence: dict[str, list[str]] = {}
 
     def expect(self, good: bool, why: str, *ids: str) -> bool:
-        """An occasion for these requirements; ``why`` says what was wrong if it was not ``good``."""
+        """Record one check of these requirements. ``why`` describes the violation if it is not ``good``."""
         for id in ids:
             assert id in REQUIREMENTS, id
             if good:

@@ -1,4 +1,4 @@
-"""The core without sockets and disk, for the benchmarks of its parts: clients by name, bytes in, commits at once."""
+"""The core without sockets or disk, for micro-benchmarks. Commits complete at once."""
 
 from typing import final
 
@@ -12,7 +12,7 @@ from gateway.mqtt.packets import V311, Connect, Disconnect, Filter, Subscribe
 
 @final
 class Rig:
-    """Clients speak 3.1.1. Nothing leaves before ``take``, nothing is durable before ``commit``."""
+    """Clients use MQTT 3.1.1. Output is sent only by ``take``, and stored only by ``commit``."""
 
     def __init__(self, limits: Limits) -> None:
         self.now = 1_000_000
@@ -20,7 +20,7 @@ class Rig:
         self.clients: dict[str, Client] = {}
 
     def connect(self, name: str, persistent: bool) -> Client:
-        """A connection with its CONNACK out."""
+        """Open a connection and discard its CONNACK."""
         router = self.router
         client = router.open(self, name, self.now)
         self.clients[name] = client
@@ -40,19 +40,19 @@ class Rig:
         return client
 
     def publisher(self, name: str, topic: bytes, qos: int, payload: bytes, count: int) -> bytes:
-        """Connect, and the bytes of ``count`` PUBLISH packets to feed."""
+        """Connect, and return ``count`` encoded PUBLISH packets."""
         self.connect(name, False)
         return b"".join(
             encode_publish(V311, topic, payload, qos, False, False, i + 1 if qos else 0, b"") for i in range(count)
         )
 
     def leave(self, name: str) -> None:
-        """DISCONNECT, and the socket is gone."""
+        """Send DISCONNECT and close the connection."""
         self.feed(name, encode(Disconnect(0), V311))
         self.router.on_closed(self.clients.pop(name), self.now)
 
     def feed(self, name: str, data: bytes) -> None:
-        """Bytes of this client, packet by packet to the core."""
+        """Pass a client's bytes to the core, packet by packet."""
         client = self.clients[name]
         decoder = client.decoder
         decoder.feed(data)
@@ -63,11 +63,11 @@ class Rig:
             self.router.on_packet(client, packet, self.now)
 
     def take(self) -> dict[str, bytes]:
-        """What the core has to write, by client."""
+        """Return the core's output for each client."""
         return {client.peer: client.take() for client in self.router.take_sends()}
 
     def commit(self) -> Batch | None:
-        """The batch that is due, taken as if it were on disk."""
+        """Take the pending batch and report it as committed."""
         batch = self.router.take_batch(self.now)
         if batch is not None:
             self.router.on_committed(batch.number, self.now)

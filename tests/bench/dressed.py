@@ -1,10 +1,9 @@
-"""What an appliance's dress costs: the same rows plain, and with a TLS listener, metrics, the status page and rules.
+"""Measure the cost of an appliance's features: TLS listener, ACL rules, metrics and the status page.
 
-``python -m tests.bench.dressed [ROUNDS] [MS] [ROWS]`` prints a line of JSON for each row: messages per second of both
-(medians), and dressed over plain for the rate, the broker's CPU for each message and the 99th percentile of the
-delivery (medians of the ratios of neighbouring runs). Dressed: rules for every topic, a listener with TLS, metrics read
-each second, one page that is looked at. The load comes by plain TCP both times: what TLS itself costs is OpenSSL's.
-Exit status 1 when a rate, or the CPU of a paced row, is more than 5 per cent worse.
+``python -m tests.bench.dressed [ROUNDS] [MS] [ROWS]`` prints a JSON line per row: the median rates with and without the
+features, and the median paired ratios of rate, CPU per message and p99 latency. Metrics are read each second and one
+page is open. The load uses plain TCP in both cases. Exit status 1 if a rate, or the CPU of a paced row, is more than 5%
+worse.
 """
 
 import contextlib
@@ -44,7 +43,7 @@ RULES: Final = (
 
 
 def dress(folder: Path, port: int) -> dict[str, object]:
-    """Settings; ``port`` is for HTTP. The plant's certificates are made in ``folder``."""
+    """Return the settings that enable the features. ``port`` is for HTTP; certificates are created in ``folder``."""
     authority = Authority(folder / "ca", read_clocks().wall_ms)
     if not authority.certificate.exists():
         authority.create("bench")
@@ -59,7 +58,7 @@ def dress(folder: Path, port: int) -> dict[str, object]:
 
 
 def shown(rule: dict[str, str]) -> str:
-    """A rule as text of a setting."""
+    """Format an ACL rule as a setting value."""
     action = next(iter(rule))
     more = "".join(f";{key}={rule[key]}" for key in ("username", "client_id") if key in rule)
     return f"{action} {rule[action]} {rule['topic']}{more}"
@@ -73,7 +72,7 @@ def stand_still(still: bool, *pids: int) -> None:
 
 @final
 class Dressed:
-    """A broker in its dress, with one page open and metrics read each second; it stands still while others run."""
+    """A broker with the features enabled, one open page and a metrics scraper. It is paused while others run."""
 
     def __init__(self, broker: Server, port: int) -> None:
         self.broker = broker
@@ -109,7 +108,7 @@ class Dressed:
 
 
 def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> Figures:
-    """Turn about on two brokers: plain, dressed, dressed, plain, ...; short runs, since machines have their hours."""
+    """Alternate short runs on the two brokers, so that changes in the machine's speed affect both."""
     port = free_port()
     load = {**row.load, "run_ms": run_ms, "warm_ms": min(200, run_ms)}
     runs: dict[bool, list[Figures]] = {False: [], True: []}
@@ -136,7 +135,7 @@ def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> Figures:
 
 
 def empty(broker: Server) -> None:
-    """What the run has left would wait for ever."""
+    """Drain the messages that a run has left queued."""
     control = broker.data_dir / "control.sock"
     for one in ask(control, {"cmd": "sessions"}):
         with contextlib.suppress(RefusedError):  # it has ended by itself
@@ -170,7 +169,7 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
 
 
 def main(given: Sequence[str]) -> int:
-    """ROUNDS, MS, ROWS; each may be left out."""
+    """Take the optional arguments ROUNDS, MS and ROWS."""
     rounds, run_ms, names = [*given, *("21", "400", MEASURED)[len(given) :]][:3]
     missed = False
     with tempfile.TemporaryDirectory() as folder:

@@ -1,4 +1,4 @@
-"""What wrong passwords cost live traffic: QoS 1 messages at an even pace, without and with a flood of logins.
+"""Measure the latency of paced QoS 1 traffic with and without a flood of failed logins.
 
 ``python -m tests.bench.logins [LOGINS_PER_S] [SECONDS]`` prints one line of JSON: microseconds from PUBLISH to delivery
 (p50, p99, p99.9) before, during and after, the reason codes, and the broker's CPU share. The broker, with what

@@ -1,4 +1,4 @@
-"""One load against one broker: processes pinned to their cores, and what the kernel says of them."""
+"""Run one load against one broker, pinned to their cores, and read their resource use."""
 
 import importlib.util
 import json
@@ -21,7 +21,7 @@ BEHIND: Final = ("chrt", "--idle", "0")
 
 
 def interpreted_modules() -> list[str]:
-    """Modules that ought to be compiled and are not (mypyc falls back to the .py without a word)."""
+    """List the modules that should be compiled but are not; mypyc falls back silently."""
     specs = {name: importlib.util.find_spec(name) for name in modules_to_compile()}
     return [name for name, spec in specs.items() if spec is None or not str(spec.origin).endswith(".so")]
 
@@ -37,7 +37,7 @@ def interpreted_copy(directory: Path) -> Path:
 
 @contextmanager
 def pinned(core: int | None) -> Iterator[None]:
-    """Processes started inside run on that core, before all others there where that is allowed."""
+    """Pin the processes started in the block to this core, at high priority if permitted."""
     before, nice = os.sched_getaffinity(0), os.getpriority(os.PRIO_PROCESS, 0)
     if core is not None:
         os.sched_setaffinity(0, {core})
@@ -52,7 +52,7 @@ def pinned(core: int | None) -> Iterator[None]:
 
 
 def cores() -> tuple[int | None, int | None]:
-    """One for the broker, one for the load; nothing is pinned where there is only one."""
+    """Return a core for the broker and one for the load. With a single core, nothing is pinned."""
     found = sorted(os.sched_getaffinity(0))
     return (found[0], found[-1]) if len(found) > 1 else (None, None)
 
@@ -66,7 +66,7 @@ class Bench:
         self.load = build_c(Path(__file__).with_name("load.c"), directory / "load", "-lm")
 
     def server(self, kind: str, data: Path, settings: Mapping[str, object], inflight: int) -> Server:
-        """A contestant, not started yet. ``settings`` are in its own language."""
+        """Return a broker that is not started yet. ``settings`` are in its own format."""
         if kind in (MOSQUITTO, AUTOSAVE):
             extra = SAVE_CHANGES if kind == AUTOSAVE else {}
             return Mosquitto(data / kind, {"max_inflight_messages": inflight, **settings, **extra})
@@ -141,7 +141,7 @@ class Bench:
             return int(total[3]) / found["total"] if total[-1:] == ["total"] else None
 
     def ceiling(self, row: Row, run_ms: int) -> float:
-        """What the load does against a relay that parses nothing (QoS 0, one publisher): messages per second."""
+        """Return the load generator's maximum rate, against a relay that parses nothing (QoS 0, one publisher)."""
         with pinned(cores()[0]):
             relay = subprocess.Popen(
                 [self.load, "relay", str(round(row.load["collectors"]))], stdout=subprocess.PIPE, text=True
@@ -157,7 +157,7 @@ class Bench:
 
 
 def finished(load: subprocess.Popen[str]) -> Figures:
-    """What a run of the load found, once it is over. RuntimeError when it failed."""
+    """Return the results of a finished load run. Raises RuntimeError if it failed."""
     out, errors = load.communicate(timeout=300)
     if load.returncode:
         raise RuntimeError(errors.strip() or f"the load ended with {load.returncode}")

@@ -21,7 +21,7 @@ CHILD: Final = "import json; from tests.bench.micro import rows; print(json.dump
 
 
 def rows_of(root: Path) -> list[tuple[str, float]]:
-    """In a process of its own, with the gateway of that folder."""
+    """Run the micro-benchmarks in a subprocess, with the gateway code in that folder."""
     env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(root), str(REPO)]), "PYTHONSAFEPATH": "1"}
     done = subprocess.run([sys.executable, "-c", CHILD], env=env, check=True, capture_output=True, text=True)
     return [(name, ns) for name, ns in json.loads(done.stdout)]

@@ -19,7 +19,7 @@ PAYLOAD: Final = bytes(64)
 
 
 def rig() -> Rig:
-    """With windows that hold a whole round."""
+    """Build a rig whose inflight windows hold a whole round."""
     limits = Limits()
     limits.max_inflight = limits.receive_maximum = 65535
     limits.max_mqueue_len = 0
@@ -76,7 +76,7 @@ def forward_qos0() -> float:
 
 
 def publish1(persistent: bool) -> tuple[float, float]:
-    """A QoS 1 publish to a collector that is there, and its acknowledgement."""
+    """Time a QoS 1 publish to an online collector, with its acknowledgement."""
     r = rig()
     r.subscriber("taker", "plant/#", 1, persistent)
     frames = r.publisher("giver", b"plant/line1", 1, PAYLOAD, COUNT)
@@ -93,7 +93,7 @@ def publish1(persistent: bool) -> tuple[float, float]:
 
 
 def stored() -> tuple[float, float, float, float]:
-    """A QoS 1 publish to a collector that is away; the commit; reading it back; unpacking alone."""
+    """Time a QoS 1 publish to an offline collector: the commit, the read back, and unpacking alone."""
     r = rig()
     r.subscriber("taker", "plant/#", 1, True)
     r.leave("taker")

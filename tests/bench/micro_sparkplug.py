@@ -42,7 +42,7 @@ def payload(named: bool) -> Payload:
 
 
 def host_ns() -> float:
-    """Best time per NDATA of 30 metrics in a host: decoded, put in order, named, its values the live ones."""
+    """Return the best time for a host to decode, order, name and apply an NDATA of 30 metrics."""
     born, topic = encode(birth()), "spBv1.0/g/NDATA/n"
     frames = []
     for seq in range(1, 256):
@@ -65,7 +65,7 @@ def host_ns() -> float:
 
 
 def ingest_ns(qos: int, bridge: bool) -> float:
-    """Best time per NDATA of 30 metrics into the log of a collector that is away, its part of the commit included."""
+    """Return the best time to queue an NDATA of 30 metrics for an offline collector, including the commit."""
     limits = Limits()
     limits.bridge = bridge
     limits.receive_maximum = 65535

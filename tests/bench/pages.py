@@ -1,4 +1,4 @@
-"""What open status pages cost the broker: full load without anybody who looks, and with twenty pages open.
+"""Measure the cost of open status pages: full load with none, and with twenty.
 
 ``python -m tests.bench.pages [ROUNDS] [MS]`` prints a line of JSON for each row: messages per second of both (medians),
 the median of the ratios of neighbouring runs, the share of a core that the page's process took, and events per second
@@ -31,7 +31,7 @@ LEAST: Final = 0.95  # of the rate alone
 
 @contextlib.contextmanager
 def opened(port: int, count: int) -> Iterator[list[socket.socket]]:
-    """The event streams of so many pages. Browsers are on other machines: here the kernel takes what they are sent."""
+    """Open the event streams of this many pages. The kernel buffers their output, since real browsers are remote."""
     with contextlib.ExitStack() as stack:
         pages = [stack.enter_context(socket.create_connection(("127.0.0.1", port), 30)) for _ in range(count)]
         for page in pages:
@@ -43,7 +43,7 @@ def opened(port: int, count: int) -> Iterator[list[socket.socket]]:
 
 
 def events_of(page: socket.socket) -> int:
-    """That came since the last look."""
+    """Count the events received since the last call."""
     try:
         return page.recv(1 << 22).count(EVENT)
     except BlockingIOError:
@@ -51,7 +51,7 @@ def events_of(page: socket.socket) -> int:
 
 
 def page_of(broker: Server) -> int:
-    """The process beside the broker, let go of the broker's core."""
+    """Return the web process, after unpinning it from the broker's core."""
     (pid,) = (int(one) for one in Path(f"/proc/{broker.pid}/task/{broker.pid}/children").read_text().split())
     for task in Path(f"/proc/{pid}/task").iterdir():
         os.sched_setaffinity(int(task.name), range(os.cpu_count() or 1))
@@ -59,7 +59,7 @@ def page_of(broker: Server) -> int:
 
 
 def measure(bench: Bench, row: Row, rounds: int, run_ms: int) -> Figures:
-    """Turn about: alone, with pages, with pages, alone, ..."""
+    """Alternate runs without and with open pages."""
     port = free_port()
     rates: dict[bool, list[float]] = {False: [], True: []}
     ratios, shares, events = [], [], []

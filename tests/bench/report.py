@@ -1,4 +1,4 @@
-"""The figures as text: one line for each contestant, then the targets."""
+"""Format the results as text: one line per broker, then the targets."""
 
 from typing import TextIO
 

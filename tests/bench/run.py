@@ -66,7 +66,7 @@ def summary(runs: Sequence[Figures]) -> Figures:
 
 
 def compare(bench: Bench, rows: Sequence[Row], kinds: Sequence[str], rounds: int, run_ms: int) -> Figures:
-    """All rows with all contestants, round by round; the order turns around each time."""
+    """Run all rows on all brokers, reversing the order in each round."""
     runs: dict[str, dict[str, list[Figures]]] = {}
     ceilings: dict[str, float] = {}
     for turn in range(rounds + PACED_MORE if rounds > 1 else rounds):
@@ -94,7 +94,7 @@ def compare(bench: Bench, rows: Sequence[Row], kinds: Sequence[str], rounds: int
 
 
 def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool) -> Figures:
-    """Connections, the long queue, the interpreter lock, how many messages gather."""
+    """Run the scale benchmarks: connections, a long queue, the GIL and write batching."""
     found: Figures = {"scale": {}, "gil": {}, "commits": {}, "payloads": {}, "sweep": {}, "consume": {}}
     for kind in kinds:
         if kind not in (FOREBAY, MOSQUITTO):

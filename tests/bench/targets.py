@@ -27,7 +27,7 @@ class Target(NamedTuple):
 
 
 def paired(ours: list[float], theirs: list[float]) -> float:
-    """The median ratio of runs that were neighbours in time: what slows the machine for a while slows both."""
+    """Return the median ratio of consecutive runs, which a temporary slowdown affects equally."""
     return median(a / b for a, b in zip(ours, theirs, strict=False))
 
 
@@ -47,7 +47,7 @@ def latency_ratio(figures: Figures, row: str) -> float:
 
 
 def cpu_between(figures: Figures, row: str, other: str) -> float:
-    """CPU for a message in one row over that in another, of the broker itself."""
+    """Return the broker's CPU per message in one row relative to another."""
     rows = figures["rows"]
     return float(rows[row][FOREBAY]["cpu_s_per_million"] / rows[other][FOREBAY]["cpu_s_per_million"])
 

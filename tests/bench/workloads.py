@@ -1,4 +1,4 @@
-"""What is measured: each row is one load, given to each contestant with its own settings."""
+"""The benchmark rows. Each is one load, with settings for each broker."""
 
 from collections.abc import Mapping
 from typing import Final, NamedTuple

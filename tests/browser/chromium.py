@@ -1,4 +1,4 @@
-"""A real Chromium without a window, driven over its own protocol."""
+"""A real headless Chromium, driven over the DevTools protocol."""
 
 import shutil
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ BINARIES: Final = ("chromium", "chromium-browser", "google-chrome-stable", "goog
 
 
 def missing() -> str:
-    """Why no browser can be had here, empty when one can."""
+    """Return why no browser is available, or ""."""
     if binary() is None:
         return "no Chromium is installed (apt install chromium)"
     try:
@@ -41,5 +41,5 @@ def running() -> Iterator[Any]:
 
 
 def axe() -> Path | str:
-    """The script of axe-core, or why it cannot be had."""
+    """Return the axe-core script, or the reason why it is unavailable."""
     return install_npm("axe-core") or NODE / "node_modules" / "axe-core" / "axe.min.js"

@@ -1,4 +1,4 @@
-"""One gateway with a plant behind it, one browser, and a visitor of its own for each test."""
+"""Fixtures: one gateway with simulated traffic, one browser, and a new browser context for each test."""
 
 import re
 from collections.abc import Iterator
@@ -71,7 +71,7 @@ def stand(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[St
 
 @pytest.fixture(scope="package")
 def login(stand: Stand, browser: Any) -> Any:
-    """What a browser keeps of a login."""
+    """The browser's storage state after a login."""
     context = browser.new_context()
     visitor = context.new_page()
     sign_in(visitor, stand)
@@ -88,18 +88,18 @@ def width(request: pytest.FixtureRequest) -> int:
 
 @pytest.fixture
 def stranger(browser: Any, width: int) -> Iterator[Any]:
-    """A page of a browser that has not been here."""
+    """A page in a new browser context, not logged in."""
     yield from visit(browser, width, None)
 
 
 @pytest.fixture
 def visitor(browser: Any, width: int, login: Any) -> Iterator[Any]:
-    """A page of one who is logged in."""
+    """A page of a logged-in user."""
     yield from visit(browser, width, login)
 
 
 def visit(browser: Any, width: int, login: Any, **more: Any) -> Iterator[Any]:
-    """A page on which nothing may go wrong: no error, nothing blocked, nothing from elsewhere."""
+    """Open a page, and fail on any error, blocked resource or external request."""
     context = browser.new_context(viewport={"width": width, "height": 800}, storage_state=login, **more)
     context.set_default_timeout(30_000)
     page = context.new_page()

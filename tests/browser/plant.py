@@ -1,4 +1,4 @@
-"""A small plant behind the page: machines that publish, collectors that are there, slow or away, a Sparkplug node."""
+"""A small simulated plant: publishers, a Sparkplug node, and collectors that are online, slow or offline."""
 
 import contextlib
 import threading

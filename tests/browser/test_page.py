@@ -1,4 +1,4 @@
-"""The status page in a real Chromium, on a phone and on a desk."""
+"""The status page in a real Chromium, at phone and desktop sizes."""
 
 import json
 import re
@@ -232,7 +232,7 @@ def test_nothing_serious_is_found_by_axe(browser: Any, stand: Stand, login: Any,
 
 
 def serious(page: Any, script: Path, path: str) -> None:
-    """With all that is folded away, in which nothing may be wider than the screen either."""
+    """Return serious accessibility violations, with all sections expanded. Nothing may overflow the screen."""
     page.wait_for_load_state()  # the text is there before the style sheet
     page.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = true; })")
     width = page.viewport_size["width"]
@@ -255,7 +255,7 @@ def test_pages_are_small(browser: Any, stand: Stand, login: Any) -> None:
 
 
 def weighed(browser: Any, login: Any, address: str) -> dict[str, int]:
-    """Bytes of a page and all that it loads, in a browser that has kept nothing of the pages before."""
+    """Return the bytes of a page and its resources, with an empty browser cache."""
     context = browser.new_context(storage_state=login)
     page, answers = context.new_page(), list[Any]()
     page.on("response", lambda answer: answers.append(answer))

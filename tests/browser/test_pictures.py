@@ -1,4 +1,4 @@
-"""Pictures of the page, light and dark, on a phone and on a desk: below FOREBAY_PICTURES (``make docs``) or nowhere."""
+"""Screenshots in light and dark mode, at phone and desktop sizes. They are saved below FOREBAY_PICTURES, if set."""
 
 import base64
 import os

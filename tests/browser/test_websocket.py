@@ -50,7 +50,7 @@ class Quiet(http.server.SimpleHTTPRequestHandler):
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """The port of a server of static files, as a plant's own page would come from."""
+    """The port of a static file server that stands in for a plant's own web site."""
     why = install_npm("mqtt")
     if why:
         pytest.skip(why)
@@ -85,7 +85,7 @@ def test_a_page_publishes_and_subscribes(browser: Any, stand: Stand, site: int, 
 
 
 def test_a_page_from_elsewhere_does_not_get_in(browser: Any, stand: Stand, site: int) -> None:
-    """The same page under another name: a browser here must not be a way in for any site that its user looks at."""
+    """A page from another origin must not reach the broker through the user's browser."""
     context = browser.new_context()
     page = context.new_page()
     for name, ends in (("127.0.0.1", "opened"), ("localhost", "refused")):

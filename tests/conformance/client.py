@@ -1,6 +1,6 @@
-"""One MQTT client as the tests use it, over whatever carries bytes: the broker in memory or a socket.
+"""The tests' MQTT client, over an in-memory link or a socket.
 
-Nothing is done behind the test's back: only ``put`` and ``take`` finish a handshake, and they say so.
+It sends nothing on its own: only ``put`` and ``take`` complete a handshake.
 """
 
 import contextlib
@@ -51,7 +51,7 @@ _REPEATED = ("user_property", "subscription_identifier")
 
 
 def properties(values: dict[str, Any]) -> list[tuple[int, Any]]:
-    """``name=value`` as the encoder wants it; None is left out, a list is repeated."""
+    """Convert ``name=value`` arguments to encoder properties. None is omitted and a list is repeated."""
     made: list[tuple[int, Any]] = []
     for name, value in values.items():
         if value is not None:
@@ -61,15 +61,15 @@ def properties(values: dict[str, Any]) -> list[tuple[int, Any]]:
 
 
 class Link(Protocol):
-    """A connection of bytes."""
+    """A byte stream to the broker."""
 
     def send(self, data: bytes) -> None: ...
 
     def receive(self, wait_s: float) -> bytes | None:
-        """What has come; b"" when the broker has closed, None when nothing came within ``wait_s``."""
+        """Return the received bytes, b"" if the broker has closed, or None after ``wait_s`` without data."""
 
     def stall(self) -> None:
-        """What comes is no longer read."""
+        """Stop reading."""
 
     def end(self) -> None:
         """No more will be sent."""
@@ -140,7 +140,7 @@ class Builder:
 
 @final
 class Client:
-    """See the module. ``wire`` makes bytes of this client's version."""
+    """A test client. ``wire`` encodes packets in its protocol version."""
 
     def __init__(self, link: Link, version: int) -> None:
         self.link, self.version = link, version
@@ -188,7 +188,7 @@ class Client:
         return self.waiting.popleft() if self.waiting else self._fresh(wait_s)
 
     def recv(self) -> Got:
-        """The next packet; silence and a close fail."""
+        """Return the next packet. Fail on a timeout or a close."""
         got = self._next(WAIT_S)
         if got is None:
             raise self.failure("the broker closed the connection" if self.closed else "nothing came")
@@ -208,7 +208,7 @@ class Client:
         return self._check(got, kind, fields)
 
     def wait_for(self, kind: str, **fields: Any) -> Got:
-        """The first packet of this kind; others that come before stay for later."""
+        """Return the first packet of this kind, keeping earlier ones for later calls."""
         for index, got in enumerate(self.waiting):
             if got.type == kind:
                 del self.waiting[index]
@@ -232,7 +232,7 @@ class Client:
             raise self.failure(f"expected silence, but {got or ('it was closed' if self.closed else 'a part came')}")
 
     def expect_closed(self, reason: int | tuple[int, ...] | None = None, *, silent: bool = False) -> None:
-        """The broker closes; a 5.0 client is told ``reason`` in a DISCONNECT before, a ``silent`` one nothing."""
+        """Expect a close. An MQTT 5 client first gets DISCONNECT with ``reason``, unless ``silent``."""
         got = self._next(WAIT_S)
         if got is not None:
             allowed = (reason,) if isinstance(reason, int) else reason
@@ -258,11 +258,11 @@ class Client:
             raise self.failure(f"expected a close, but {got or 'it is still open'}")
 
     def stall(self) -> None:
-        """Stop to read: what the broker sends piles up on its side."""
+        """Stop reading, so that the broker's output accumulates."""
         self.link.stall()
 
     def drain(self) -> list[Got]:
-        """Every packet until none comes any more."""
+        """Return all packets until the broker is silent."""
         found = []
         while (got := self._next(GAP_S)) is not None:
             found.append(got)
@@ -282,13 +282,13 @@ class Client:
         return used
 
     def publish(self, topic: str, payload: bytes = b"", qos: int = 0, *, pid: int | None = None, **options: Any) -> int:
-        """Send and wait for nothing; returns the packet id, 0 at QoS 0."""
+        """Publish without waiting. Return the packet id, or 0 at QoS 0."""
         used = (self.pid() if pid is None else pid) if qos else 0
         self.send(self.wire.publish(topic, payload, qos, pid=used, **options if self.version == 5 else _plain(options)))
         return used
 
     def put(self, topic: str, payload: bytes = b"", qos: int = 1, *, pid: int | None = None, **options: Any) -> Got:
-        """Publish and see the handshake to its end (QoS 0: until the broker has read it); the PUBACK or PUBREC."""
+        """Publish, complete the handshake, and return the PUBACK or PUBREC. At QoS 0, wait until it was read."""
         used = self.publish(topic, payload, qos, pid=pid, **options)
         if qos == 0:
             return self.ping()
@@ -325,7 +325,7 @@ class Client:
         return got
 
     def take_all(self) -> list[Got]:
-        """Every PUBLISH until none comes any more; they, and PUBRELs between them, are answered as they come."""
+        """Receive and acknowledge PUBLISH packets until the broker is silent, answering PUBRELs too."""
         found = []
         while (got := self._next(GAP_S)) is not None:
             if got.type == "PUBREL":
@@ -343,7 +343,7 @@ class Client:
         self, *filters: str, qos: int = 0, no_local: bool = False, as_published: bool = False, handling: int = 0,
         identifier: int | None = None, **props: Any,
     ) -> list[int]:  # fmt: skip
-        """Subscribe and wait for the SUBACK; its reason codes. What comes before it stays for later."""
+        """Subscribe and return the SUBACK's reason codes, keeping earlier packets for later calls."""
         options = qos | (4 if no_local else 0) | (8 if as_published else 0) | handling << 4
         pid = self.pid()
         made = properties({"subscription_identifier": identifier, **props})
@@ -369,7 +369,7 @@ class Client:
             raise self.failure("the broker did not close")
 
     def disconnect(self, reason: int | None = None, *, expiry: int | None = None) -> None:
-        """Say goodbye and wait until the broker has closed [MQTT-3.14.4]; what it sent meanwhile stays for later."""
+        """Send DISCONNECT and wait for the close, keeping packets that arrive meanwhile [MQTT-3.14.4]."""
         props = properties({"session_expiry_interval": expiry}) if expiry is not None else None
         with contextlib.suppress(ConnectionError):
             self.send(mqtt.disconnect(self.version, reason, props))

@@ -1,4 +1,4 @@
-"""The broker as the tests see it, once in memory and once as a process behind TCP, with one face."""
+"""One interface to the broker under test, in memory or as a process over TCP."""
 
 import contextlib
 import json
@@ -26,7 +26,7 @@ class Host(Protocol):
     def restart(self) -> None: ...
 
     def check(self) -> None:
-        """After a test: nothing is wrong behind the scenes."""
+        """Check the broker's internal state after a test."""
 
     def status(self) -> dict[str, Any]: ...
 
@@ -100,7 +100,7 @@ class TcpHost:
         return self._ask({"cmd": "session", "client_id": client_id})
 
     def _ask(self, command: dict[str, str]) -> dict[str, Any]:
-        """One line of JSON to the control socket, one back."""
+        """Send one JSON request to the control socket and return the response."""
         folder = os.open(self.server.data_dir, os.O_RDONLY | os.O_DIRECTORY)
         try:
             with socket.socket(socket.AF_UNIX) as sock:
@@ -182,11 +182,11 @@ class Peer:
         return client
 
     def advance(self, seconds: float, *, tcp: float | None = None) -> None:
-        """Let time pass; over TCP really, there ``tcp`` seconds where given."""
+        """Advance the time. Over TCP, really wait, for ``tcp`` seconds if given."""
         self.host.advance(seconds if self.kind == "memory" or tcp is None else tcp)
 
     def settle(self) -> None:
-        """Over TCP a moment, so that what was done on one connection has come through before another goes on."""
+        """Over TCP, wait briefly so that one connection's packets are handled before another's."""
         if self.kind == "tcp":
             time.sleep(0.05)
 
@@ -199,7 +199,7 @@ class Peer:
         return self.host.status()
 
     def session(self, name: str) -> dict[str, Any]:
-        """What the broker says of the session ``prefix-name``."""
+        """Return the broker's status of the session ``prefix-name``."""
         return self.host.session(f"{self.prefix}-{name}")
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Nothing is lost in silence: every drop is counted with its reason, for the broker, for the session and in $SYS."""
+"""Every dropped message is counted with its reason: for the broker, for the session and in $SYS."""
 
 from collections.abc import Callable
 
@@ -80,7 +80,7 @@ CASES = [
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3, "sys_interval": "200ms"})
 @pytest.mark.parametrize(("happen", "reason", "lasting"), CASES, ids=[reason for _, reason, _ in CASES])
 def test_a_drop_is_counted(peer: Peer, happen: Callable[[Peer], None], reason: str, lasting: bool) -> None:
-    """Three of each, in status, in $SYS and, while the session lasts, with the session; and after a crash."""
+    """Three drops of each kind appear in the status, in $SYS and in the session, also after a crash."""
     before = peer.status()["drops"].get(reason, 0)
     happen(peer)
     assert peer.status()["drops"][reason] == before + 3
@@ -101,7 +101,7 @@ def test_a_drop_is_counted(peer: Peer, happen: Callable[[Peer], None], reason: s
 
 
 def test_nothing_is_counted_where_nothing_was_dropped(peer: Peer) -> None:
-    """Live, queued, resent, retained: no drop, and the books of the session balance."""
+    """Live, queued, resent and retained deliveries count no drop, and the session's counters add up."""
     before = peer.status()["drops"]
     client = peer.connect("s", expiry=1000, receive_maximum=2)
     client.subscribe(peer.topic, qos=2)
@@ -122,7 +122,7 @@ def test_nothing_is_counted_where_nothing_was_dropped(peer: Peer) -> None:
 
 
 def test_status_shows_a_queue(peer: Peer) -> None:
-    """Depth, bytes and the age of the oldest, for a session that is away; so after a crash."""
+    """An offline session reports its depth, bytes and oldest age, also after a crash."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
     client.drop()

@@ -1,4 +1,4 @@
-"""The log of an APPLICATION: what falls off, at which pace it is read, and who of a group gets what."""
+"""The APPLICATION log: retention, drain rate, and distribution in shared groups."""
 
 import pytest
 
@@ -68,7 +68,7 @@ EARLIEST = {"client_type": "*app*=application;start=earliest", "application_log.
 @pytest.mark.settings(EARLIEST)
 @pytest.mark.parametrize("crash", [False, True])
 def test_a_new_application_begins_with_the_earliest(peer: Peer, crash: bool) -> None:
-    """Also with what everybody has already, and its filter says what is its own."""
+    """This includes messages that all others have acknowledged, selected by the client's filter."""
     device = peer.connect("device", clean=False, expiry=1000)
     device.subscribe(f"{peer.topic}/#", qos=1)
     giver = peer.connect("p")

@@ -1,4 +1,4 @@
-"""A connection that takes less than it is sent: what waits for slots, what for the socket, and QoS 0 in both cases."""
+"""Delivery on a congested connection: waiting for inflight slots or for the socket, and QoS 0 in both cases."""
 
 import pytest
 
@@ -67,7 +67,7 @@ def test_qos_1_and_2_wait_at_a_full_window_and_go_on_with_a_free_slot(peer: Peer
 @pytest.mark.settings({"mqtt.max_inflight": 1})
 @pytest.mark.parametrize("persistent", [False, True], ids=["memory", "persistent"])
 def test_qos_0_flows_past_a_full_window(peer: Peer, persistent: bool) -> None:
-    """It needs no slot, so it is not behind what waits for one."""
+    """QoS 0 needs no inflight slot, so it overtakes messages that wait for one."""
     client = peer.connect("s", expiry=100 if persistent else None)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -156,7 +156,7 @@ def test_stored_qos_0_keeps_its_order_over_a_restart(peer: Peer, old: bool) -> N
 
 @keeps
 def test_free_slots_bound_what_a_congested_connection_is_sent(peer: Peer) -> None:
-    """Whatever the QoS: it is full, so an acknowledgement brings nothing but what the slots allow."""
+    """A congested client gets only what its inflight slots allow, whatever the QoS."""
     client = peer.connect("s")
     client.subscribe(f"{peer.prefix}/#", qos=1)
     publisher = peer.connect("p")
@@ -182,7 +182,7 @@ def test_free_slots_bound_what_a_congested_connection_is_sent(peer: Peer) -> Non
     {"mqtt.max_inflight": 1, "mqtt.mqueue_priorities": PRIORITIES, "mqtt.max_mqueue_len": 5000, "sys_interval": 0}
 )
 def test_a_full_window_stops_at_the_priority_whose_turn_it_is(peer: Peer) -> None:
-    """A lower one has QoS 0, the current one has none: nothing goes. It goes on with the acknowledgement."""
+    """Nothing is sent while only a lower priority has QoS 0 messages. An acknowledgement resumes delivery."""
     client = stalled(peer)
     for number in range(2):
         put(peer, "high", str(number).encode(), 1)

@@ -29,7 +29,7 @@ def test_a_reconnect_resends_at_once_with_the_same_id(peer: Peer, version: int) 
 
 
 def test_a_resend_keeps_the_order_before_newer_messages(peer: Peer) -> None:
-    """[MQTT-4.6.0-1], and one FIFO: what came while the client was away follows."""
+    """Messages queued while the client was offline follow the resent ones, in order [MQTT-4.6.0-1]."""
     client = subscriber(peer)
     publisher = peer.connect("p")
     for payload in (b"1", b"2", b"3", b"4"):
@@ -54,7 +54,7 @@ def test_a_resend_keeps_the_order_before_newer_messages(peer: Peer) -> None:
 
 
 def test_the_order_survives_a_crash(peer: Peer) -> None:
-    """One FIFO over topics and QoS, what was in flight first; nothing is lost [MQTT-4.6.0-5]."""
+    """There is one queue for all topics and QoS levels, and inflight messages come first [MQTT-4.6.0-5]."""
     client = subscriber(peer, qos=2, receive_maximum=3)
     publisher = peer.connect("p")
     for number in range(8):
@@ -144,7 +144,7 @@ def test_the_incoming_qos_2_id_is_durable(peer: Peer) -> None:
 
 
 def test_a_completed_qos_2_id_stays_completed_after_a_crash(peer: Peer) -> None:
-    """PUBCOMP is a promise too: the id is free, a PUBLISH with it is a new message [MQTT-4.3.3-12]."""
+    """After PUBCOMP the packet id is free, so a PUBLISH with it is a new message [MQTT-4.3.3-12]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p", expiry=1000)
     publisher.put(f"{peer.topic}/a", b"first", qos=2, pid=7)
@@ -233,7 +233,7 @@ def test_nothing_is_resent_on_a_live_connection(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_inflight": 65_535})
 def test_no_id_in_flight_is_reused_after_the_wrap(peer: Peer) -> None:
-    """Ids run from 1 to 65,535 and pass by what is still in flight [MQTT-2.2.1-4]."""
+    """Packet ids run from 1 to 65,535 and skip those still in flight [MQTT-2.2.1-4]."""
     client = peer.connect("s", receive_maximum=65_535)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -263,7 +263,7 @@ def test_the_lower_qos_is_delivered(peer: Peer, publish: int, subscribe: int) ->
 
 @pytest.mark.settings({"mqtt.upgrade_qos": True})
 def test_upgrade_qos_delivers_the_higher(peer: Peer) -> None:
-    """With upgrade_qos a subscription lifts what was published lower; the setting is off by default."""
+    """With upgrade_qos, which is off by default, a subscription raises the published QoS."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -280,7 +280,7 @@ def test_upgrade_qos_delivers_the_higher(peer: Peer) -> None:
 
 
 def test_acknowledged_means_kept(peer: Peer) -> None:
-    """What was answered with PUBACK or PUBREC is there after a crash in that moment [MQTT-4.3.2-4], [MQTT-4.3.3-8]."""
+    """A message survives a crash right after its PUBACK or PUBREC [MQTT-4.3.2-4], [MQTT-4.3.3-8]."""
     subscriber(peer, qos=2).disconnect()
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"one", qos=1)
@@ -299,7 +299,9 @@ def test_acknowledged_means_kept(peer: Peer) -> None:
 
 
 def test_a_subscription_is_kept_once_it_was_acknowledged(peer: Peer) -> None:
-    """SUBACK and UNSUBACK of a persistent session are promises too [MQTT-3.8.4-1], [MQTT-3.10.4-4]."""
+    """A persistent session's subscriptions are durable once SUBACK or UNSUBACK is sent [MQTT-3.8.4-1],
+    [MQTT-3.10.4-4].
+    """
     client = peer.connect("s", expiry=1000)
     client.subscribe(f"{peer.topic}/a", qos=1)
     client.subscribe(f"{peer.topic}/b", qos=1)
@@ -315,7 +317,7 @@ def test_a_subscription_is_kept_once_it_was_acknowledged(peer: Peer) -> None:
 
 @pytest.mark.parametrize("answer", ["PUBACK", "PUBREC"])
 def test_a_late_acknowledgement_settles_nothing_else(peer: Peer, answer: str) -> None:
-    """A delivery of before the crash, acknowledged after it, must not settle another message [MQTT-2.2.1-4].
+    """An acknowledgement from before a crash must not match another message after it [MQTT-2.2.1-4].
 
     The client still holds the ids of before the crash; its answers leave in one segment with its CONNECT.
     """
@@ -341,7 +343,7 @@ def test_a_late_acknowledgement_settles_nothing_else(peer: Peer, answer: str) ->
 
 
 def test_ids_after_a_crash_are_not_those_of_before(peer: Peer) -> None:
-    """Allocation goes on behind the reserved block: an id that was out before the crash names no other message."""
+    """Packet ids continue after the reserved block, so none from before the crash is reused."""
     client = subscriber(peer, receive_maximum=10)
     publisher = peer.connect("p")
     for number in range(5):

@@ -1,6 +1,6 @@
-"""Nothing is said before the commit that it promises: commits are held back, and the answer must wait.
+"""No acknowledgement precedes its commit. The tests delay commits and check that the response waits.
 
-In memory only; that the disk keeps what a commit says is proven by the crash tests, and by every ``restart`` here.
+They run in memory only. The crash tests check that commits reach the disk.
 """
 
 from collections.abc import Iterator
@@ -52,7 +52,7 @@ def test_the_publisher_waits_for_the_commit(
 
 
 def test_a_held_message_dies_with_the_broker(peer: Peer, broker: MemoryBroker) -> None:
-    """The other half: what was not acknowledged may be lost, and its packet id is new again."""
+    """An unacknowledged message may be lost, and its packet id is then free again."""
     subscriber(peer).drop()
     publisher = peer.connect("p", expiry=1000)
     broker.hold()
@@ -69,7 +69,7 @@ def test_a_held_message_dies_with_the_broker(peer: Peer, broker: MemoryBroker) -
 
 @pytest.mark.parametrize("qos", [1, 2])
 def test_a_retained_message_is_durable_though_nobody_subscribes(peer: Peer, broker: MemoryBroker, qos: int) -> None:
-    """[MQTT-3.3.1-5] with the acknowledgement as the promise; so for an empty payload that clears."""
+    """A retained message, or its removal by an empty payload, is durable once acknowledged [MQTT-3.3.1-5]."""
     publisher = peer.connect("p")
     for payload in (b"kept", b""):
         broker.hold()
@@ -80,7 +80,7 @@ def test_a_retained_message_is_durable_though_nobody_subscribes(peer: Peer, brok
 
 
 def test_nobody_waits_where_nothing_is_kept(peer: Peer, broker: MemoryBroker) -> None:
-    """Memory sessions only: the answer needs no disk, at QoS 1 and 2."""
+    """With only non-persistent sessions, QoS 1 and 2 are acknowledged without a commit."""
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=2)
     publisher = peer.connect("p")
@@ -167,7 +167,7 @@ def test_a_crash_between_pubrec_and_its_commit_sends_the_publish_again(peer: Pee
 
 @pytest.mark.parametrize("expiry", [1000, None])
 def test_connack_waits_for_a_new_persistent_session(peer: Peer, broker: MemoryBroker, expiry: int | None) -> None:
-    """A client that was told of its session finds it after a crash; a memory session needs no disk."""
+    """A session survives a crash once CONNACK is sent. A non-persistent session needs no commit."""
     broker.hold()
     client = peer.open()
     client.send_connect("d-s", clean=True, expiry=expiry)
@@ -182,7 +182,7 @@ def test_connack_waits_for_a_new_persistent_session(peer: Peer, broker: MemoryBr
 
 
 def test_connack_of_a_clean_start_waits_until_the_old_session_is_gone(peer: Peer, broker: MemoryBroker) -> None:
-    """Session present 0 is a promise too: nothing of the old session comes back after a crash [MQTT-3.1.2-4]."""
+    """After Session Present 0, a crash does not bring the old session back [MQTT-3.1.2-4]."""
     subscriber(peer).drop()
     broker.hold()
     client = peer.open()
@@ -211,7 +211,7 @@ def test_suback_and_unsuback_wait(peer: Peer, broker: MemoryBroker, expiry: int 
 
 
 def test_one_publisher_does_not_wait_for_another(peer: Peer, broker: MemoryBroker) -> None:
-    """Only what goes to a persistent session waits; the order holds for each connection alone."""
+    """Only messages for persistent sessions wait for the commit, and order is kept per connection."""
     subscriber(peer).drop()
     slow, quick = peer.connect("slow"), peer.connect("quick")
     broker.hold()
@@ -237,7 +237,7 @@ def test_qos_2_never_holds_qos_1(peer: Peer, broker: MemoryBroker) -> None:
 
 
 def test_a_failed_commit_acknowledges_nothing_and_is_tried_again(peer: Peer, broker: MemoryBroker) -> None:
-    """Disk trouble: the publish stays pending; once the disk works it is kept and answered."""
+    """After a disk error the publish stays pending, and is stored and acknowledged once the disk works."""
     subscriber(peer).drop()
     publisher = peer.connect("p")
     broker.hold()
@@ -294,7 +294,7 @@ def test_a_will_and_the_end_of_its_waiting_are_one_transaction(peer: Peer, broke
 
 
 def test_packet_ids_of_a_block_are_not_used_before_it_is_reserved(peer: Peer, broker: MemoryBroker) -> None:
-    """Deliveries with a crash in between: no id of before names another message after it [MQTT-2.2.1-4]."""
+    """No packet id from before a crash identifies another message after it [MQTT-2.2.1-4]."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
     before: dict[int, bytes] = {}
@@ -352,7 +352,7 @@ def test_a_new_router_finds_all_its_segments(peer: Peer, broker: MemoryBroker) -
 
 
 def test_delivered_to_all_needs_no_disk(peer: Peer, broker: MemoryBroker) -> None:
-    """QoS 1 is acknowledged once every persistent target has it: by its own PUBACK, though no commit ends."""
+    """QoS 1 is acknowledged without a commit once every persistent subscriber has sent its PUBACK."""
     first = subscriber(peer, qos=1)
     second = peer.connect("t", expiry=1000)
     second.subscribe(f"{peer.topic}/#", qos=1)
@@ -369,7 +369,7 @@ def test_delivered_to_all_needs_no_disk(peer: Peer, broker: MemoryBroker) -> Non
 def test_a_target_that_goes_away_before_its_acknowledgement_needs_the_disk(
     peer: Peer, broker: MemoryBroker, way: str
 ) -> None:
-    """Its held messages go to the next commit in that moment; the publisher is answered after it and not before."""
+    """A disconnecting subscriber's deferred messages are committed before the publisher is acknowledged."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
     broker.hold()
@@ -391,7 +391,7 @@ def test_a_target_that_goes_away_before_its_acknowledgement_needs_the_disk(
 
 
 def test_rows_only_for_the_targets_that_have_not_acknowledged(peer: Peer, broker: MemoryBroker) -> None:
-    """After a crash the one that has it does not get it again because of the other."""
+    """After a crash, a subscriber that has acknowledged a message does not get it again."""
     quick, slow = subscriber(peer, qos=1), peer.connect("slow", expiry=1000)
     slow.subscribe(f"{peer.topic}/#", qos=1)
     publisher = peer.connect("p")
@@ -404,7 +404,7 @@ def test_rows_only_for_the_targets_that_have_not_acknowledged(peer: Peer, broker
 
 
 def test_the_end_of_the_last_target_is_a_counted_drop_and_an_answer(peer: Peer, broker: MemoryBroker) -> None:
-    """A session that ends has nothing to be kept for: the publisher is answered, the drop is in the books."""
+    """When a session ends, the publisher is acknowledged and the drop is counted."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
     publisher.publish(f"{peer.topic}/a", b"x", qos=1, pid=1)

@@ -1,4 +1,4 @@
-"""Windows, packet sizes, queue limits, keep alive: who may send how much, and what happens to the rest."""
+"""Flow control: inflight windows, packet sizes, queue limits and keep alive."""
 
 import pytest
 
@@ -118,7 +118,7 @@ def test_receive_maximum_of_zero_is_refused(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
 def test_a_client_over_the_receive_maximum_is_disconnected(peer: Peer) -> None:
-    """Told in CONNACK; one QoS 2 exchange too many is 0x93 [MQTT-3.3.4-7], section 4.9."""
+    """The limit is announced in CONNACK, and one QoS 2 exchange too many gets 0x93 [MQTT-3.3.4-7]."""
     publisher = peer.connect("p")
     assert publisher.connack.props["receive_maximum"] == 3
     for pid in (1, 2, 3):
@@ -135,7 +135,7 @@ def test_a_client_over_the_receive_maximum_is_disconnected(peer: Peer) -> None:
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
 @pytest.mark.parametrize("qos", [1, 2])
 def test_a_311_client_over_the_receive_maximum_is_only_paused(peer: Peer, qos: int) -> None:
-    """It cannot know the limit: everything is answered in the end, in order, and nothing locks up."""
+    """An MQTT 3.1.1 client cannot know the limit. All its messages are acknowledged in order, without a deadlock."""
     watcher = peer.connect("w")
     watcher.subscribe(peer.topic, qos=2)
     publisher = peer.connect("p", version=4)
@@ -195,7 +195,7 @@ def test_the_exact_packet_size_still_goes(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_packet_size": 1000})
 def test_a_packet_over_the_limit_of_the_broker(peer: Peer) -> None:
-    """Told in CONNACK; 0x95 as soon as the length is known, before the rest has come [MQTT-3.2.2-15]."""
+    """The limit is announced in CONNACK, and 0x95 is sent as soon as the packet's length is known [MQTT-3.2.2-15]."""
     publisher = peer.connect("p")
     assert publisher.connack.props["maximum_packet_size"] == 1000
     head = len(publisher.wire.publish(peer.topic, b"", 1))
@@ -261,7 +261,7 @@ def test_unlimited_is_a_word(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 0})
 def test_zero_means_unlimited(peer: Peer) -> None:
-    """Never "drop all"."""
+    """The limit never discards the whole queue."""
     queue_beyond_the_default(peer)
 
 
@@ -293,7 +293,7 @@ def test_a_persistent_session_has_no_count_limit(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.server_keepalive": 1})
 def test_server_keep_alive_overrides(peer: Peer) -> None:
-    """Told in CONNACK, cut off at one and a half times, with 0x8D [MQTT-3.2.2-21], [MQTT-3.1.2-22]."""
+    """The keep alive is announced in CONNACK, and enforced at 1.5 times with 0x8D [MQTT-3.2.2-21], [MQTT-3.1.2-22]."""
     client = peer.connect("s", keep_alive=600)
     assert client.connack.props["server_keep_alive"] == 1
     peer.advance(1.0)

@@ -1,4 +1,4 @@
-"""Topic aliases, properties that are passed on, what a client may ask for and what CONNACK tells."""
+"""Topic aliases, forwarded properties, CONNECT options and CONNACK properties."""
 
 from typing import Any
 
@@ -60,7 +60,7 @@ def test_aliases_are_set_used_and_set_anew(peer: Peer) -> None:
 
 
 def test_aliases_die_with_the_connection(peer: Peer) -> None:
-    """Though the session lives on [MQTT-3.3.2-7]."""
+    """Aliases end with the connection, although the session continues [MQTT-3.3.2-7]."""
     client = peer.connect("p", expiry=100)
     client.put(peer.topic, b"x", topic_alias=1)
     client.drop()
@@ -195,7 +195,7 @@ def test_a_request_flag_is_0_or_1(peer: Peer, name: str) -> None:
 
 
 def test_connack_tells_what_is_there(peer: Peer) -> None:
-    """Nothing is withheld: everything is available, so no property says that it is not [MQTT-3.2.2.3]."""
+    """All features are available, so CONNACK marks none as unavailable [MQTT-3.2.2.3]."""
     props = peer.connect("s").connack.props
     assert props.get("maximum_qos", 2) == 2
     for name in ("retain_available", "wildcard_subscription_available", "shared_subscription_available"):

@@ -1,4 +1,4 @@
-"""How bytes come: in parts, many at once; and the byte tables of what is malformed."""
+"""Packet framing: split and coalesced packets, and tables of malformed input."""
 
 import tomllib
 from pathlib import Path

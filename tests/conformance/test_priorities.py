@@ -1,4 +1,4 @@
-"""Topic priorities: who goes first, that nobody starves, and that each priority has its own limits."""
+"""Topic priorities: delivery order, freedom from starvation, and separate limits per priority."""
 
 import pytest
 
@@ -11,7 +11,7 @@ EXPIRY = 100
 
 
 def blocked(peer: Peer, persistent: bool, qos: int = 1, topic: str = "#") -> tuple[Client, int]:
-    """A client whose window of one is taken; the packet id that frees it."""
+    """Return a client with a full inflight window of one, and the packet id that frees it."""
     client = peer.connect("s", receive_maximum=1, expiry=EXPIRY if persistent else None)
     client.subscribe(f"{peer.prefix}/{topic}", qos=qos)
     peer.connect("first").put(f"{peer.prefix}/none", b"first")
@@ -54,7 +54,7 @@ def test_the_high_one_goes_first_and_in_its_own_order(peer: Peer, persistent: bo
 @kinds
 @pytest.mark.settings(TABLE)
 def test_after_its_turn_the_next_one_has_its_own(peer: Peer, persistent: bool) -> None:
-    """(priority + 1) * 10 messages are a turn: 30, 20 and 10."""
+    """Each priority sends (priority + 1) * 10 messages per round: 30, 20 and 10."""
     client, pid = blocked(peer, persistent)
     for name in ("none", "low/a", "high"):
         fill(peer, name, 45)
@@ -88,7 +88,7 @@ def test_a_topic_that_is_listed_wins_over_a_filter_and_the_first_filter_over_oth
 
 @pytest.mark.settings({**TABLE, "mqtt.max_mqueue_len": 3})
 def test_each_priority_has_its_own_limit(peer: Peer) -> None:
-    """Its oldest goes, the new one stays, and the others keep theirs."""
+    """The full priority drops its oldest message, and other priorities lose none."""
     client, pid = blocked(peer, False)
     fill(peer, "high", 3)
     fill(peer, "low/a", 5)
@@ -120,7 +120,7 @@ def test_the_limit_of_a_device_counts_for_each_priority(peer: Peer) -> None:
 
 @pytest.mark.settings(TABLE)
 def test_priorities_hold_over_a_restart(peer: Peer) -> None:
-    """What is on disk is read by priority, each message once, and the counts are there again."""
+    """Stored messages are read by priority, each once, and the counts are restored."""
     client = peer.connect("s", receive_maximum=1, expiry=EXPIRY)
     client.subscribe(f"{peer.prefix}/#", qos=1)
     client.disconnect()

@@ -1,4 +1,4 @@
-"""Repetition on a living connection, where an operator asks for it; never for 5.0."""
+"""Optional retransmission on a live connection, which never applies to MQTT 5.0."""
 
 import pytest
 

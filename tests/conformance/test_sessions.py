@@ -155,7 +155,7 @@ def test_a_session_that_was_connected_at_the_crash_expires_after_it(peer: Peer) 
 
 
 def test_a_session_lowered_to_zero_ends_at_the_crash(peer: Peer) -> None:
-    """The client resumed it with expiry 0: with the connection it is over [MQTT-3.1.2.11.2]."""
+    """A session resumed with expiry 0 ends with that connection [MQTT-3.1.2.11.2]."""
     peer.connect("s", expiry=100).disconnect()
     again = peer.connect("s", clean=False, expiry=0)
     assert again.connack.session_present
@@ -292,7 +292,7 @@ def test_a_31_connack_carries_no_session_present(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.session_expiry_interval": 1})
 def test_311_sessions_expire_by_the_setting(peer: Peer) -> None:
-    """3.1.1 has no expiry of its own, the broker's setting ends what nobody fetches."""
+    """MQTT 3.1.1 has no session expiry, so the broker's setting ends abandoned sessions."""
     client = peer.connect("s", version=4, clean=False)
     client.subscribe(peer.topic, qos=1)
     client.disconnect()
@@ -309,7 +309,7 @@ def test_the_longest_expiry_is_told_in_connack(peer: Peer) -> None:
 
 @pytest.mark.settings({"min_session_expiry": "*-collector-?=600"})
 def test_min_session_expiry_gives_a_collector_a_session(peer: Peer) -> None:
-    """For clients that resume (Clean Start 0) but cannot ask; told in CONNACK; DISCONNECT with 0 does not undo it."""
+    """The override applies to resuming clients, is announced in CONNACK, and outlasts a DISCONNECT with expiry 0."""
     got = peer.connect("collector-1", clean=False, expiry=None)
     assert got.connack.props["session_expiry_interval"] == 600
     got.subscribe(peer.topic, qos=1)
@@ -348,7 +348,7 @@ def test_min_session_expiry_holds_for_311(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.connect_timeout": "500ms"})
 def test_a_silent_connection_is_cut(peer: Peer) -> None:
-    """No CONNECT, or half of one, within the connect timeout: closed without a word [MQTT-3.1.4]."""
+    """A missing or partial CONNECT is closed silently after the connect timeout [MQTT-3.1.4]."""
     silent, half = peer.open(version=5), peer.open(version=5)
     half.send(b"\x10\x20\x00\x04MQTT")
     peer.advance(2)

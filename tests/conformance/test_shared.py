@@ -16,7 +16,7 @@ def member(peer: Peer, name: str, qos: int = 1, expiry: int | None = 1000, **opt
 
 
 def payloads(client: Client) -> list[bytes]:
-    """What has come, each acknowledged."""
+    """Acknowledge the received messages and return their payloads."""
     return [got.payload for got in client.take_all()]
 
 
@@ -57,7 +57,7 @@ def test_the_options_of_the_member_count(peer: Peer, flag: bool, expiry: int | N
 
 
 def test_connected_members_come_first(peer: Peer) -> None:
-    """Nothing waits for one that is away while another is there."""
+    """Messages go to an online member rather than wait for an offline one."""
     member(peer, "away").disconnect()
     here = member(peer, "here")
     publisher = peer.connect("p")
@@ -83,7 +83,7 @@ def test_messages_are_kept_while_all_members_are_away(peer: Peer, restart: bool)
 
 
 def test_nothing_is_kept_when_only_memory_members_went_away(peer: Peer) -> None:
-    """Their sessions are over, the subscription with them."""
+    """The shared subscription ends with the last member's session."""
     member(peer, "a", expiry=None).disconnect()
     peer.connect("p").put(peer.topic, b"x")
     member(peer, "a", expiry=None).expect_nothing()
@@ -114,7 +114,7 @@ def test_a_takeover_keeps_the_delivery_with_its_member(peer: Peer) -> None:
 
 @pytest.mark.parametrize("expiry", [None, 1000])
 def test_qos_1_of_a_session_that_ended_goes_to_another_member(peer: Peer, expiry: int | None) -> None:
-    """Section 4.8.2: a SHOULD that the broker keeps."""
+    """Section 4.8.2 recommends this."""
     first = member(peer, "a", expiry=expiry)
     publisher = peer.connect("p")
     publisher.put(peer.topic, b"1")
@@ -166,7 +166,7 @@ def test_a_durable_group_keeps_what_a_memory_member_did_not_acknowledge(peer: Pe
 
 
 def test_an_overlap_of_shared_and_plain_is_two_copies(peer: Peer) -> None:
-    """A shared subscription is of its own, beside the client's others (section 4.8.2)."""
+    """A shared subscription is independent of the client's other subscriptions (section 4.8.2)."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, identifier=1)
     client.subscribe(f"$share/g/{peer.topic}", qos=1, identifier=2)
@@ -204,7 +204,7 @@ def test_leaving_the_group_ends_the_share(peer: Peer) -> None:
 
 
 def test_a_member_with_a_full_window_does_not_hold_the_group_up(peer: Peer) -> None:
-    """What it cannot take goes to the others."""
+    """Messages that one member cannot take go to the others."""
     slow = member(peer, "slow", receive_maximum=1)
     quick = member(peer, "quick")
     publisher = peer.connect("p")

@@ -1,4 +1,4 @@
-"""The Sparkplug bridge: QoS 0 in, kept, QoS 1 out in order; commands; certificates."""
+"""The Sparkplug bridge: QoS 0 is stored and delivered in order at QoS 1; commands; birth certificates."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def topic(peer: Peer, kind: str, device: str = "") -> str:
 
 
 def node(peer: Peer, bd_seq: int = 0, qos: int = 0, **options: int) -> Client:
-    """A node that has said its birth."""
+    """Connect a node and publish its birth."""
     will = (topic(peer, "NDEATH"), ndeath(bd_seq), 1, False)
     client = peer.connect("edge", version=4, clean=True, will=will, **options)
     client.publish(topic(peer, "NBIRTH"), nbirth(bd_seq, 0, T + bd_seq), qos=qos, pid=60_000)

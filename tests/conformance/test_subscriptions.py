@@ -227,7 +227,7 @@ def test_retained_messages_match_every_kind_of_filter(peer: Peer) -> None:
 
 @pytest.mark.parametrize("qos", [0, 1])
 def test_no_local(peer: Peer, qos: int) -> None:
-    """Nothing of its own comes back, of others it does [MQTT-3.8.3-3]."""
+    """The client receives others' messages, but not its own [MQTT-3.8.3-3]."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=qos, no_local=True)
     client.put(peer.topic, b"own", qos=qos)
@@ -251,7 +251,7 @@ def test_no_local_survives_takeover_and_restart(peer: Peer) -> None:
 
 
 def test_no_local_holds_in_the_stored_queue(peer: Peer) -> None:
-    """A message of its own is not kept for it either: nothing comes after a crash [MQTT-3.8.3-3]."""
+    """The client's own messages are not queued for it, so none arrives after a crash [MQTT-3.8.3-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1, no_local=True)
     client.put(peer.topic, b"own")
@@ -290,7 +290,7 @@ def test_retain_as_published(peer: Peer, way: str) -> None:
 
 
 def test_an_empty_retained_payload_clears(peer: Peer) -> None:
-    """It is passed on as any message, and is itself not kept; so over a restart [MQTT-3.3.1-6], [MQTT-3.3.1-7]."""
+    """The empty message is forwarded but not retained, also after a restart [MQTT-3.3.1-6], [MQTT-3.3.1-7]."""
     watcher = peer.connect("w")
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"old", retain=True)
@@ -323,7 +323,7 @@ def test_retained_messages_survive_a_crash(peer: Peer, qos: int) -> None:
 
 
 def test_message_expiry_counts_down_in_the_queue(peer: Peer) -> None:
-    """The time waited is taken off; what is over is not delivered [MQTT-3.3.2-5], [MQTT-3.3.2-6]."""
+    """The waiting time is subtracted, and expired messages are not delivered [MQTT-3.3.2-5], [MQTT-3.3.2-6]."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -387,7 +387,7 @@ def test_message_expiry_of_retained_messages(peer: Peer) -> None:
 
 
 def test_message_expiry_of_zero_is_never_queued(peer: Peer) -> None:
-    """To connected clients at once; 0 seconds are over when a client comes back [MQTT-3.3.2-5]."""
+    """Expiry 0 reaches connected clients at once, but is not queued [MQTT-3.3.2-5]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1)
     client.drop()
@@ -398,7 +398,7 @@ def test_message_expiry_of_zero_is_never_queued(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.message_expiry_interval": 1})
 def test_messages_without_an_expiry_get_the_broker_s(peer: Peer) -> None:
-    """mqtt.message_expiry_interval; a message's own stands."""
+    """mqtt.message_expiry_interval applies unless the message has its own expiry."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1)
     client.drop()

@@ -21,7 +21,7 @@ JUMPS = [14 * DAY, -365 * DAY]
 
 @final
 class Machine:
-    """Clocks, and the broker on them: gateway time is the uptime and an offset that each start works out."""
+    """Simulated clocks and a broker on them. Gateway time is the uptime plus an offset computed at each start."""
 
     def __init__(self) -> None:
         self.boot, self.synced = 1, True
@@ -30,7 +30,7 @@ class Machine:
         self.offset = self.broker.now - self.uptime
 
     def pass_time(self, milliseconds: int) -> None:
-        """The broker serves."""
+        """Let time pass while the broker runs."""
         self.broker.advance(milliseconds)
         self.uptime += milliseconds
         self.wall += milliseconds
@@ -39,7 +39,7 @@ class Machine:
         self.broker.store.meta.update(stamp(self._reading(), self.offset))
 
     def restart(self, away: int = 0, *, machine: bool = False) -> None:
-        """kill -9, and a start ``away`` ms later; of the whole machine, whose uptime then starts anew."""
+        """Kill the broker and start it ``away`` ms later, optionally with a reboot that resets the uptime."""
         self.wall += away
         self.uptime += away
         if machine:
@@ -86,7 +86,7 @@ def queue(peer: Peer, machine: Machine, seconds: int) -> None:
 
 
 def look(client: Client, seconds: int) -> list[bytes]:
-    """Payloads that come, each with these seconds left (0: none of them tells)."""
+    """Return the delivered payloads, checking their remaining expiry (0: they have none)."""
     found = client.take_all()
     for got in found:
         assert not seconds or abs(got.props["message_expiry_interval"] - seconds) <= 2
@@ -94,7 +94,7 @@ def look(client: Client, seconds: int) -> list[bytes]:
 
 
 def check(peer: Peer, left: int) -> None:
-    """Everything of ``queue`` has ``left`` seconds; all is over when that is not above 0."""
+    """Check that everything from ``queue`` has ``left`` seconds, or has expired if that is not positive."""
     there = left > 0
     assert look(peer.connect("away", clean=False, expiry=0xFFFFFFFF), max(left, 0)) == [b"message"] * there
     looks = peer.connect("looks")
@@ -128,7 +128,7 @@ def test_a_wall_clock_that_jumps_while_it_serves(peer: Peer, machine: Machine, j
 @pytest.mark.parametrize("away", [50, 95, 101, 500])
 @pytest.mark.parametrize("synced", [False, True])
 def test_within_a_boot_expiry_is_exact(peer: Peer, machine: Machine, jump: int, away: int, synced: bool) -> None:
-    """Whatever the wall clock says, and whether anybody vouches for it: the time away counts, no more and no less."""
+    """Within one boot the exact downtime counts, whatever the wall clock says."""
     queue(peer, machine, 100)
     machine.synced = synced
     machine.wall += jump
@@ -158,7 +158,7 @@ def test_a_machine_with_true_clocks_counts_the_time_it_was_off(peer: Peer, machi
 @pytest.mark.parametrize("jump", [0, *JUMPS])
 @pytest.mark.parametrize("before", [False, True])
 def test_an_unsure_clock_never_shortens(peer: Peer, machine: Machine, jump: int, before: bool) -> None:
-    """Not synchronised when the stamp was saved, or at the start: the time off counts nothing, messages are kept."""
+    """If the clock was unsynchronised before or after, the downtime does not count and messages are kept."""
     machine.synced = not before
     queue(peer, machine, 3600)
     machine.pass_time(600 * SECOND)
@@ -190,7 +190,7 @@ def test_what_passed_since_the_last_stamp_is_all_that_a_dead_machine_forgets(pee
 
 @pytest.mark.parametrize("kind", ["process", "machine"])
 def test_a_session_that_was_connected_has_all_of_its_expiry_before_it(peer: Peer, machine: Machine, kind: str) -> None:
-    """Nobody knows when its connection ended: from the start on."""
+    """The time of the disconnect is unknown, so the expiry counts from the restart."""
     peer.connect("online", expiry=100)
     machine.pass_time(1000 * SECOND)
     machine.save_stamp()

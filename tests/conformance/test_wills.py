@@ -74,7 +74,7 @@ def test_a_will_is_retained_and_expires_as_asked(peer: Peer) -> None:
 
 
 def test_the_delay_is_waited_for(peer: Peer) -> None:
-    """Not before, and then without being asked [MQTT-3.1.3.2.2]."""
+    """The will is published when its delay has passed, and not before [MQTT-3.1.3.2.2]."""
     watcher = watch(peer)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.advance(0.6)
@@ -85,7 +85,7 @@ def test_the_delay_is_waited_for(peer: Peer) -> None:
 
 
 def test_a_reconnect_cancels_a_delayed_will(peer: Peer) -> None:
-    """Within the delay, and for good [MQTT-3.1.3-9]."""
+    """A reconnect within the delay cancels the will permanently [MQTT-3.1.3-9]."""
     watcher = watch(peer)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.advance(0.4)
@@ -145,7 +145,7 @@ def test_a_clean_start_sends_a_delayed_will_at_once(peer: Peer, connected: bool)
 
 
 def test_the_new_connection_has_its_own_will(peer: Peer) -> None:
-    """Or none: that of the old connection does not come back [MQTT-3.1.2-10]."""
+    """The old connection's will is replaced, even if the new one has none [MQTT-3.1.2-10]."""
     watcher = watch(peer)
     mortal(peer, clean=False, expiry=100).disconnect()
     peer.connect("m", clean=False, expiry=100).drop()

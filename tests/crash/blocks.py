@@ -37,7 +37,7 @@ class Sent(NamedTuple):
 
 
 class Risk(NamedTuple):
-    """What may go with a block."""
+    """The messages that may be lost with a block."""
 
     table: str = ""
     payloads: frozenset[bytes] = frozenset()  # of queued and, in the journal, retained messages

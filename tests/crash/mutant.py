@@ -1,4 +1,4 @@
-"""How the deliberately wrong builds start: ``run`` would start the broker anew in an interpreter that is right."""
+"""Start a deliberately faulty build in this process, since ``forebay run`` would execute a new interpreter."""
 
 import os
 import sys
@@ -10,7 +10,7 @@ from gateway.cli.main import main
 
 
 def serve() -> None:
-    """As ``python -m gateway``, with what was changed in this process."""
+    """Run like ``python -m gateway``, with this process's patches."""
     os.execve = stay  # type: ignore[assignment]
     main()
 

@@ -1,4 +1,4 @@
-"""The broker that answers for a held-back message as soon as it has delivered it: the crash tests must catch it."""
+"""A faulty broker that acknowledges a deferred message as soon as it is sent. The crash tests must catch it."""
 
 from gateway.core.inbound.publisher_acks import release_acks
 from gateway.store.driver import StoreDriver

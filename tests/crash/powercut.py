@@ -23,7 +23,7 @@ MODES = ("drop", "tear", "zero", "sectors", "keep")
 
 
 class Disk:
-    """Files while they are being written: what is safe of each, and the changes that no completed sync covers."""
+    """The files being written: the synced content of each, and the changes not yet synced."""
 
     def __init__(self, base: Path | None = None) -> None:
         self.safe: dict[str, bytearray] = {}
@@ -76,7 +76,7 @@ def apply(content: bytearray, change: Record) -> None:
 
 
 def lose(content: bytearray, changes: list[Record], mode: str, chance: random.Random) -> bytes:
-    """The safe content and what is left of the changes that nobody synced."""
+    """Return the synced content plus the unsynced changes that survive the power cut."""
     out = bytearray(content)
     if mode == "keep":
         for change in changes:

@@ -1,4 +1,4 @@
-"""The shim's log as records, and what it says about acknowledgements that left too early."""
+"""Parse the shim's log, and find acknowledgements that were sent too early."""
 
 import os
 from collections import defaultdict
@@ -67,7 +67,7 @@ def read_log(path: Path) -> list[Record]:
 def early_acknowledgements(
     records: list[Record], marker: Callable[[int, int], bytes] | None = None, ports: set[int] | None = None
 ) -> list[str]:
-    """Acknowledgements that no completed sync stands behind.
+    """List the acknowledgements that no completed sync covers.
 
     For each PUBACK, PUBREC, PUBREL and PUBCOMP to one of ``ports`` (all by default): behind the packet that it answers
     there must be a write, a sync of that file that began after the write, and its completion before the

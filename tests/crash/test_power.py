@@ -150,7 +150,7 @@ def test_a_broker_that_acknowledges_too_early_is_caught(shim: Path, tmp_path: Pa
 
 
 def publish_all(broker: Broker, count: int) -> None:
-    """A publisher that goes on until everything is acknowledged, whatever happens to the broker."""
+    """Publish until everything is acknowledged, reconnecting after any failure."""
     acknowledged: set[int] = set()
     for _ in range(20):
         if not broker.running():
@@ -174,7 +174,7 @@ def publish_all(broker: Broker, count: int) -> None:
 
 @pytest.mark.timeout(120 + 30 * FAILS)
 def test_any_call_may_fail(shim: Path, tmp_path: Path) -> None:
-    """Call N on the disk fails, from the very first one: a start that refuses, or nothing lost."""
+    """Each disk call fails in turn. Either the start is refused, or nothing is lost."""
     chance = random.Random(SEED)
     numbers = range(1, 201) if FAILS >= 200 else sorted(chance.sample(range(1, 201), FAILS))
     for number in numbers:

@@ -1,4 +1,4 @@
-"""Crashes inside the commit window: what was acknowledged without the disk is with every collector.
+"""Crashes inside the commit window: messages acknowledged without a write have reached every collector.
 
 FOREBAY_WINDOWS (3; a full run takes 100): so many kills, and so many power cuts; FOREBAY_SEED.
 """
@@ -72,7 +72,7 @@ def record(shim: Path, directory: Path, count: int, entry: tuple[str, ...]) -> t
 
 
 def answers(records: list[Record], window: Window) -> list[int]:
-    """Where the publisher was told that a message is kept."""
+    """Return the log positions of the publisher's acknowledgements."""
     port = window.port
     return [at for at, one in enumerate(records) if one.kind == "A" and one.number == mqtt.PUBACK and one.port == port]
 
@@ -97,7 +97,7 @@ def test_power_cuts_in_the_window(shim: Path, tmp_path: Path) -> None:
 
 
 def test_a_broker_that_answers_for_held_messages_too_early_is_caught(shim: Path, tmp_path: Path) -> None:
-    """Behind every acknowledgement of it the power may go: one of a few such cuts must show a loss."""
+    """A power cut right after an acknowledgement must reveal this mutant's loss at least once."""
     window, records = record(shim, tmp_path, 100, HASTY)
     told = answers(records, window)
     losses = 0

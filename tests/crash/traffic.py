@@ -1,4 +1,4 @@
-"""Traffic whose acknowledgements can be judged from the shim's log, and what must be left of it after a cut."""
+"""Traffic whose acknowledgements can be checked against the shim's log after a power cut."""
 
 from pathlib import Path
 
@@ -28,7 +28,7 @@ def join(port: int, name: str, present: int | None = None) -> Wire:
 
 
 class Traffic:
-    """Two publishers (QoS 1, QoS 2), a subscriber that is away and one that takes part; every session persistent."""
+    """Two publishers (QoS 1 and 2), an offline subscriber and an online one, all with persistent sessions."""
 
     def __init__(self, broker: Broker) -> None:
         self.ports: dict[str, int] = {}
@@ -71,7 +71,7 @@ class Traffic:
             wire.close()
 
     def marker(self, port: int, pid: int) -> bytes:
-        """What the write for that publish must hold."""
+        """Return the bytes that the write for this publish must contain."""
         return next((marker(name, pid) for name, own in self.ports.items() if own == port), b"")
 
 
@@ -80,7 +80,7 @@ def said(records: list[Record], kind: str, packet: int, port: int) -> list[int]:
 
 
 def verify(traffic: Traffic, before: list[Record], data_dir: Path) -> None:
-    """A broker on ``data_dir``, as a cut behind the records ``before`` left it, must still keep every promise."""
+    """Check that a broker on ``data_dir``, cut off after the records ``before``, still has all acknowledged data."""
     ports = traffic.ports
     kept = {payload("p1", pid) for pid in said(before, "A", mqtt.PUBACK, ports["p1"])}
     with Broker(data_dir) as broker:
@@ -112,7 +112,7 @@ def verify(traffic: Traffic, before: list[Record], data_dir: Path) -> None:
 
 
 def deliveries(broker: Broker, name: str) -> list[bytes]:
-    """Everything that the session still gets, settled."""
+    """Receive and acknowledge everything that is queued for the session."""
     found = []
     with join(broker.port, name, 1) as wire:
         for packet in until_settled(broker, wire, name):

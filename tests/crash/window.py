@@ -1,4 +1,4 @@
-"""Traffic that lives in the commit window: collectors that are online and prompt, but for now and then one."""
+"""Traffic that stays in the commit window: online collectors that are occasionally slow."""
 
 import contextlib
 import random
@@ -102,7 +102,7 @@ class Window:
             wire.close()
 
     def verify(self, broker: Broker, promised: set[bytes], had: Callable[[Collector], set[bytes]]) -> None:
-        """Every collector gets what was promised to the publisher, but for what it ``had`` acknowledged; in order."""
+        """Check that each collector gets all acknowledged messages in order, except those it ``had`` acknowledged."""
         for collector in self.collectors:
             again = deliveries(broker, collector.name)
             lost = promised - had(collector) - set(again)
@@ -110,11 +110,11 @@ class Window:
             assert again == sorted(again), f"{collector.name} out of order: {again[:20]}"
 
     def verify_kill(self, broker: Broker) -> None:
-        """After kill -9: what counts is what this process was told and has said."""
+        """Verify after kill -9, against the packets that this process has sent and received."""
         self.verify(broker, {payload(number) for number in self.acknowledged}, lambda one: one.acknowledged)
 
     def verify_cut(self, broker: Broker, before: list[Record]) -> None:
-        """After a power cut behind the records ``before``: what counts is what the broker had sent and read by then."""
+        """Verify after a power cut, against the packets that the broker had sent and read before it."""
 
         def had(collector: Collector) -> set[bytes]:
             names = dict(collector.got)
@@ -125,7 +125,7 @@ class Window:
 
 
 def kill_after(broker: Broker, seconds: float) -> threading.Timer:
-    """kill -9 so much later, whatever it is doing then."""
+    """Kill the broker after this delay."""
     assert broker.process is not None
     timer = threading.Timer(seconds, broker.process.kill)
     timer.start()

@@ -18,7 +18,7 @@ RETRY_S = 0.05
 
 
 def connected(port: int, client_id: str) -> socket.socket | None:
-    """Connected with its session, or None when nobody listens."""
+    """Connect and resume the session, or return None if the broker is not listening."""
     try:
         link = socket.create_connection(("127.0.0.1", port), 5)
         link.sendall(mqtt.connect(client_id, 5, False, 0, props=[(mqtt.SESSION_EXPIRY, 86_400)]))
@@ -28,7 +28,7 @@ def connected(port: int, client_id: str) -> socket.socket | None:
 
 
 def record(packet: mqtt.Packet, now: int) -> bytes:
-    """What is written down of a PUBLISH; nothing when it has no envelope."""
+    """Return the record of a PUBLISH, or nothing if it has no ingest properties."""
     envelope = dict(value for key, value in packet.props if key == mqtt.USER_PROPERTY)
     if "forebay-id" not in envelope:
         assert "/NCMD/" in packet["topic"] or "forebay-repeated" in envelope, packet

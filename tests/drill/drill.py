@@ -1,10 +1,9 @@
-"""An outage of the collector, with everything else going wrong too: what happens, and the verdict on it.
+"""A long collector outage combined with other failures.
 
-Edge nodes with devices publish at QoS 0. One collector is there, another is away for hours of their time: the time in
-the payloads runs as fast as the gateway takes the messages. Meanwhile the gateway is killed twice in the middle of a
-burst, the link of one node goes dead without a close, and messages go missing on their way: a few of one node first,
-then some of every node at once, for more rebirths than the budget has. Then the collector comes back while the nodes
-go on.
+Edge nodes with devices publish at QoS 0. One collector is online; another is offline for hours of simulated time.
+Meanwhile the gateway is killed twice during a burst, one node's link dies silently, and messages are lost in transit:
+first from one node, then from all, which exceeds the rebirth rate limit. Then the collector returns while the nodes
+continue.
 """
 
 import asyncio
@@ -36,9 +35,9 @@ SETTINGS: Final = {"bridge.rebirths_per_minute": PER_MINUTE, "bridge.reorder_tim
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``hours``: how long the collector is away, in the time of the nodes, which goes by ``interval_s`` a round.
+    """``hours``: the outage in simulated time, which advances by ``interval_s`` per round.
 
-    A round takes at least ``pace_s`` of real time. Each ``keeps_every``-th node keeps what it cannot send.
+    A round takes at least ``pace_s`` of real time. Every ``keeps_every``-th node buffers data while offline.
     """
 
     nodes: int = 20
@@ -65,7 +64,7 @@ class Collecting:
         )
 
     def ready(self) -> None:
-        """It has subscribed."""
+        """Wait until the collector has subscribed."""
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == "READY\n", "the collector has ended"
 
@@ -90,7 +89,7 @@ class Collecting:
 
 @final
 class Drill:
-    """One run. ``told`` has all there is to judge by, ``figures`` what is worth knowing besides."""
+    """One run. ``told`` has the observations to judge, and ``figures`` additional measurements."""
 
     def __init__(self, plan: Plan, folder: Path, say: Callable[[str], None]) -> None:
         assert plan.nodes >= 3
@@ -106,7 +105,7 @@ class Drill:
 
     @property
     def hours(self) -> float:
-        """How long it lasts, in the time of the nodes."""
+        """The duration in simulated time."""
         return self._round * self.plan.interval_s / 3600
 
     async def run(self) -> Told:
@@ -176,7 +175,7 @@ class Drill:
     # What happens
 
     async def _go_on(self, share: float) -> None:
-        """Rounds until this share of the hours is over."""
+        """Run rounds until this share of the outage has passed."""
         while self.hours < self.plan.hours * share:
             await self._step()
 
@@ -192,9 +191,9 @@ class Drill:
         await asyncio.sleep(self._due - time.monotonic())
 
     async def _kill(self, losing: Node | None = None) -> None:
-        """kill -9 in the middle of a burst; the nodes go on while it is away.
+        """Kill the gateway during a burst, while the nodes continue.
 
-        ``losing``: right before, messages of it go missing, and the gateway still waits for them when it is killed.
+        With ``losing``, a node has an open sequence gap at that moment.
         """
         if losing is not None:
             losing.skip = 2
@@ -224,7 +223,7 @@ class Drill:
             wire.publish_done("drill/commit", b"now", retain=True)
 
     async def _half_open(self, node: Node) -> None:
-        """Its link takes all and delivers nothing, until the gateway has given it up; then the node notices too."""
+        """Make a node's link discard everything until the gateway times it out; then the node reconnects."""
         self.say(f"hour {self.hours:.1f}: the link of {node.sent.name} goes dead")
         node.dead = True
         while (await self._facts(node))["connected"]:
@@ -237,7 +236,7 @@ class Drill:
         await self._until(self._all_born, "its birth")
 
     async def _lose_on_the_way(self, nodes: Sequence[Node]) -> None:
-        """Some of their messages are never sent; go on until each was asked for a rebirth, however long that takes."""
+        """Skip some messages of these nodes, and continue until each has been asked for a rebirth."""
         self.say(f"hour {self.hours:.1f}: messages of {len(nodes)} node{'s' * (len(nodes) > 1)} go missing")
         before, end = [node.sent.requests for node in nodes], time.monotonic() + WAIT_S
         for i, node in enumerate(nodes):
@@ -248,7 +247,7 @@ class Drill:
             await asyncio.sleep(RUN_S)
 
     async def _come_to_an_end(self) -> None:
-        """The nodes go on for a while, send what they have kept, and say goodbye."""
+        """Let the nodes continue briefly, send their buffered data and disconnect."""
         end = self.hours + self.plan.after_hours
         while self.hours < end or any(node.machine.backlog for node in self._nodes if node.keeps):
             await self._step()
@@ -260,7 +259,7 @@ class Drill:
         return all(node.born for node in self._nodes)
 
     async def _settled(self, one: Collecting, wanted: int = 0) -> int:
-        """Nothing more comes to it, which takes longer to believe before it has what is wanted; how much it has."""
+        """Wait until the collector receives nothing more, and return its message count."""
         count, different, since = -1, 0, time.monotonic()
         while time.monotonic() < since + (QUIET_S if different >= wanted else LONG_QUIET_S):
             if one.count != count:
@@ -272,7 +271,7 @@ class Drill:
         return len(first(await asyncio.to_thread(read, one.file)))
 
     async def _waiting(self, there: Collecting) -> tuple[int, int]:
-        """How much was ingested and how much waits; these are the same, at the latest when all is quiet."""
+        """Return the numbers of ingested and queued messages, which must be equal once traffic stops."""
         end = time.monotonic() + LONG_QUIET_S
         while True:
             ingested = await self._settled(there)

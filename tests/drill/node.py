@@ -72,9 +72,9 @@ class Link(asyncio.Protocol):
 
 @final
 class Node:
-    """``now`` is simulated UTC in ms, that of the payloads. ``run()`` connects it whenever it is not.
+    """``now`` is the simulated UTC time of the payloads, in ms. ``run()`` keeps the node connected.
 
-    ``keeps``: what changes while it is away comes afterwards as historical; otherwise nobody hears of it.
+    With ``keeps``, changes made while offline are sent later as historical; otherwise they are lost.
     """
 
     def __init__(self, number: int, port: int, devices: int, metrics: int, keep_alive_s: int, keeps: bool) -> None:
@@ -108,7 +108,7 @@ class Node:
     # What it does by itself
 
     async def run(self) -> None:
-        """Connect, and connect again, until it has left."""
+        """Connect and reconnect until the node has left."""
         loop = asyncio.get_running_loop()
         while not self._leaving:
             wanted = self.machine.connect(self.now)
@@ -132,7 +132,7 @@ class Node:
             await asyncio.sleep(RETRY_S)
 
     async def _stay(self) -> None:
-        """Until the connection is gone; never silent for long."""
+        """Keep the connection alive until it ends."""
         while True:
             try:
                 await asyncio.wait_for(self._gone.wait(), self._keep_alive_s / 3 if self._keep_alive_s else None)
@@ -148,7 +148,7 @@ class Node:
             self._gone.set()
 
     def notice(self) -> None:
-        """It gives its dead link up."""
+        """Abandon the dead link."""
         self.dead = False
         link, self._link = self._link, None
         if link is not None:
@@ -165,19 +165,19 @@ class Node:
     # What the drill has it do
 
     def step(self, count: int, now: int) -> None:
-        """Every device changes; a message for each where there is a connection, and a bit of what was kept."""
+        """Change every device, and publish that and part of the backlog if connected."""
         self.now = now
         self._do(self.machine.tick(now), HISTORICAL)
         for device in self.devices:
             self._do(self.machine.write(device, self._at(count), now))
 
     async def room(self) -> None:
-        """Until the connection takes more, or is gone."""
+        """Wait until the connection accepts more data or closes."""
         if self._link is not None and not self.dead:
             await self._link.room.wait()
 
     async def leave(self) -> None:
-        """Say goodbye, and see the gateway close the connection."""
+        """Disconnect gracefully and wait for the close."""
         self._leaving = True
         link = self._link
         assert link is not None and self.born, f"{self.sent.name} is not there to say goodbye"

@@ -1,4 +1,4 @@
-"""What the nodes know that they sent, and what collectors got: messages by a digest of topic and payload."""
+"""Records of the messages that nodes sent and collectors received, identified by a digest of topic and payload."""
 
 import hashlib
 import struct
@@ -37,13 +37,13 @@ LATE: Final = 1
 
 
 def read(file: Path) -> list[Delivered]:
-    """What a collector wrote down, a record that is not complete left out."""
+    """Read a collector's records, ignoring an incomplete last one."""
     data = file.read_bytes()
     return [Delivered(*fields) for fields in RECORD.iter_unpack(data[: len(data) // RECORD.size * RECORD.size])]
 
 
 def first(records: list[Delivered]) -> list[Delivered]:
-    """Without what came again after a lost connection."""
+    """Remove redelivered duplicates."""
     return list({one.id: one for one in reversed(records)}.values())[::-1]
 
 
@@ -67,7 +67,7 @@ class Session:
 
 @final
 class Sent:
-    """All that one node knows. ``asked``: when it was asked for a rebirth, monotonic s, by run of the gateway."""
+    """The record of one node. ``asked``: the monotonic times of its rebirth requests, per gateway run."""
 
     def __init__(self, name: str) -> None:
         self.name = name  # "group/edge node"

@@ -1,4 +1,4 @@
-"""What a drill found, for people."""
+"""Print the results of a drill."""
 
 import time
 from collections import Counter
@@ -50,7 +50,7 @@ def _nodes(told: Told, found: Sequence[Account]) -> Table:
 
 
 def _ingested(told: Told, found: Sequence[Account]) -> Counter[str]:
-    """By node: what the collector saw that was there all the time."""
+    """Count, per node, the messages that the online collector received."""
     node_of = {}
     for account in found:
         for session in account.sent.sessions:

@@ -1,4 +1,4 @@
-"""The verdict finds what it is there to find: a run without a fault, then one fault at a time."""
+"""The verdict passes a correct run, and detects each injected fault."""
 
 from collections.abc import Callable
 from typing import Any
@@ -36,7 +36,7 @@ def window(why: str, start: int, end: int, messages: int | None = None) -> dict[
 
 
 def told() -> Told:
-    """A gap of two in the first session, which a kill ends with two on their way; the second one's link goes dead."""
+    """Build a run with a gap of two and a kill in the first session, and a dead link in the second."""
     sent = Sent("g/e")
     sent.sessions = [
         session(1, 0, [NBIRTH, 0, SKIPPED, SKIPPED, 0, NBIRTH, 0, 0]),
@@ -68,7 +68,7 @@ def without(told: Told, *numbers: int) -> Told:
 
 
 def moved(told: Told, number: int, place: int) -> Told:
-    """A message at another place, with the ids as they would be there."""
+    """Move a message to another position, renumbering the ingest ids."""
     order = [one.digest for one in told.away if one.digest != number]
     order.insert(place, number)
     came = got(*order, late=(201,))
@@ -88,7 +88,7 @@ def asked(told: Told, *times: float) -> Told:
 
 
 def flagged(told: Told, session: int, index: int, flags: int) -> Told:
-    """Another kind of message."""
+    """Change a message's flags."""
     told.sent[0].sessions[session].flags[index] = flags
     return told
 

@@ -1,4 +1,4 @@
-"""What must hold after a drill: what the nodes sent, what two collectors got, and what the gateway says it missed."""
+"""Compare what the nodes sent, what two collectors received, and the losses that the gateway reports."""
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
@@ -12,9 +12,9 @@ DELAY_S: Final = 3.0  # of a request on a busy machine
 
 
 class Window(NamedTuple):
-    """A stretch in which messages of a node were lost before ingest: UTC ms of the gateway.
+    """A period in which a node's messages were lost before ingest, in the gateway's UTC ms.
 
-    ``from_max``: it must not begin later. ``lost``: as the node knows it.
+    ``from_max``: its latest allowed start. ``lost``: the count according to the node.
     """
 
     why: str
@@ -25,17 +25,17 @@ class Window(NamedTuple):
 
 
 class Line(NamedTuple):
-    """One sentence of the verdict, and what breaks it."""
+    """One check of the verdict, with its violations."""
 
     what: str
     faults: list[str]
 
 
 class Told(NamedTuple):
-    """All there is to judge by.
+    """The observations of a drill.
 
-    ``there`` was connected all the time, ``away`` came back when ``there`` had ``at_return`` messages and the gateway
-    said that ``queued`` waited. ``facts`` are the gateway's rows by node.
+    ``there`` is the collector that stayed online. ``away`` returned when ``there`` had ``at_return`` messages and the
+    gateway reported ``queued``. ``facts`` are the gateway's rows by node.
     """
 
     sent: list[Sent]
@@ -50,7 +50,7 @@ class Told(NamedTuple):
 
 @final
 class Account:
-    """One node: what of its messages was delivered, and where the others are."""
+    """Accounts for each message of one node as delivered or lost."""
 
     def __init__(self, sent: Sent) -> None:
         self.sent = sent
@@ -93,7 +93,7 @@ class Account:
             self._last_live = one.received
 
     def finish(self) -> None:
-        """No more comes."""
+        """Close the account after the last message."""
         self._end(len(self.sent.sessions))
         last = self.sent.sessions[-1]
         if not last.goodbye or self._session != len(self.sent.sessions) - 1:
@@ -122,7 +122,7 @@ class Account:
             self._open = None
 
     def _born(self, index: int) -> None:
-        """A hole takes one rebirth, unless the connection is lost before, and nothing else does."""
+        """Check that each sequence gap causes exactly one rebirth, unless the connection is lost first."""
         if index:
             self.reborn += 1
             if not self._hole:
@@ -130,7 +130,7 @@ class Account:
         self._hole = False
 
     def _end(self, next_session: int) -> None:
-        """The session is over: all that did not come of it is lost, and its will has come."""
+        """End a session: its undelivered messages are lost, and its will must have arrived."""
         if self._session < 0:
             return
         over = self.sent.sessions[self._session]
@@ -163,7 +163,7 @@ class Account:
 
 
 def accounts(told: Told) -> tuple[list[Account], list[str]]:
-    """What was delivered, by node; and what no node has sent, or what came twice."""
+    """Return the accounts by node, and any unknown or duplicate messages."""
     known: dict[int, tuple[int, int, int]] = {}
     for number, sent in enumerate(told.sent):
         for at, session in enumerate(sent.sessions):
@@ -186,7 +186,7 @@ def accounts(told: Told) -> tuple[list[Account], list[str]]:
 
 
 def judge(told: Told, found: Sequence[Account], strange: list[str]) -> list[Line]:
-    """The verdict, a line for each promise."""
+    """Return the verdict, with one line per guarantee."""
     ids = [one.id for one in told.away]
     order = [f"id {b} after {a}" for a, b in pairwise(ids) if b <= a]
     times = [

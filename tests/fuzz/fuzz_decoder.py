@@ -45,7 +45,7 @@ def packets_of(decoder: Decoder, chunks: list[bytes], limit: int) -> list[Packet
 
 
 def check_packet(packet: Packet, version: int) -> None:
-    """What was accepted can be encoded, and decodes to the same."""
+    """Check that an accepted packet survives encoding and decoding unchanged."""
     if isinstance(packet, Publish):
         assert packet.frame.endswith(packet.payload)
         try:

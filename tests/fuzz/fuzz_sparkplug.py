@@ -35,7 +35,7 @@ def decoded(raw: bytes) -> Payload | None:
 
 
 def meaning(said: Any) -> Any:
-    """Without what is written in one form only: a value left out as a null, a definition without a template_ref."""
+    """Normalize the fields that have only one encoding, such as an absent value that becomes null."""
     if isinstance(said, list):
         return [meaning(each) for each in said]
     if isinstance(said, dict):

@@ -14,7 +14,7 @@ RUNS_MIN: Final = 500  # they reach all that counts; how many more there are is 
 
 
 def fuzz(target: str, tmp_path: Path, seconds: int, length_max: int, coverage_min: int) -> None:
-    """It must find nothing, run at least RUNS_MIN inputs, and reach that many places of the code."""
+    """Run a fuzz target. It must find no fault, run RUNS_MIN inputs and reach the given coverage."""
     # the files of the tree, interpreted, whatever is installed
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONSAFEPATH"}
     environment["PYTHONPATH"] = str(ROOT)

@@ -1,7 +1,6 @@
-"""Commands in a machine under test: a program that its initrd brings, and that answers at a port of its own.
+"""Run commands in a guest through an agent that its initrd provides on a virtio port.
 
-An appliance has no password to come in with, and needs none for its tests: what is in the initrd is in /etc before the
-system starts, for as long as it runs. The image stays as it was built.
+An appliance has no login. The initrd copies the agent into /etc at boot, so the image itself stays unchanged.
 """
 
 import json
@@ -49,7 +48,7 @@ WantedBy=sysinit.target
 
 
 class Done(NamedTuple):
-    """Of one command."""
+    """The result of one command."""
 
     code: int
     out: str
@@ -80,7 +79,7 @@ def with_agent(initrd: bytes, init: str, units: Mapping[str, str], files: Mappin
 
 @final
 class Agent:
-    """The host's end; ``path`` is the socket of its port: no serial one, where the firmware listens for keys."""
+    """The host side of the agent. ``path`` is the socket of its port."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -88,22 +87,22 @@ class Agent:
         self._link: socket.socket | None = None
 
     def options(self) -> list[str]:
-        """For QEMU."""
+        """Return the QEMU options."""
         return ["-chardev", f"socket,id=agent,path={self._path},server=on,wait=off", "-device", "virtio-serial-pci",
                 "-device", "virtserialport,chardev=agent,name=agent"]  # fmt: skip
 
     def close(self) -> None:
-        """The machine is off."""
+        """Close the connection after the machine has stopped."""
         if self._link is not None:
             self._link.close()
             self._link = None
 
     def start(self, command: str) -> None:
-        """Let it run, and do not wait."""
+        """Start a command without waiting for it."""
         self._send(command)
 
     def run(self, command: str, timeout_s: float = 300) -> Done:
-        """Its end. Asks again as long as nobody is there to answer: the machine may be starting.
+        """Run a command and return its result, retrying while the machine is still booting.
 
         Raises TimeoutError.
         """
@@ -140,7 +139,7 @@ class Agent:
             return b""
 
     def _open(self) -> socket.socket:
-        """The machine may be about to be switched on."""
+        """Connect, waiting for a machine that is still starting."""
         end = time.monotonic() + 30
         while self._link is None:
             link = socket.socket(socket.AF_UNIX)

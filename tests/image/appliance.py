@@ -1,4 +1,4 @@
-"""A flashed appliance in QEMU whose updates are tried: its agent, a stick in it, and a client outside."""
+"""A flashed appliance in QEMU for update tests, with an agent, a USB stick and an external client."""
 
 import contextlib
 import json
@@ -23,7 +23,7 @@ STICK: Final = "/run/stick"
 
 
 class Appliance:
-    """``expected``: of the messages that wait for a collector that is away, all acknowledged."""
+    """``expected``: the acknowledged messages that are queued for an offline collector."""
 
     def __init__(self, vm: Machine, agent: Agent) -> None:
         self.vm, self.agent = vm, agent
@@ -33,7 +33,7 @@ class Appliance:
         self.vm.start()
 
     def stop(self) -> None:
-        """Its plug is pulled."""
+        """Cut the power."""
         self.vm.kill()
         self.agent.close()
 
@@ -43,7 +43,7 @@ class Appliance:
         self.agent.close()
 
     def run(self, command: str, timeout_s: float = START_S) -> Done:
-        """Told where the test is shown (``pytest -s``), since it takes its time."""
+        """Run a command, and print it for ``pytest -s``, since it can be slow."""
         began = time.monotonic()
         done = self.agent.run(command, timeout_s)
         print(
@@ -57,13 +57,13 @@ class Appliance:
         return done.out
 
     def refused(self, words: str) -> str:
-        """``forebay update`` says no, in one line."""
+        """Check that ``forebay update`` refuses with a one-line error."""
         done = self.run(f"forebay update {words}")
         assert done.code == 1 and done.err.count("\n") == 1 and done.err.startswith("forebay: "), done
         return done.err
 
     def status(self) -> dict[str, Any]:
-        """Once the unit has had its say, which is up to the first start after an update."""
+        """Return the update status, after the confirmation unit has finished."""
         self.ok(
             "until systemctl show -P ActiveState forebay-confirm.service | grep -Exq 'active|failed'; do sleep 5; done"
         )
@@ -81,7 +81,7 @@ class Appliance:
         self.ok(f"forebay update install {options} {STICK}/{name}")
 
     def boots_into(self, slot: str, command: str = "systemctl reboot") -> dict[str, Any]:
-        """Let it start again, however often, until it has come to rest in that slot; its status."""
+        """Wait through any reboots until the appliance stays in that slot, and return its status."""
         before = self.boot_id()
         print(f"{time.strftime('%H:%M:%S')} to slot {slot}: {command}", flush=True)
         self.agent.start(command)
@@ -96,7 +96,10 @@ class Appliance:
         raise AssertionError(f"slot {slot} did not come: {self.vm.said()[-4000:]}")
 
     def client(self, client_id: str, clean: bool = False, present: int | None = None) -> Wire:
-        """It is waited for without a client id: a call that was given up may arrive later, and would take over."""
+        """Connect a client.
+
+        Readiness is probed without a client id, since a late attempt would take the session over.
+        """
         connect = partial(Wire.connect, self.vm.ports[1883], username=USER, password=PASSWORD, timeout=30)
         end = time.monotonic() + START_S
         while True:
@@ -109,7 +112,7 @@ class Appliance:
         return connect(client_id, clean=clean, present=present)
 
     def fill(self, count: int) -> None:
-        """That many more messages for a session that is away, all acknowledged."""
+        """Queue this many more acknowledged messages for an offline session."""
         if not self.expected:
             with self.client("collector") as wire:
                 wire.subscribe("line/#", qos=1)
@@ -123,7 +126,7 @@ class Appliance:
         self.expected += range(begin, begin + count)
 
     def drain(self) -> None:
-        """The session is as it was left, and all of them are there still, in order."""
+        """Check that the session still exists and delivers all its messages in order."""
         with self.client("collector", present=1) as wire:
             found: list[int] = []
             while len(found) < len(self.expected):
@@ -138,7 +141,7 @@ class Appliance:
 
 @contextmanager
 def appliance(folder: Path, bundles: Bundles, stick: Path) -> Iterator[Appliance]:
-    """Flashed, with the agent in its first initrd, and the stick in it. It is not started yet."""
+    """Return a flashed appliance with the agent and the USB stick, not yet started."""
     (image,) = bundles.built.glob("*.img.zst")
     described = json.loads(next(bundles.built.glob("*.manifest.json")).read_text())
     agent = Agent(folder / "agent.sock")

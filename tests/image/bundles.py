@@ -1,6 +1,6 @@
-"""Updates for tests, made from what a build left: good ones, and those that go wrong in each of the ways that count.
+"""Update bundles for tests, good and faulty, made from a build's output.
 
-Each brings the agent of the tests in its initrd, and there what is wrong with it too.
+Each has the test agent and its fault in its initrd.
 """
 
 import os
@@ -71,7 +71,7 @@ class Bundles:
     def make(self, name: str, version: str, options: str = "", root: bytes | None = None, kernel: bytes = b"",
              units: Mapping[str, str] | None = None, more: str = ":", compatible: str = "",
              keys: Signing | None = None, data: tuple[int, int] = NOW) -> Path:  # fmt: skip
-        """``units`` and ``more``, a command before the system starts: in its initrd."""
+        """Make a bundle whose initrd adds ``units`` and runs the command ``more`` before the system starts."""
         content = self.folder / "content"
         (content / "boot").mkdir(parents=True)
         if root is None:

@@ -38,7 +38,7 @@ def isolated() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def gateway(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
-    """One machine for all tests of a module, which go through its life in order."""
+    """One machine for all tests of a module, which run in order."""
     kind = KINDS[built.manifest["board"]]
     with machine(tmp_path_factory.mktemp("machine"), built.image, kind, built.manifest) as found:
         yield found

@@ -1,4 +1,4 @@
-"""Flattened device trees: read, written for tests, and what of the kernel a device on one of them waits for."""
+"""Read and write flattened device trees, and find the drivers that a device depends on."""
 
 import re
 import struct
@@ -31,7 +31,7 @@ class Node:
 
     @property
     def compatible(self) -> list[str]:
-        """What it is, the nearest description first."""
+        """The node's compatible strings, most specific first."""
         return [name for name in self.values.get("compatible", b"").decode().split("\0") if name]
 
     @property
@@ -39,7 +39,7 @@ class Node:
         return self.values.get("status", b"okay\0").rstrip(b"\0") in (b"okay", b"ok")
 
     def all(self) -> Iterator["Node"]:
-        """It and those below it."""
+        """Yield this node and its descendants."""
         yield self
         for node in self.below:
             yield from node.all()
@@ -73,7 +73,7 @@ def read(data: bytes) -> Node:
 
 
 def write(root: Node) -> bytes:
-    """As ``read`` takes it."""
+    """Serialize a device tree for ``read``."""
     names = bytearray()
     body = bytearray()
     _write(root, body, names)
@@ -96,7 +96,7 @@ def _write(node: Node, body: bytearray, names: bytearray) -> None:
 
 
 def waits_for(root: Node, device: Node) -> list[Node]:
-    """What must have a driver before the device has: what it refers to, and what all those are part of."""
+    """Return the nodes that need a driver first: those that the device refers to, and their parents."""
     by_handle = {node.values["phandle"]: node for node in root.all() if "phandle" in node.values}
     found: list[Node] = []
     todo = [device]
@@ -129,7 +129,7 @@ def _referred(node: Node, by_handle: Mapping[bytes, Node]) -> Iterator[Node]:
 
 
 def drivers(compatible: Sequence[str], aliases: str) -> set[str]:
-    """The modules that say in ``modules.alias`` that they drive such a device; of what is built in there is no word."""
+    """Return the modules that ``modules.alias`` lists for a device. Built-in drivers are not listed."""
     found = set()
     for line in aliases.splitlines():
         match = re.fullmatch(r"alias of:N\*T\*C(\S+?)(?:C\*)? (\S+)", line)

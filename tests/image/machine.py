@@ -41,7 +41,7 @@ def free_port() -> int:
 
 @final
 class Machine:
-    """One disk and one firmware memory, started as often as wanted.
+    """A virtual machine with one disk and firmware variables that persist across starts.
 
     ``arch``: a key of COMMANDS; ``ports``: guest port -> port on loopback; ``parts``: names of the disk's partitions.
     """
@@ -84,7 +84,7 @@ class Machine:
         subprocess.run(["mcopy", "-o", "-i", self._fat(partition), "-", f"::{name}"], input=data, check=True)
 
     def offset(self, partition: str) -> int:
-        """Bytes, of its beginning on the disk."""
+        """Return a partition's offset on the disk in bytes."""
         return self._offsets[partition]
 
     def _fat(self, partition: str) -> str:
@@ -138,7 +138,7 @@ class Machine:
         return copy
 
     def _as_the_firmware(self) -> list[str]:
-        """What the Pi's would load, by its own settings."""
+        """Return the files that the Pi's firmware would load according to config.txt."""
         settings = self.read("config.txt", "boot").decode()
         told = dict(re.findall(r"^(\w+)[= ]([^\s]+)", settings, re.MULTILINE))
         loaded = {"-kernel": told["kernel"], "-initrd": told["initramfs"], "-dtb": PI_TREE}
@@ -151,7 +151,7 @@ class Machine:
         return [*words, "-append", f"{line} systemd.watchdog_sec=0 module_blacklist=cdc_subset"]
 
     def said(self) -> str:
-        """What the serial console has shown, of all starts."""
+        """Return the serial console output of all boots."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def wait_for(self, text: str, since: int = 0, timeout_s: float = BOOT_S) -> str:
@@ -164,7 +164,7 @@ class Machine:
         return found
 
     def type(self, text: str) -> None:
-        """At the serial console."""
+        """Type at the serial console."""
         with socket.socket(socket.AF_UNIX) as sock:
             sock.connect(str(self._socket))
             sock.sendall(text.encode())
@@ -182,13 +182,13 @@ class Machine:
         return self._process is not None and self._process.poll() is None
 
     def wait(self, timeout_s: float = 120) -> None:
-        """Until it has switched itself off."""
+        """Wait until the machine has powered off."""
         assert self._process is not None
         self._process.wait(timeout_s)
         self._process = None
 
     def kill(self) -> None:
-        """As if its plug was pulled."""
+        """Cut the power."""
         if self._process is not None:
             self._process.send_signal(signal.SIGKILL)
             self._process.wait()

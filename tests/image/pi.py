@@ -35,7 +35,7 @@ class Model(NamedTuple):
 
 
 def models(image: str = "rpi") -> list[Model]:
-    """All that the image for the Pi is said to be for."""
+    """List the Pi models that the image supports."""
     found = []
     for name in names():
         known = board(name)
@@ -45,7 +45,7 @@ def models(image: str = "rpi") -> list[Model]:
 
 
 def faults(boot: Path, model: Model) -> list[str]:
-    """Why this model would not start from the boot partition in that folder; nothing where it does."""
+    """List the reasons why this model would not boot from the boot partition in that folder."""
     return list(_faults(boot, model))
 
 

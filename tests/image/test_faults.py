@@ -1,7 +1,7 @@
-"""What machines do to a gateway, done to one that was flashed and booted: it heals, or degrades as documented.
+"""Faults injected into a booted image: the gateway recovers, or degrades as documented.
 
-The tests are steps: each goes on where the one before has ended. A client is on this machine, in a network namespace
-together with the gateway and a time server; what has to be done on the gateway its agent does.
+The tests are steps: each continues where the previous one ended. The client shares a network namespace with the gateway
+and a time server, and the agent runs commands in the guest.
 """
 
 import contextlib
@@ -62,7 +62,7 @@ class Box:
         self.acknowledged: list[str] = []  # by the faults' own session
 
     def start(self, until: str = READY) -> str:
-        """Boot, and wait until the console shows that; what it has shown."""
+        """Boot, wait until the console shows the text, and return its output."""
         since = len(self.vm.said())
         self.vm.start()
         return self.vm.wait_for(until, since)
@@ -142,7 +142,7 @@ def test_a_time_server_that_has_lost_its_clock_is_not_trusted(box: Box, built: B
 
 
 def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> None:
-    """By a time server that chrony asks: expiry and sessions do not see it, nobody is cut off."""
+    """A clock step from a time server affects neither expiry nor connections."""
     was_s = int(box.ok(f"date -s @{built.manifest['epoch'] + HOUR_S - TEN_YEARS_S} >/dev/null; date +%s"))
     assert box.ok("ls /run/systemd/timesync").split() == []
     pid = box.ok("systemctl show -P MainPID forebay.service")
@@ -192,7 +192,7 @@ def test_a_damaged_file_system_takes_nothing_and_loses_nothing(box: Box) -> None
 
 
 def keeps_nothing(box: Box, user: str = USER, password: str = PASSWORD) -> None:
-    """QoS 0 passes; what a session is to keep is refused, and so is who wants to have one."""
+    """Check that QoS 0 passes, while persistent sessions and their messages are refused."""
     with box.connect("", user=user, password=password) as live, box.connect("", user=user, password=password) as other:
         live.subscribe("live/#", qos=1)
         other.publish("live/0", b"still here")
@@ -215,7 +215,7 @@ def test_the_next_start_repairs_it(box: Box) -> None:
 
 
 def test_what_cannot_be_repaired_is_read_and_not_changed(box: Box) -> None:
-    """e2fsck -p does not mend it: the partition is read-only, with changes in RAM above it that nobody must trust."""
+    """If e2fsck -p fails, the partition stays read-only under a RAM overlay, which must not be treated as durable."""
     box.stop(gently=True)
     damage = "set_inode_field lost+found mode 0100644\nset_super_value state 2\n"
     subprocess.run(["/sbin/debugfs", "-w", "-f", "-", box.data()], input=damage, text=True, check=True)

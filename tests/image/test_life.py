@@ -1,6 +1,6 @@
-"""The life of a gateway that was flashed: first start from its card, a power cut, a factory reset, a damaged disk.
+"""The life cycle of a flashed gateway: first boot, a power cut, a factory reset and a damaged disk.
 
-The tests are steps: each goes on where the one before has ended.
+The tests are steps: each continues where the previous one ended.
 """
 
 import re
@@ -58,7 +58,7 @@ def partitions(gateway: Machine) -> str:
 
 
 def shut_down(gateway: Machine, since: int) -> None:
-    """By the console."""
+    """Shut down from the console."""
     gateway.wait_for(READY, since)
     gateway.type("r\n")
     gateway.wait_for("reboot? y/N", since)
@@ -183,7 +183,7 @@ def test_a_factory_reset_leaves_nothing_and_takes_the_card_anew(gateway: Machine
 
 
 def test_on_a_data_partition_that_is_lost_the_gateway_starts_and_keeps_nothing(gateway: Machine) -> None:
-    """The inode table is overwritten: nothing can be mounted, and what is in its place is gone at the next start."""
+    """The inode table is overwritten, so nothing mounts and the temporary data is gone after the next boot."""
     offset = gateway.offset("data")
     with open(gateway.disk, "r+b") as disk:
         disk.seek(offset + 4096 * 64)

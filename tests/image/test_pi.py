@@ -85,7 +85,7 @@ def test_the_firmware_finds_what_it_reads(pi: Pi, model: Model) -> None:
 
 
 def test_nothing_else_is_there(pi: Pi) -> None:
-    """Among it: nothing of a slot that was not built, and nothing that the firmware would take before it."""
+    """The partition has no files of an unbuilt slot, and none that the firmware would prefer."""
     found = {str(path.relative_to(pi.boot)) for path in pi.boot.rglob("*") if path.is_file()}
     read = {"config.txt", *(name for model in MODELS for name in STAGES[model.chip])}
     others = {"bcm2712d0-rpi-5-b.dtb", "overlays/README", "overlays/bcm2712d0.dtbo"}
@@ -97,7 +97,7 @@ def test_nothing_else_is_there(pi: Pi) -> None:
 @pytest.mark.parametrize("model", MODELS, ids=lambda model: str(model.tree))
 @pytest.mark.parametrize("devices", [CARD, USB], ids=["card", "usb"])
 def test_the_initrd_drives_all_that_the_disk_hangs_on(pi: Pi, model: Model, devices: dict[str, str]) -> None:
-    """There is no udev in it, so what it does not load by name stays without a driver."""
+    """The initrd has no udev, so it must load every driver by name."""
     tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
     used = [node for node in tree.all() if devices[model.chip] in node.compatible and node.is_used]
     assert used
@@ -139,6 +139,6 @@ def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path
 
 
 def test_the_initrd_can_start_the_board_again(pi: Pi) -> None:
-    """By the watchdog, which has nothing in the device tree: it belongs to a driver that is built in."""
+    """The watchdog has no device tree node; its driver is built in."""
     assert "bcm2835_wdt" in pi.early
     assert pi.drives("brcm,bcm2712-pm" if IMAGE == "rpi5" else "brcm,bcm2835-pm")

@@ -1,7 +1,7 @@
-"""Updates of a real image in QEMU: by systemd-boot, RAUC and the units, with a client of the gateway outside.
+"""Update a real image in QEMU through systemd-boot, RAUC and the units, with an external client.
 
-``FOREBAY_IMAGE`` names the output folder of ``forebay image build`` for an x86-64 board, ``FOREBAY_UPDATE_ROUNDS`` how
-often each way back is gone (5), ``FOREBAY_UPDATE_CUTS`` at how many moments of an installation the power goes (10).
+``FOREBAY_IMAGE`` names the output folder of an x86-64 build. ``FOREBAY_UPDATE_ROUNDS`` sets the repetitions of each
+rollback (5), and ``FOREBAY_UPDATE_CUTS`` the number of power cuts during an installation (10).
 """
 
 import hashlib
@@ -77,9 +77,9 @@ def digest(path: Path) -> str:
 
 
 def test_a_good_one_stays_and_goes_on_request(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
-    """Those that must be refused write nothing; then one from a stick, the way back, and one from a web server.
+    """Refused bundles write nothing. Then update from a stick, roll back, and update from a web server.
 
-    What comes while the new version runs is there in the old one too: data are never taken back.
+    Data stored by the new version is still there in the old one.
     """
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
@@ -130,7 +130,7 @@ def from_the_web(box: Appliance) -> None:
     [("unhealthy", "98.0.0", "cannot write to /var/lib/forebay"), ("dead", "95.0.0", "every boot attempt failed")],
 )
 def test_the_way_back(tmp_path: Path, bundles: Bundles, stick: Path, bundle: str, version: str, said: str) -> None:
-    """By itself, with the reason, and with the queue as it was."""
+    """The rollback is automatic, reports its reason and keeps the queue."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
         for _ in range(ROUNDS):
@@ -151,7 +151,7 @@ def comes_back(box: Appliance, bundle: str, version: str, said: str) -> None:
 
 
 def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
-    """Broker or system not started, a kernel that panics, a program that cannot be loaded, a kernel that is none."""
+    """The failures: broker or system does not start, kernel panic, unloadable program, invalid kernel."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
         box.fill(200)
@@ -175,7 +175,7 @@ def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stic
 
 
 def test_the_power_goes_while_it_is_written(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
-    """At moments spread over an installation: the system of before starts, with the queue as it was."""
+    """After a power cut at any point of an installation, the previous system boots with its queue."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
         box.fill(200)
@@ -204,7 +204,7 @@ def test_the_power_goes_while_it_is_written(tmp_path: Path, bundles: Bundles, st
 
 
 def test_a_second_disk_with_the_same_labels_is_never_touched(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
-    """Another one flashed with the same image."""
+    """A second disk is flashed with the same image."""
     (image,) = Path(BUILT).glob("*.img.zst")
     second = tmp_path / "second.img"
     with appliance(tmp_path / "vm", bundles, stick) as box:

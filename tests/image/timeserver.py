@@ -1,4 +1,4 @@
-"""A time server on loopback port 123, whose time is what the test says: all that chrony wants of one."""
+"""A minimal NTP server for chrony on loopback port 123, whose time the test sets."""
 
 import contextlib
 import socket
@@ -16,7 +16,7 @@ _ALIKE_S: Final = 1 << 16  # root delay and dispersion count in these parts of a
 
 @contextlib.contextmanager
 def time_server(seconds: float) -> Iterator[list[float]]:
-    """Unix time ``seconds`` now, and goes on from there; yields when it was asked (monotonic)."""
+    """Serve a clock that starts at Unix time ``seconds``. Yield the monotonic times of the requests."""
     assert seconds + SINCE_1900_S < ERA_S, "the time protocol's own count begins anew before that"
     begun = time.monotonic()
     asked: list[float] = []

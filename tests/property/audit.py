@@ -1,4 +1,4 @@
-"""What must hold of the core's books at any moment, recounted from the store and the open commits."""
+"""Invariants of the core's counters, recomputed from the store and the open commits."""
 
 from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.group_commit import pending_targets, sid_of
@@ -14,7 +14,7 @@ Place = tuple[int, int, int]  # position, segment, size
 
 
 def log_of(core: Core, store: DictStore) -> dict[int, list[Place]]:
-    """For each sid what the log holds for it, settled or not."""
+    """Return the log's messages for each sid, whether acknowledged or not."""
     found: dict[int, list[Place]] = {}
     for id, segment in core.log.segments.items():
         for part in range(id, segment.upto + 1):
@@ -37,7 +37,7 @@ def log_of(core: Core, store: DictStore) -> dict[int, list[Place]]:
 
 
 def reached_back(core: Core, e: Entry) -> list[int]:
-    """Those that were not there when it was written, but began with the earliest."""
+    """Return the sessions that were created after a message but started at the earliest offset."""
     found = []
     for b in core.apps.histories:
         h = b.history
@@ -128,12 +128,12 @@ def audit_sessions(core: Core) -> None:
 
 
 def not_started(d: Delivery) -> bool:
-    """In flight before a crash, and still among what waits."""
+    """Return the messages that were in flight before a crash and are still queued."""
     return d.state < RELEASING and not d.held
 
 
 def audit_idle(core: Core, store: DictStore) -> None:
-    """All was delivered and committed: nothing is left behind."""
+    """Check that no state is left once everything is delivered and committed."""
     assert not core.log.segments, f"segments kept for nobody: {list(core.log.segments)}"
     assert not store.segments, f"segments on disk for nobody: {list(store.segments)}"
     assert not core.log.deferred

@@ -1,4 +1,4 @@
-"""The loop around a router in memory: what the driver does with sockets, store and reads, at the test's pace."""
+"""An in-memory event loop around a router, with sockets, commits and reads under the test's control."""
 
 import random
 

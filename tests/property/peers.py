@@ -1,4 +1,4 @@
-"""Clients of the random walk: each keeps the rules of MQTT and notes what the broker owes it."""
+"""The clients of the random walk. Each follows MQTT and records the messages that it must receive."""
 
 import random
 from typing import final
@@ -60,7 +60,7 @@ class Post:
 
 @final
 class Life:
-    """A session or shared group from its beginning to its end, as the model sees it."""
+    """The model of a session or shared group, from its creation to its end."""
 
     def __init__(self, name: str, shared: bool) -> None:
         self.name = name
@@ -141,7 +141,7 @@ class Receiver:
         self.forget()
 
     def forget(self) -> None:
-        """It knows nothing of what was in flight."""
+        """Forget all inflight messages."""
         self.known = set()
         self.recs = set()
         self.late = []

@@ -228,7 +228,7 @@ def test_garbage_raises_nothing_but_packet_errors(raw: bytes, version: int) -> N
 @settings(deadline=None)
 @given(st.data(), VERSION)
 def test_mutated_packets(data: st.DataObject, version: int) -> None:
-    """Nothing but PacketError; and what is accepted means the same after it was encoded again."""
+    """Only PacketError is raised, and an accepted packet survives a round trip."""
     raw = bytearray(encode(data.draw(any_packet(version)), version)[:500])
     for _ in range(data.draw(st.integers(1, 4))):
         at = data.draw(st.integers(0, len(raw)))

@@ -1,7 +1,7 @@
-"""A random walk of delayed messages: a store that is slow, fails or is full, crashes, time that passes.
+"""A random walk of delayed messages with a slow, failing or full store, crashes and passing time.
 
-What was acknowledged is in each durable queue exactly once, in none before its time, and in order as long as the disk
-takes everything; what was refused is in none. FOREBAY_WALKS (40) walks of 150 steps; FOREBAY_SEED.
+Each acknowledged message enters each durable queue exactly once and never early, in order while the disk works. A
+refused one enters none. FOREBAY_WALKS (40) walks of 150 steps; FOREBAY_SEED.
 """
 
 import os
@@ -99,7 +99,7 @@ class Walk:
             self.broker.fail()
 
     def full(self) -> None:
-        """For some seconds there is no room for what is heavy."""
+        """Make the store refuse messages for a few seconds."""
         self.broker.hold()
         end = self.broker.now + self.chance.choice([500, 4_000])
         while self.broker.now < end:

@@ -1,7 +1,7 @@
-"""A random walk where delivery beats the disk: prompt, slow and flapping receivers, a store that fails, crashes.
+"""A random walk of deferred writes, with prompt, slow and flapping receivers, store failures and crashes.
 
-What was acknowledged to a publisher has been acknowledged by every session that must get it, or comes to it after the
-crash; each connection sees one growing sequence of each publisher. FOREBAY_WALKS (40) walks of 400 steps; FOREBAY_SEED.
+Each acknowledged message was acknowledged by every target session, or is redelivered after the crash. Each connection
+gets each publisher's messages in order. FOREBAY_WALKS (40) walks of 400 steps; FOREBAY_SEED.
 """
 
 import os
@@ -21,7 +21,7 @@ STEPS = 400
 
 @final
 class Receiver:
-    """A persistent session; ``promptness`` is its chance to answer when it looks."""
+    """A persistent session. ``promptness`` is its probability of acknowledging at each step."""
 
     def __init__(self, name: str, version: int, promptness: float, window: int) -> None:
         self.name, self.version, self.promptness, self.window = name, version, promptness, window
@@ -114,7 +114,7 @@ class Walk:
             publisher.connect(self.broker)
 
     def begin(self, receiver: Receiver) -> None:
-        """A session that starts anew."""
+        """Start a new session."""
         receiver.since = self.number + 1
         receiver.connect(self.broker)
         assert receiver.station is not None
@@ -206,7 +206,7 @@ class Walk:
             publisher.connect(self.broker)
 
     def check(self) -> None:
-        """Everyone comes and takes all that is there."""
+        """Connect all receivers and drain their queues."""
         for receiver in self.receivers:
             receiver.connect(self.broker)
         self.drain()
@@ -219,7 +219,7 @@ class Walk:
             self.broker.advance(50)
 
     def finish(self) -> None:
-        """The store works, everyone answers: no publisher waits, nothing is left behind."""
+        """With a working store and prompt receivers, check that no publisher waits and no state is left."""
         self.broker.release()
         self.broker.advance(1000)
         self.check()

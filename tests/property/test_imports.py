@@ -1,4 +1,4 @@
-"""Files of other brokers' settings, whatever is in them: read, or refused in one line."""
+"""Arbitrary settings files of other brokers are either imported or refused with a one-line error."""
 
 from hypothesis import given
 from hypothesis import strategies as st

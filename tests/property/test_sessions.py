@@ -66,7 +66,7 @@ def test_nothing_acknowledged_is_lost(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", ["plain", "failures", "expiry", "groups", "gathering"])
 def test_messages_need_no_collector_to_die(kind: str) -> None:
-    """Compiled, the collector does not know them: whatever holds them must let go (seen only interpreted)."""
+    """The garbage collector does not track compiled objects, so cycles must be broken. Runs interpreted only."""
     gc.disable()
     try:
         for seed in range(5 * WALKS):

@@ -19,7 +19,7 @@ def filters(draw: st.DrawFn) -> str:
 
 
 def naive(filter: str, topic: str) -> bool:
-    """The sentences of 4.7 one by one, recursively, without a look at the code under test."""
+    """An independent, recursive implementation of the matching rules in section 4.7."""
     if topic[0] == "$" and filter[0] in "+#":
         return False
     return naive_levels(filter.split("/"), topic.split("/"))

@@ -1,7 +1,7 @@
-"""A random walk through the life of a broker: clients that keep the rules, a store that lags, fails and fills.
+"""A random walk of a broker with conforming clients and a store that lags, fails and fills up.
 
-The walk knows what is owed: a message that was acknowledged to its sender reaches every durable session and
-group whose subscription stood when it was sent, unless the ledger counts a drop.
+Each acknowledged message must reach every durable session and group that was subscribed when it was sent, unless a drop
+is counted.
 """
 
 import random
@@ -21,7 +21,7 @@ TOPICS = ["t/a", "t/b", "t/c", "r/a"]
 
 
 def small_limits(rng: random.Random, full: bool) -> Limits:
-    """So small that every queue goes to the disk and back all the time."""
+    """Return limits so small that every queue is constantly written to disk and read back."""
     limits = Limits()
     limits.window_messages = rng.choice([2, 4, 8])
     limits.window_bytes = rng.choice([100, 200, 1000])
@@ -42,7 +42,7 @@ def small_limits(rng: random.Random, full: bool) -> Limits:
 
 
 def gathering(limits: Limits, rng: random.Random) -> None:
-    """Messages gather on their paths; some receivers or all are of type APPLICATION."""
+    """Enable write batching, with some or all receivers of type APPLICATION."""
     limits.write_and_flush = rng.random() < 0.5
     limits.device_write_and_flush = False
     limits.buffered_msg_count = limits.device_buffered_msg_count = rng.choice([0, 2, 5, 50])
@@ -53,7 +53,7 @@ def gathering(limits: Limits, rng: random.Random) -> None:
 
 
 def table_of(rng: random.Random) -> list[tuple[str, int]]:
-    """Priorities for some topics; never none, for the witness must know what order it may ask for."""
+    """Return a non-empty priority table, from which the checker derives the expected order."""
     rows = [(filter, rng.choice([1, 2, 9, 255])) for filter in ("t/a", "t/+", "r/#", "t/b") if rng.random() < 0.5]
     return rows or [("t/c", 5)]
 
@@ -250,7 +250,7 @@ class Walk(Witness):
         return True
 
     def answer_late(self) -> None:
-        """PUBACK for a delivery of a connection, maybe of a run of the broker, that is over."""
+        """Send a PUBACK for a delivery on an earlier connection, possibly from before a crash."""
         link = self._online(self.receivers)
         if link is None:
             return
@@ -400,7 +400,7 @@ class Walk(Witness):
         self._pass(self.rng.choice([1500, 4000]))
 
     def pass_very_long(self) -> None:
-        """Sessions of those who are away end."""
+        """Let enough time pass for offline sessions to expire."""
         for r in self.peers:
             if r.link is None and r.persistent and r.version == 5 and not (isinstance(r, Receiver) and r.dialled):
                 r.present = False
@@ -418,13 +418,13 @@ class Walk(Witness):
         self.router.on_tick(self.now)
 
     def other_priorities(self) -> None:
-        """A reload, or settings for the next start."""
+        """Change the priorities, by a reload or for the next start."""
         self.limits.mqueue_priorities = table_of(self.rng)
         if not self.crashes or self.rng.random() < 0.5:
             self.router.reload(self.limits, self.now)
 
     def crash(self) -> None:
-        """As kill -9: a commit that was not answered is lost or, as likely, on disk after all."""
+        """Simulate kill -9. A commit in progress is lost or stored with equal probability."""
         if self.submitted is not None and self.rng.random() < 0.5 and not self.failing:
             self._apply(self.submitted)
         for link in self.links.values():
@@ -453,7 +453,7 @@ class Walk(Witness):
     # -- the end
 
     def finish(self) -> None:
-        """Everybody comes back and answers; then nothing may be missing, and nothing left behind."""
+        """Reconnect and drain all clients; then nothing may be missing or left over."""
         self.holding = self.reading_late = self.failing = False
         self.unstall()
         self.limits.store_bytes_max = 0

@@ -1,4 +1,4 @@
-"""What the clients of the walk do with what they get, and what they find wrong in it."""
+"""The checks that the walk's clients apply to the packets that they receive."""
 
 from gateway.core.base.limits import Limits
 from gateway.core.log.priority_queues import drops
@@ -12,7 +12,7 @@ SHARE = "$share/g/t/#"
 
 
 class Witness(Loop):
-    """Knows what is owed to whom, and that nothing may be answered before it is on disk."""
+    """Tracks the expected deliveries, and checks that no acknowledgement precedes its commit."""
 
     def __init__(
         self, limits: Limits, seed: int, receivers: list[Receiver], senders: list[Sender], bad_store: bool
@@ -28,7 +28,7 @@ class Witness(Loop):
         self.group = Life(SHARE, True)
 
     def gone(self, peer: Receiver | Sender) -> None:
-        """What a memory member of the group had may go to another one now."""
+        """Allow the group to redeliver the messages of a non-persistent member that has left."""
         if isinstance(peer, Receiver) and peer.share and not peer.persistent:
             self.epoch += 1
 
@@ -56,7 +56,7 @@ class Witness(Loop):
             self._to_sender(link, peer, p)
 
     def _dialled_in(self, link: Link, r: Receiver) -> None:
-        """A broker that may have lost the session: then what is in flight comes as new."""
+        """Handle an uplink's connect. If the remote has lost the session, inflight messages arrive as new."""
         r.fresh_connection()
         link.connected = True
         present = self.rng.random() < 0.7

@@ -53,7 +53,7 @@ def free_bytes(folder: Path) -> int:
 
 
 def until(true: Callable[[], object], what: str, timeout: float = 30.0) -> None:
-    """Wait until this is so."""
+    """Wait until the condition holds."""
     deadline = time.monotonic() + timeout
     while not true():
         assert time.monotonic() < deadline, what
@@ -87,7 +87,7 @@ def collector(broker: Broker, present: int | None = None, name: str = "collector
 
 
 def leave_behind(broker: Broker, filter: str = "t/#", name: str = "collector") -> None:
-    """A persistent session with a subscription at QoS 1 and nobody there."""
+    """Create an offline persistent session with a QoS 1 subscription."""
     with collector(broker, name=name) as wire:
         wire.subscribe(filter, qos=1)
         wire.disconnect()

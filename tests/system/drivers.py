@@ -40,7 +40,7 @@ def missing(kind: str) -> str:
 
 @contextlib.contextmanager
 def alone(folder: Path) -> Iterator[None]:
-    """While something is installed there: tests run in several processes."""
+    """Lock the folder during an installation, since tests run in several processes."""
     folder.mkdir(parents=True, exist_ok=True)
     handle = os.open(folder, os.O_RDONLY)
     try:
@@ -71,7 +71,7 @@ def _install_npm(package: str) -> str:
 
 @final
 class Driver:
-    """One client process and what it said."""
+    """One client process and its output."""
 
     def __init__(
         self, mode: str, kind: str, port: int, topic: str, qos: int, directory: Path, rate: float = 200

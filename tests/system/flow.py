@@ -40,7 +40,7 @@ class Source(threading.Thread):
         self._ended = threading.Event()
 
     def finish(self, timeout: float) -> int:
-        """No new numbers; how many there were, once all are acknowledged."""
+        """Stop publishing, wait for all acknowledgements and return the count."""
         self._last.set()
         assert self._done.wait(timeout), f"{self.sent - self.acknowledged} not acknowledged: {self.failure}"
         return self.sent
@@ -103,7 +103,7 @@ class Source(threading.Thread):
 
 @final
 class Sink(threading.Thread):
-    """A persistent session that takes all there is on ``topic``; ``numbers`` is what came, in its order."""
+    """A persistent subscriber of ``topic``. ``numbers`` has the received payloads in order."""
 
     def __init__(
         self, host: str, port: int, topic: str,

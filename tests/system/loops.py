@@ -36,7 +36,7 @@ class CountedDisk:
         subprocess.run(["mount", "-o", OPTIONS, self._device, str(self.folder)], check=True)
 
     def written(self) -> int:
-        """Bytes that reached the device, once all that waits has."""
+        """Sync, and return the bytes written to the device."""
         fd = os.open(self.folder, os.O_RDONLY)
         try:
             os.sync()

@@ -1,6 +1,6 @@
-"""A network namespace for the far end of a link, whose packets can vanish without a word.
+"""A network namespace for the remote end of a link, whose packets can be dropped silently.
 
-Where this process may not make one, the far end is on loopback, and only what needs no namespace can be tried.
+Without permission to create one, the remote end is on loopback and some faults cannot be tested.
 """
 
 import contextlib
@@ -76,7 +76,7 @@ class Namespace:
 
     @contextlib.contextmanager
     def inside(self) -> Iterator[None]:
-        """What this thread starts and which sockets it makes belong to the namespace."""
+        """Run the block inside the namespace, including its processes and sockets."""
         if not self.real:
             yield
             return
@@ -90,7 +90,7 @@ class Namespace:
                 libc.setns(home.fileno(), _CLONE_NEWNET)
 
     def blackhole(self, answers_only: bool = False) -> None:
-        """Packets vanish, both ways or only those that come back; nobody is told."""
+        """Drop packets silently, in both directions or only the returning ones."""
         if not answers_only:
             _ip("neigh", "replace", self.host, "lladdr", _NOBODY, "dev", self._near, "nud", "permanent")
         _ip("-n", self._name, "neigh", "replace", self._here, "lladdr", _NOBODY, "dev", self._far, "nud", "permanent")

@@ -1,4 +1,4 @@
-"""Sparkplug libraries of others as edge nodes: each a process that gives births, data and deaths, then ends.
+"""Third-party Sparkplug libraries as edge nodes. Each is a process that sends births, data and deaths.
 
 It reads a plan from its input: for ``birth`` and ``data`` a datatype and a value for each name, bytes in hex;
 ``rounds`` of data, each with a pause of ``pause_s`` behind it.
@@ -59,7 +59,7 @@ def _install(peer: Peer) -> str:
 
 
 def start(peer: Peer, port: int, plan: dict[str, Any]) -> "subprocess.Popen[str]":
-    """Its process, with the plan told."""
+    """Start the peer's process with a plan."""
     program = str(HERE / "clients" / peer.program)
     # its protobuf and paho, not ours
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "build" / "peers" / peer.folder), "PYTHONWARNINGS": "ignore"}
@@ -75,7 +75,7 @@ def start(peer: Peer, port: int, plan: dict[str, Any]) -> "subprocess.Popen[str]
 
 
 def run(peer: Peer, port: int, plan: dict[str, Any]) -> None:
-    """Run it to its end, which must be a good one."""
+    """Run the peer to completion, and require success."""
     with start(peer, port, plan) as process:
         try:
             said, _ = process.communicate(timeout=120)

@@ -1,5 +1,4 @@
-"""A relay in front of a broker that keeps what passes, and breaks or stops it when asked. It may speak TLS to the
-side that dials."""
+"""A recording relay in front of a broker, which can cut or freeze connections and terminate TLS."""
 
 import asyncio
 import contextlib
@@ -82,7 +81,7 @@ class Relay:
         return len(self._links)
 
     def passed(self) -> list[Passed]:
-        """All that has passed, taken apart."""
+        """Return the recorded traffic as parsed packets."""
         found: list[Passed] = self._call(self._all())
         return found
 
@@ -167,11 +166,10 @@ def taken_apart(up: bytes, down: bytes) -> Passed:
 
 
 def faults(passed: Sequence[Passed], count: int, window: int, again: int, kills: int = 0) -> list[str]:
-    """Broken promises to a broker that was sent the numbers below ``count``, one line each.
+    """List the delivery violations at a broker that was sent the numbers below ``count``.
 
-    ``window``: what may be in flight, and so come twice, whenever a connection ends. ``again``: what the publisher sent
-    twice, which is none of the uplink's doing. ``kills``, of the gateway: each repeats what was acknowledged while the
-    last commits were under way, too.
+    ``window``: the inflight messages that each disconnect may duplicate. ``again``: the publisher's own duplicates.
+    ``kills``: gateway kills, each of which may also repeat recently acknowledged messages.
     """
     found: list[str] = []
     acknowledged = {int(payload) for one in passed for payload in one.acknowledged}

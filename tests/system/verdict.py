@@ -1,4 +1,4 @@
-"""What must hold between the numbers that publishers submitted and those that subscribers received."""
+"""Compare the numbers that publishers sent with those that subscribers received."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ def missing(published: Published, received: Sequence[tuple[str, int]]) -> set[in
 
 
 def faults(published: Published, received: Sequence[tuple[str, int]]) -> list[str]:
-    """Broken promises to one session that subscribed with QoS 2, one line each."""
+    """List the delivery violations for one QoS 2 subscriber."""
     found = []
     numbers = [number for name, number in received if name == published.name]
     if lost := sorted(missing(published, received)):

@@ -1,4 +1,4 @@
-"""What goes wrong between a node and who listens to it, and the tests of what is done about it."""
+"""Maps each failure between a node and its subscribers to the tests that cover it."""
 
 import re
 from pathlib import Path

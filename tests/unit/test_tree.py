@@ -1,4 +1,4 @@
-"""Rules of the tree that no other tool holds."""
+"""Repository rules that no other tool checks."""
 
 import re
 import subprocess

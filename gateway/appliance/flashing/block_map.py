@@ -1,4 +1,4 @@
-"""Which blocks of an image matter: bmap files, format 2.0 of bmaptool, written for our images and read from any."""
+"""Read and write bmap files (bmaptool format 2.0), which list the blocks of an image that must be written."""
 
 import hashlib
 import re
@@ -15,7 +15,7 @@ _HASHES: Final = ("sha256", "sha1")
 
 
 class BmapError(Exception):
-    """A block map that cannot be used; one line for people."""
+    """A block map is invalid. The message is one line for the user."""
 
 
 @dataclass(frozen=True)
@@ -29,7 +29,7 @@ class Extent:
 
 @dataclass(frozen=True)
 class Bmap:
-    """``extents`` in order, not touching each other, of an image with ``image_bytes``; ``hash`` is of the checksums."""
+    """The ordered, non-adjacent ``extents`` of an image of ``image_bytes``. ``hash`` is the checksum algorithm."""
 
     image_bytes: int
     extents: list[Extent] = field(default_factory=list)
@@ -41,7 +41,7 @@ class Bmap:
 
 
 def beside(image: Path) -> Path | None:
-    """The block map that lies beside an image, of the same name without the compression's suffix."""
+    """Return the path of an image's block map: the same name, without the compression suffix."""
     names = [image.with_name(image.name + ".bmap"), image.with_suffix(".bmap")]
     if image.suffix in (".zst", ".xz", ".gz"):
         names += [image.with_suffix("").with_name(image.stem + ".bmap"), image.with_suffix("").with_suffix(".bmap")]
@@ -49,7 +49,7 @@ def beside(image: Path) -> Path | None:
 
 
 def read_bmap(path: Path) -> Bmap:
-    """A block map of format 1.3 to 2.x. Raises BmapError when it is damaged or something else."""
+    """Read a block map of format 1.3 to 2.x. Raises BmapError if it is damaged or not a block map."""
     try:
         text = path.read_bytes()
         root = ElementTree.fromstring(text)
@@ -97,9 +97,9 @@ def _parsed(root: ElementTree.Element, hash_name: str) -> Bmap:
 def write_bmap(image: Path, bmap: Path, spare: Sequence[tuple[int, int]] = ()) -> Bmap:
     """Write the block map of an uncompressed image. Raises OSError.
 
-    ``spare``: (offset, bytes) of areas where what a card had before does no harm, such as the rest of a root slot. Only
-    there blocks full of zeros are left out: elsewhere zeros count, as in the inode tables of a new file system.
-    The same image gives the same map, whichever file system it lies on.
+    ``spare``: (offset, bytes) of areas where old data is harmless, such as the rest of a root slot. Zero blocks are
+    omitted only there, because zeros matter elsewhere, as in inode tables. The map does not depend on the file system
+    that holds the image.
     """
     size = image.stat().st_size
     found = Bmap(size, [Extent(start, end, _checksum(image, start, end)) for start, end in _mapped(image, size, spare)])
@@ -109,7 +109,7 @@ def write_bmap(image: Path, bmap: Path, spare: Sequence[tuple[int, int]] = ()) -
 
 
 def _mapped(image: Path, size: int, spare: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """(start, end) of what must be written, whole blocks but for the last."""
+    """Yield the (start, end) ranges to write, in whole blocks except for the last."""
     inside = [(-(-offset // BLOCK_BYTES), (offset + count) // BLOCK_BYTES) for offset, count in sorted(spare)]
     start: int | None = None
     zeros = bytes(BLOCK_BYTES)

@@ -1,4 +1,4 @@
-"""What lsblk knows of a block device, and whether an image may be written over it."""
+"""Inspect block devices with lsblk, and decide whether an image may overwrite one."""
 
 import json
 import os
@@ -22,12 +22,12 @@ _WHOLE: Final = ("disk", "loop")
 
 
 class DiskError(Exception):
-    """A target that is refused; one line for people."""
+    """A target disk was refused. The message is one line for the user."""
 
 
 @dataclass(frozen=True)
 class Disk:
-    """A block device and all that stands on it; sizes in bytes."""
+    """A block device with its partitions and mounts. Sizes are in bytes."""
 
     name: str
     path: Path
@@ -43,14 +43,14 @@ class Disk:
     parts: list["Disk"] = field(default_factory=list)
 
     def shown(self) -> str:
-        """One line for people: what it is, how large, and which one of its kind."""
+        """Describe the disk in one line: its model, size and identity."""
         return ", ".join(
             part for part in (self.model or "no model", size(self.bytes), self.serial or "no serial") if part
         )
 
 
 def disks(text: str) -> list[Disk]:
-    """The devices of ``lsblk --json --bytes``. Raises DiskError when it is something else."""
+    """Parse the output of ``lsblk --json --bytes``. Raises DiskError if it is invalid."""
     try:
         return [_disk(row) for row in json.loads(text)["blockdevices"]]
     except (ValueError, KeyError, TypeError) as error:
@@ -58,7 +58,7 @@ def disks(text: str) -> list[Disk]:
 
 
 def ask_lsblk(device: Path | None = None) -> list[Disk]:
-    """What lsblk says of one device, or of all. Raises DiskError."""
+    """Run lsblk for one device, or for all. Raises DiskError."""
     words = ["lsblk", "--json", "--bytes", "--output", _COLUMNS, *([str(device)] if device is not None else [])]
     try:
         done = subprocess.run(words, capture_output=True, text=True, check=False)
@@ -70,7 +70,7 @@ def ask_lsblk(device: Path | None = None) -> list[Disk]:
 
 
 def facts(device: Path) -> Disk:
-    """Of one whole disk. Raises DiskError when it is none."""
+    """Describe a whole disk. Raises DiskError if the path is not one."""
     real = device.resolve()  # by-id names are links
     found = [disk for disk in ask_lsblk(real) if disk.path == real] or ask_lsblk(real)
     if not found:
@@ -79,7 +79,7 @@ def facts(device: Path) -> Disk:
 
 
 def is_device(target: Path) -> bool:
-    """Whether an image is written to a device, rather than into a file. Raises DiskError where neither can be."""
+    """Tell whether the target is a block device rather than a file. Raises DiskError if it can be neither."""
     try:
         mode = target.stat().st_mode
     except FileNotFoundError:
@@ -96,10 +96,10 @@ def is_device(target: Path) -> bool:
 
 
 def refuse(disk: Disk, image_bytes: int | None, forced: bool, command_line: str) -> None:
-    """Raise DiskError when the disk must not, or cannot, take an image of that size (None: not known yet).
+    """Raise DiskError if the disk must not or cannot take an image of that size (None: unknown).
 
-    ``forced``: its owner has named it as the one to overwrite though it is fixed or mounted. ``command_line`` is the
-    kernel's: the disk that it names is in use also where a read-only root hides what it is mounted from.
+    ``forced``: the user has confirmed overwriting a fixed or mounted disk. The disk named in the kernel's
+    ``command_line`` counts as in use, even if a read-only root hides its mount.
     """
     where = disk.path
     if disk.type not in _WHOLE:
@@ -123,7 +123,7 @@ def refuse(disk: Disk, image_bytes: int | None, forced: bool, command_line: str)
 
 
 def candidates(found: list[Disk], command_line: str) -> list[Disk]:
-    """Those that an image can be written to without force."""
+    """List the disks that can be flashed without force."""
     good = []
     for disk in found:
         try:
@@ -136,7 +136,7 @@ def candidates(found: list[Disk], command_line: str) -> list[Disk]:
 
 
 def kernel_command_line() -> str:
-    """Empty where it cannot be read."""
+    """Return the kernel command line, or "" if it cannot be read."""
     try:
         return Path("/proc/cmdline").read_text()
     except OSError:
@@ -144,7 +144,7 @@ def kernel_command_line() -> str:
 
 
 def unmount(disk: Disk) -> None:
-    """All that is mounted from it, the inner ones first. Raises DiskError."""
+    """Unmount all file systems of the disk, innermost first. Raises DiskError."""
     for mount in sorted(disk.mounts, key=len, reverse=True):
         done = subprocess.run(["umount", mount], capture_output=True, text=True, check=False)
         if done.returncode:
@@ -177,7 +177,7 @@ def _below(row: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _yes(value: object) -> bool:
-    """lsblk says true or "1", by its version."""
+    """Parse an lsblk flag, which is true or "1" depending on the version."""
     return value in (True, 1, "1")
 
 

@@ -1,4 +1,4 @@
-"""Writing an image to a disk or into a file, and proving that it is there."""
+"""Write an image to a disk or file, and verify it."""
 
 import contextlib
 import errno
@@ -28,12 +28,12 @@ Progress = Callable[[str, int, int], None]
 
 
 class FlashError(Exception):
-    """An image that is not, or not all, on its target; one line for people."""
+    """An image was not written completely. The message is one line for the user."""
 
 
 @dataclass(frozen=True)
 class Flashed:
-    """What was done: bytes of the image, bytes written and read back, seconds of both."""
+    """The result: the image size, and the bytes and seconds of writing and of verification."""
 
     image_bytes: int
     written_bytes: int
@@ -43,10 +43,10 @@ class Flashed:
 
 @final
 class _Target:
-    """The disk or file that is written, and what must be found there afterwards."""
+    """The disk or file being written, with the checksums to verify afterwards."""
 
     def __init__(self, path: Path, is_disk: bool) -> None:
-        """Raises FlashError; a mounted disk is one, since the kernel gives it to nobody else."""
+        """Open the target exclusively. Raises FlashError, for example if the disk is mounted."""
         self.path, self.is_disk = path, is_disk
         flags = os.O_RDWR | os.O_CLOEXEC | (os.O_EXCL if is_disk else os.O_CREAT | os.O_TRUNC)
         try:
@@ -65,7 +65,7 @@ class _Target:
         os.close(self.descriptor)
 
     def put(self, offset: int, data: bytes, digest: bytes) -> None:
-        """Write it, and remember that it must be there."""
+        """Write a chunk and record its checksum for verification."""
         self.written.append((offset, digest, len(data)))
         self.write(offset, data)
         self._unsynced += len(data)
@@ -76,7 +76,7 @@ class _Target:
             self._syncing = self._pool.submit(os.fdatasync, self.descriptor)
 
     def write(self, offset: int, data: bytes) -> None:
-        """Raises FlashError when there is no more room, OSError for what the disk says."""
+        """Raises FlashError if the target is full, and OSError for a disk error."""
         if self.room is not None and offset + len(data) > self.room:
             raise FlashError(f"{self.path}: too small, {size(self.room)}: the image does not fit")
         rest = memoryview(data)
@@ -86,7 +86,7 @@ class _Target:
             rest = rest[done:]
 
     def wipe(self) -> None:
-        """Take away what a boot begins with, at both ends of a disk."""
+        """Erase the partition tables at both ends of a disk, so that it cannot boot."""
         count = HEAD_BYTES if self.room is None else min(HEAD_BYTES, self.room)
         self.write(0, bytes(count))
         if self.room is not None:
@@ -94,22 +94,22 @@ class _Target:
         os.fsync(self.descriptor)
 
     def sync(self) -> None:
-        """All of it on the disk."""
+        """Flush all data to the disk."""
         if self._syncing is not None:
             self._syncing.result()
         os.fsync(self.descriptor)
 
     def forget(self) -> None:
-        """Out of the kernel's cache, so that the next read comes from the disk."""
+        """Drop the kernel's cache, so that the next read comes from the disk."""
         if self.is_disk:
             fcntl.ioctl(self.descriptor, _BLKFLSBUF, 0)
         os.posix_fadvise(self.descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def flash(source: Unpacked, bmap: Bmap | None, target: Path, is_disk: bool, progress: Progress) -> Flashed:
-    """Write the image, or what the block map says matters of it, and read all that was written back.
+    """Write the image, or only its mapped blocks, and verify everything that was written.
 
-    Raises FlashError or ImageError; the target boots nothing then.
+    Raises FlashError or ImageError, and the target is then not bootable.
     """
     with contextlib.closing(_Target(target, is_disk)) as disk:
         started = time.monotonic()
@@ -129,7 +129,7 @@ def flash(source: Unpacked, bmap: Bmap | None, target: Path, is_disk: bool, prog
 
 
 def _write(source: Unpacked, bmap: Bmap | None, disk: _Target, progress: Progress) -> int:
-    """The size of the image."""
+    """Write the chunks and return the size of the image."""
     head: list[tuple[int, bytes, bytes]] = []
     done = end = 0
     total = bmap.mapped_bytes if bmap is not None else source.image_bytes or 0
@@ -157,13 +157,13 @@ def _write(source: Unpacked, bmap: Bmap | None, disk: _Target, progress: Progres
 
 
 def _guess(source: Unpacked, done: int) -> int:
-    """How large the image will have been, from how much of the packed file it took so far."""
+    """Estimate the image size from the share of the compressed file read so far."""
     position = source.position()
     return done * source.packed_bytes // position if position else 0
 
 
 def _all(source: Unpacked) -> Iterator[tuple[int, bytes, bytes]]:
-    """(offset, bytes, digest) up to the end; the first chunk is the head."""
+    """Yield (offset, bytes, digest) for the whole image, starting with its head."""
     offset, want = 0, HEAD_BYTES
     while data := source.read(want):
         yield offset, data, hashlib.sha256(data).digest()
@@ -174,7 +174,7 @@ def _all(source: Unpacked) -> Iterator[tuple[int, bytes, bytes]]:
 
 
 def _mapped(source: Unpacked, bmap: Bmap) -> Iterator[tuple[int, bytes, bytes]]:
-    """(offset, bytes, digest) of what the block map has; what an extent was when the map was made, it must still be."""
+    """Yield (offset, bytes, digest) for the mapped extents, checking each against the block map's checksum."""
     offset = 0
     for extent in bmap.extents:
         while offset < extent.start:
@@ -190,7 +190,7 @@ def _mapped(source: Unpacked, bmap: Bmap) -> Iterator[tuple[int, bytes, bytes]]:
 
 
 def _some(source: Unpacked, want: int, offset: int, bmap: Bmap) -> bytes:
-    """All of it. Raises ImageError."""
+    """Read exactly this many bytes. Raises ImageError."""
     data = source.read(want)
     if len(data) < want:
         raise ImageError(f"{source.path}: ends after {offset + len(data)} bytes, its block map has {bmap.image_bytes}")
@@ -206,7 +206,7 @@ def _compare(path: Path, extent: Extent, found: str) -> None:
 
 
 def _verify(disk: _Target, progress: Progress) -> str:
-    """What is wrong with the first chunk that is not what was written, or nothing."""
+    """Read the chunks back, and describe the first mismatch, if any."""
     total, done = sum(length for _, _, length in disk.written), 0
     progress("verify", 0, total)
     for offset, digest, length in disk.written:
@@ -224,7 +224,7 @@ def _verify(disk: _Target, progress: Progress) -> str:
 
 
 def require_room(target: Path, count: int) -> None:
-    """Raise FlashError when the folder of a file has no room for so many bytes."""
+    """Raise FlashError if the file's folder has less than this many bytes free."""
     try:
         there = os.statvfs(target.absolute().parent)
         room = there.f_bavail * there.f_frsize + (target.stat().st_blocks * 512 if target.exists() else 0)

@@ -1,4 +1,4 @@
-"""The bytes of an image file, unpacked while they are read: plain, .zst, .xz and .gz."""
+"""Read an image file, decompressing it on the fly: plain, .zst, .xz and .gz."""
 
 import gzip
 import lzma
@@ -14,15 +14,15 @@ _HEAD_BYTES: Final = 18
 
 
 class ImageError(Exception):
-    """An image that cannot be read; one line for people."""
+    """An image cannot be read. The message is one line for the user."""
 
 
 @final
 class Unpacked:
-    """An image as a stream; what it is packed with is seen from its first bytes, not from its name.
+    """An image as a stream. The compression is detected from its first bytes, not from its name.
 
-    ``image_bytes`` is its size unpacked, None where only its end will tell (.xz, .gz, a pipe); ``packed_bytes`` that of
-    the file, 0 for a pipe.
+    ``image_bytes`` is the uncompressed size, or None if unknown (.xz, .gz, a pipe). ``packed_bytes`` is the file size,
+    or 0 for a pipe.
     """
 
     def __init__(self, path: Path) -> None:
@@ -78,14 +78,14 @@ class Unpacked:
         return b"".join(parts)
 
     def position(self) -> int:
-        """How much of the packed file was read, in bytes; for a progress bar."""
+        """Return the number of compressed bytes read, for a progress bar."""
         try:
             return os.lseek(self._raw.fileno(), 0, os.SEEK_CUR)
         except OSError:
             return 0
 
     def _zstd(self) -> IO[bytes]:
-        """A process of its own: it unpacks while this one writes, and Python before 3.14 has nothing for it."""
+        """Decompress in a zstd subprocess, which runs in parallel with the writing."""
         program = shutil.which("zstd")
         if program is None:
             raise self._refusal("compressed with zstd, which is not installed: apt-get install zstd")
@@ -110,7 +110,7 @@ class Unpacked:
 
 
 def zstd_content_bytes(head: bytes) -> int | None:
-    """The unpacked size that a zstd frame's header names, None where it does not (RFC 8878, 3.1.1.1)."""
+    """Return the uncompressed size from a zstd frame header, or None if it has none (RFC 8878, 3.1.1.1)."""
     if len(head) < _HEAD_BYTES:
         return None
     flag, is_single = head[4] >> 6, bool(head[4] & 0x20)

@@ -27,7 +27,7 @@ def stdout() -> Console:
 
 
 def metric_value(metric: dict[str, Any]) -> str:
-    """The value of a metric as ``sparkplug._codec.json_values`` gives it."""
+    """Format a metric value from its JSON form."""
     value = metric.get("value")
     if value is None:
         return "null"

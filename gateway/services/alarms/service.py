@@ -1,4 +1,4 @@
-"""Tell a person about alarms and their recovery: in the log, on a retained topic and through a webhook."""
+"""Report alarms and their recovery in the log, on a retained topic and through a webhook."""
 
 import asyncio
 import contextlib

@@ -67,7 +67,7 @@ class Application:
         self._told.set()
 
     def settled(self, position: int) -> None:
-        """The core is done with this message."""
+        """Note that the core has acknowledged or dropped this message."""
         cursor = self._cursor
         if cursor is None and self._retired:
             cursor = self._retired[-1]

@@ -432,7 +432,7 @@ class Driver:
         self._stats = await self._engine.stats()
 
     def view(self, now: int) -> dict[str, Any]:
-        """For ``forebay status``."""
+        """Return the engine's part of ``forebay status``."""
         row = self._port.row(now) or {}
         refused = self._stats.get("refused", {})
         applications = [one.view() for one in self._applications.values()]

@@ -1,4 +1,4 @@
-"""The bridge beside the core: takes what happened to nodes, keeps what is known of them, asks for rebirths."""
+"""The Sparkplug bridge: handles the core's node events, stores what is known of each node, and requests rebirths."""
 
 import base64
 from collections.abc import Iterable, Iterator
@@ -22,7 +22,7 @@ ROUND_MAX: Final = 200  # nodes of such a round that one tick may take
 
 
 class BridgeError(Exception):
-    """What was asked cannot be done; one line."""
+    """A request cannot be carried out. The message is one line."""
 
 
 @final
@@ -46,7 +46,7 @@ class Bridge:
         self._asking.configure(settings.bridge_reorder_timeout, settings.bridge_rebirths_per_minute)
 
     def run(self, now: int) -> None:
-        """After each turn: take what happened, and store what changed by it."""
+        """Handle the core's node events and store the changes. Called after each event-loop iteration."""
         for event in self._port.take_events():
             if event.kind == FORGOTTEN:
                 self.observer.forget(event.node.key)
@@ -57,7 +57,7 @@ class Bridge:
             self._store(now)
 
     def tick(self, now: int) -> None:
-        """About once a second."""
+        """Run the timers. Called about once a second."""
         self._host.tick(now)
         self._asking.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
@@ -74,11 +74,11 @@ class Bridge:
         self.run(now)
 
     def leave(self, now: int) -> None:
-        """Before the connections end."""
+        """Prepare for shutdown, before the connections close."""
         self._host.stop(now)
 
     def stop(self, now: int) -> None:
-        """Before the last commit."""
+        """Store the final state, before the last commit."""
         self._note_counters(self._port.nodes())
         self.run(now)
 
@@ -97,7 +97,7 @@ class Bridge:
         self.observer.changed.clear()
 
     def nodes(self) -> Iterator[dict[str, Any]]:
-        """What is known of each node, by name; good for use over many turns."""
+        """Yield the report of each node, by name. The iteration may span many event-loop iterations."""
         found = {node.key: node for node in self._port.nodes() if node.sources}
         silent = [key for key in self.observer.nodes if key not in found]
         for key in silent:
@@ -106,7 +106,7 @@ class Bridge:
         return (self.observer.report(found[key]) for key in sorted(found))
 
     def totals(self) -> dict[str, int]:
-        """Of all nodes together; they count over restarts."""
+        """Return the counters of all nodes together. They persist across restarts."""
         facts = [seen.facts for seen in self.observer.nodes.values()]
         return {
             "nodes": len(facts),
@@ -117,10 +117,10 @@ class Bridge:
         }
 
     def values(self, key: str, after: int, now: int) -> dict[str, Any]:
-        """What a node said since message ``after``: type, device and payload of each, in its order.
+        """Return the type, device and payload of a node's messages since message ``after``, in order.
 
-        ``fresh``: some are missing, or it is the first time that anybody asks; then they are its births in force, and
-        what was said since these is not known. Raises BridgeError.
+        ``fresh`` is set on the first call, or if messages are missing; the result then has the node's current births
+        only. Raises BridgeError.
         """
         node = self._port.node(key)
         if node is None:
@@ -149,7 +149,7 @@ class Bridge:
             self._asking.want(node)
 
     def rebirth(self, key: str, now: int) -> None:
-        """Ask a node now, budget or not: somebody wants it. Raises BridgeError."""
+        """Request a rebirth for an operator, ignoring the rate limit. Raises BridgeError."""
         node = self._port.node(key)
         if node is None:
             raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
@@ -162,7 +162,7 @@ class Bridge:
         self.run(now)
 
     def write(self, key: str, name: object, datatype: object, value: object, now: int) -> None:
-        """Write a value to a metric of a node, as its profile says. Raises BridgeError."""
+        """Write a value to a metric of a node, as its profile specifies. Raises BridgeError."""
         node = self._port.node(key)
         if node is None:
             raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")

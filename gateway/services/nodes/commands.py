@@ -1,4 +1,4 @@
-"""A node command that writes a metric, in the form that the node's birth asks for."""
+"""Build an NCMD that writes a metric, in the form that the node's birth requires."""
 
 from typing import Final
 
@@ -12,7 +12,7 @@ VALUES: Final = (int, bool, str)
 
 
 class WriteError(Exception):
-    """What was asked cannot be written; one line."""
+    """The value cannot be written. The message is one line."""
 
 
 def write(node: Node, name: object, datatype: object, value: object, utc_ms: int) -> bytes:

@@ -1,4 +1,4 @@
-"""What was seen of one Sparkplug edge node on the wire: filled by the observer, judged by the ladder."""
+"""The observed behaviour of one Sparkplug edge node, from which its guarantee level is derived."""
 
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Self
@@ -9,7 +9,7 @@ LOSS_WINDOWS_MAX: Final = 100  # kept for each node; the oldest go first
 
 @dataclass(slots=True)
 class LossWindow:
-    """A stretch of time in which messages of a node may be lost, or are known to be: wall clock, ms since 1970."""
+    """A period in which messages of a node were or may have been lost, in UTC ms."""
 
     from_ms: int
     to_ms: int
@@ -20,7 +20,7 @@ class LossWindow:
 
 @dataclass(slots=True)
 class NodeFacts:
-    """Of one edge node, its devices included. A value that was not seen yet is None; counters only grow."""
+    """The facts of one edge node and its devices. A value not yet seen is None; counters only increase."""
 
     node: str  # "group/edge node"
     client_id: str = ""  # of the last connection that published for it
@@ -47,12 +47,12 @@ class NodeFacts:
     loss_windows: list[LossWindow] = field(default_factory=list)
 
     def lost(self, window: LossWindow) -> None:
-        """Remember a window; of too many the oldest go."""
+        """Record a loss window. Beyond the limit, the oldest are removed."""
         self.loss_windows.append(window)
         del self.loss_windows[:-LOSS_WINDOWS_MAX]
 
     def mark(self) -> None:
-        """From here on the QoS may be another: it connects anew, or was told to change it."""
+        """Start a new QoS count, because the node reconnected or was told to change its QoS."""
         self.since = {name: list(counts) for name, counts in self.qos.items()}
 
     def data_counts(self) -> list[int]:
@@ -65,7 +65,7 @@ class NodeFacts:
         return since[0] > 0 and not any(since[1:])
 
     def data_qos(self) -> int | None:
-        """The lowest QoS at which NDATA and DDATA came since the mark, or at all when none came since.
+        """Return the lowest QoS of NDATA and DDATA since ``mark``, or overall if none arrived since.
 
         What an outage on the way to the gateway costs depends on it. None when no data came yet.
         """
@@ -73,12 +73,12 @@ class NodeFacts:
         return now if now is not None else _lowest([self.qos[name] for name in DATA if name in self.qos])
 
     def as_dict(self) -> dict[str, Any]:
-        """Plain values, for JSON and the store."""
+        """Convert to plain values, for JSON and the store."""
         return asdict(self)
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> Self:
-        """The facts that as_dict() gave; of another version's, unknown names are left out."""
+        """Rebuild the facts from ``as_dict``, ignoring keys of other versions."""
         known = {name: value for name, value in values.items() if name in cls.__dataclass_fields__}
         windows = [LossWindow(**window) for window in known.pop("loss_windows", ())]
         return cls(**known, loss_windows=windows)

@@ -1,8 +1,7 @@
-"""The gateway's own STATE: a host that is online while the disk takes what nodes say.
+"""The gateway's own STATE: a primary host that is online while the store accepts writes.
 
-A device whose primary host this is stores by itself as soon as the gateway cannot. Nobody else may publish on these
-topics (``Limits.own_topics``), so what is retained there is the gateway's own, at most one of before a crash; and that
-is replaced before the first client comes in.
+A device with this primary host buffers its data as soon as the gateway cannot. No client may publish on these topics
+(``Limits.own_topics``), and a STATE retained from before a crash is replaced before clients are accepted.
 """
 
 from typing import Final, final
@@ -16,7 +15,7 @@ KEY: Final = "host"  # the row with the id that was used last
 
 @final
 class HostState:
-    """``known`` is the id of before this start, "" for none."""
+    """``known`` is the host id before this start, or ""."""
 
     def __init__(self, port: BridgePort, known: str) -> None:
         self._port = port
@@ -24,7 +23,7 @@ class HostState:
         self._said: bool | None = None  # None: nothing by this process
 
     def configure(self, host_id: str, now: int) -> None:
-        """Another id takes the place of the last one, which goes offline for good."""
+        """Change the host id. The previous one goes offline permanently."""
         if host_id == self._id:
             return
         self._say(False, now)
@@ -38,7 +37,7 @@ class HostState:
             self._say(online, now)
 
     def stop(self, now: int) -> None:
-        """The gateway goes: so does its host."""
+        """Publish an offline STATE at shutdown."""
         self._say(False, now)
 
     def _say(self, online: bool, now: int) -> None:

@@ -1,4 +1,4 @@
-"""Names for what data only numbers: the births of a node and its devices, as far as they were seen."""
+"""Resolve metric aliases to names, from the observed births of a node and its devices."""
 
 from typing import final
 
@@ -10,7 +10,7 @@ from sparkplug.topic import CERTIFICATES, MessageType, StateTopic, parse
 
 @final
 class _Born:
-    """What a birth says of its metrics; those without an alias are known by their names."""
+    """The metric definitions of a birth, by alias or else by name."""
 
     def __init__(self, payload: Payload) -> None:
         self.names: dict[int, str] = {}
@@ -26,13 +26,13 @@ class _Born:
 
 @final
 class Names:
-    """Tell it every message in the order in which it came, certificates of the gateway among them."""
+    """Must be given every message in arrival order, including the gateway's birth certificates."""
 
     def __init__(self) -> None:
         self._births: dict[tuple[str, str | None], _Born] = {}
 
     def read(self, topic: str, payload: bytes) -> tuple[MessageType, str, str | None, Payload] | None:
-        """Type, "group/edge node", device and content, with the names filled in; None when it is no such message.
+        """Return a message's type, "group/edge node", device and named content, or None if it is not a node message.
 
         A metric that no birth names keeps its alias alone. Raises TopicError and PayloadError.
         """
@@ -51,7 +51,7 @@ class Names:
         return found.type, key, found.device, content
 
     def forget(self, key: str) -> None:
-        """A node died: its devices have to be born anew."""
+        """Forget a dead node's devices, which need new births."""
         for known in [known for known in self._births if known[0] == key]:
             del self._births[known]
 

@@ -1,8 +1,7 @@
-"""What each Sparkplug node really does, from its traffic; kept over restarts.
+"""Record the behaviour of each Sparkplug node from its traffic, and persist it across restarts.
 
-The core counts (``core/model/sparkplug_nodes.py``) and tells what happens; here that becomes facts:
-who it is, how it connects, what it
-may have lost and when. Times are UTC ms.
+The core counts messages (``core/model/sparkplug_nodes.py``) and reports events. This module turns them into facts: the
+node's identity, its connection settings and its loss windows. Times are UTC ms.
 """
 
 import json
@@ -35,9 +34,9 @@ Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message ty
 
 @final
 class Observed:
-    """One node. ``away``: since when nothing of it is kept, and why; None while it is there or left on purpose.
+    """One node. ``away``: since when and why its data is not received; None while connected or after a clean exit.
 
-    ``gap``: from when to when, and how many are missing that may still come.
+    ``gap``: the start, end and size of a sequence gap that may still be filled.
     """
 
     def __init__(self, key: str) -> None:
@@ -73,9 +72,9 @@ class Observer:
         self._scan = Scan()
 
     def load(self, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> list[str]:
-        """Go on from the rows of before; a line for each that makes no sense.
+        """Load the stored rows, and return a warning for each invalid one.
 
-        ``alive_ms``: what came up to then is on disk. Of nodes that were there, all since may be lost.
+        Messages up to ``alive_ms`` are on disk. Connected nodes may have lost everything after that.
         """
         bad = []
         for key, data in rows:
@@ -111,12 +110,12 @@ class Observer:
         return found
 
     def forget(self, key: str) -> None:
-        """Its room was needed."""
+        """Forget a node that the core has evicted."""
         self.nodes.pop(key, None)
         self.changed.discard(key)
 
     def event(self, event: Event) -> None:
-        """Something happened to a node."""
+        """Handle a node event from the core."""
         if event.kind == BORN:
             self._born(event)
         elif event.kind == LEFT:
@@ -158,7 +157,7 @@ class Observer:
         self.changed.add(event.node.key)
 
     def mark(self, node: Node) -> None:
-        """From here on its QoS may be another."""
+        """Start a new QoS count for a node."""
         self.refresh(node).facts.mark()
 
     def _connected(self, seen: Observed, node: Node, client: Client, bd_seq: int) -> None:
@@ -194,14 +193,14 @@ class Observer:
         self.changed.add(event.node.key)
 
     def gap(self, node: Node, span: tuple[int, int, int] | None) -> None:
-        """A gap that may still be filled, and (None) was; it is on disk, since a crash would leave it open."""
+        """Record an open sequence gap, or None once it is filled. It is stored, so that a crash cannot hide it."""
         seen = self.of(node.key)
         if (seen.gap is None) is not (span is None):  # one that grows is not written again and again
             self.changed.add(node.key)
         seen.gap = span
 
     def hole(self, node: Node, from_ms: int, to_ms: int, missing: int) -> None:
-        """A gap in the sequence stayed open: ``missing`` messages, or more by a multiple of 256."""
+        """Record a sequence gap that was not filled: ``missing`` messages, or that plus a multiple of 256."""
         _lost_in(self.of(node.key).facts, from_ms, to_ms, missing)
         self.gap(node, None)
         self.changed.add(node.key)
@@ -223,7 +222,7 @@ class Observer:
         self.changed.add(node.key)
 
     def refresh(self, node: Node) -> Observed:
-        """The counters of the core go into the facts."""
+        """Copy the core's counters into the facts."""
         seen = self.of(node.key)
         facts = seen.facts
         facts.qos = {}
@@ -236,7 +235,7 @@ class Observer:
         return seen
 
     def row(self, node: Node) -> bytes:
-        """What is to be stored of a node, as of now."""
+        """Return the row to store for a node."""
         seen = self.refresh(node)
         stored = Observed(node.key)
         stored.facts, stored.connected, stored.away, stored.gap = seen.facts, seen.connected, seen.away, seen.gap
@@ -250,7 +249,7 @@ class Observer:
         return self.of(node.key).total != _total(node)
 
     def report(self, node: Node) -> dict[str, Any]:
-        """One node, for people and programs."""
+        """Return a node's status report."""
         seen = self.refresh(node)
         devices: Counts = {}
         for device, kind, counts in _counted(seen, node.sources):
@@ -289,7 +288,7 @@ def _lost_in(facts: NodeFacts, from_ms: int, to_ms: int, missing: int) -> None:
 
 
 def _counted(seen: Observed, sources: Iterable[Source]) -> list[tuple[str, str, list[int]]]:
-    """(device, message type, counts), those of before this start included."""
+    """Yield (device, message type, counts), including the counts from before this start."""
     found: Counts = {device: {kind: list(n) for kind, n in types.items()} for device, types in seen.counts.items()}
     for source in sources:
         if source.kind >= COMMAND or not source.qos0 + source.qos1 + source.qos2:
@@ -301,7 +300,7 @@ def _counted(seen: Observed, sources: Iterable[Source]) -> list[tuple[str, str, 
 
 
 def _speaks_at_0(facts: NodeFacts) -> bool:
-    """Whether its data is lost with its link; as long as no data was seen the births tell."""
+    """Tell whether the node's data uses QoS 0. Until data is seen, the QoS of its births decides."""
     qos = facts.data_qos()
     return facts.qos.get("NBIRTH", [0])[0] > 0 if qos is None else qos == 0
 
@@ -311,7 +310,7 @@ def _total(node: Node) -> int:
 
 
 def _read_properties(facts: NodeFacts, payload: bytes) -> None:
-    """Make, model and firmware, where the birth names them; others are not decoded."""
+    """Read make, model and firmware from a birth, without decoding its other metrics."""
     try:
         payload = inflated(payload)
         metrics = decode(payload).metrics if b"Properties/" in payload else []

@@ -1,6 +1,6 @@
-"""When a node is asked for a rebirth: what is missing gets a moment to come after all; then, within a budget, once.
+"""Schedule rebirth requests: wait briefly for missing messages, then send one request within the rate limit.
 
-A rebirth restores current values, not history; so what stayed missing is recorded before.
+A rebirth restores current values, not history, so the gap is recorded first.
 """
 
 from typing import Final, final
@@ -74,7 +74,7 @@ class Asking:
             self._rebirths = Rebirths(_BURST, every_ms)
 
     def event(self, event: Event, now: int) -> None:
-        """Something happened to a node; ``now`` in gateway ms."""
+        """Handle a node event; ``now`` is gateway time in ms."""
         key, kind = event.node.key, event.kind
         if kind == GAP:
             hole = self._holes.get(key)
@@ -109,7 +109,7 @@ class Asking:
             self._answering.discard(key)
 
     def _close(self, key: str) -> Node | None:
-        """Nothing will fill the gap any more."""
+        """Close a gap that will no longer be filled."""
         hole = self._holes.pop(key, None)
         if hole is None:
             return None
@@ -118,7 +118,7 @@ class Asking:
         return hole.node
 
     def want(self, node: Node) -> None:
-        """Somebody asks for a rebirth of this node."""
+        """Schedule a rebirth request for this node."""
         self._rebirths.want(node.key)
 
     def tick(self, now: int) -> None:
@@ -141,9 +141,9 @@ class Asking:
             self.ask(key, now)
 
     def ask(self, key: str, now: int) -> bool:
-        """Send the request at once; False when the node is not there, does not listen to commands, or knows none.
+        """Send the request now. Return False if the node is offline, is not subscribed, or has no rebirth metric.
 
-        A library that does not know the request may lose its connection over it.
+        Some libraries disconnect on a request that they do not know.
         """
         node = self._port.node(key)
         if node is None:
@@ -162,7 +162,7 @@ class Asking:
 
 
 def can_rebirth(node: Node) -> bool:
-    """Whether its birth has the metric; a node without one answers no request."""
+    """Tell whether the node's birth has the rebirth metric, without which it ignores requests."""
     births = [source for source in node.sources if source.kind == NBIRTH and source.births]
     return not births or any(source.rebirth or _has_compressed_rebirth(source.births[-1].payload) for source in births)
 

@@ -18,7 +18,7 @@ class LocalState:
         return list(self._said)
 
     def say(self, host: str, online: bool, timestamp: int) -> None:
-        """Publish a change, in the forms of Sparkplug 3.0 and 2.2. Nodes ignore a timestamp that goes back."""
+        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp that goes back."""
         if self._said.get(host) is online:
             return
         self._said[host] = online

@@ -28,7 +28,7 @@ BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded the
 
 
 class Site(NamedTuple):
-    """What all replays share. ``ask`` requests a rebirth from a local "GROUP/NODE", within the bridge's budget."""
+    """The state that all replays share. ``ask`` requests a rebirth from a local "GROUP/NODE", within the rate limit."""
 
     turn: Turn
     log: Log

@@ -82,7 +82,7 @@ class UplinkStateMachine:
         self._escapes = self._escape_at = 0
 
     def dialling(self, address: int, now: int) -> None:
-        """Handle an attempt that no working connection backs."""
+        """Note a connection attempt while there is no working connection."""
         self.address = address
         self._enter(DIALLING, now, FAR)
 

@@ -174,7 +174,7 @@ class Supervisor:
         return self.row.addresses[self._course.address]
 
     def view(self, now: int) -> dict[str, Any]:
-        """For ``forebay uplink list``."""
+        """Return the uplink's row of ``forebay uplink list``."""
         row = self._port.row(self.row.name, now) or {}
         link, health = self._link, self._health
         state, since, error = self._course.state, self._course.since, self._course.error

@@ -38,7 +38,7 @@ class BackupError(Exception):
 
 @final
 class VersionError(BackupError):
-    """Made by another version, and this one cannot read it."""
+    """The backup comes from a version whose format this one cannot read."""
 
 
 @final

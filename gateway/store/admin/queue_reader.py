@@ -35,7 +35,7 @@ Warn = Callable[[str], None]
 
 @final
 class QueueError(Exception):
-    """One line: there is no such queue, or the database cannot be read."""
+    """The queue does not exist, or the database cannot be read. The message is one line."""
 
 
 class Waiting(NamedTuple):

@@ -118,7 +118,7 @@ def is_corrupt(error: BaseException) -> bool:
 
 
 def one_line(error: BaseException) -> str:
-    """The reason in one line, full disks named as such."""
+    """Describe an error in one line, naming a full disk as such."""
     text = " ".join(str(error).split()) or type(error).__name__
     code = getattr(error, "sqlite_errorcode", None)
     if code == sqlite3.SQLITE_FULL:

@@ -82,7 +82,7 @@ class RowCopier:
         return ", ".join(f"{count} {name}" for count, name in kept if count) or "nothing"
 
     def losses(self) -> list[str]:
-        """One line for each thing that is missing."""
+        """Describe each loss in one line."""
         if not self._lost_records:
             return self._losses
         return [*self._losses, f"messages of {self._lost_records} segment(s) were damaged and are lost"]
@@ -391,7 +391,7 @@ def _compare(keys: Row, values: Row) -> int | None:
 
 
 def _leaps(last: Value | None, kind: str) -> Iterator[Value]:
-    """Values above ``last``, further away each time."""
+    """Yield values above ``last`` at growing distances."""
     if kind == "i":
         start = last if isinstance(last, int) else 0
         for power in range(62):

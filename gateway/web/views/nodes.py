@@ -41,7 +41,7 @@ Row = dict[str, Any]
 
 
 def tree(rows: Iterable[Row], known: dict[str, Profile], host_id: str) -> Row:
-    """Groups with their nodes."""
+    """Return the groups with their nodes."""
     groups: dict[str, list[Row]] = {}
     all_rows = list(rows)
     for row in all_rows[:NODES_MAX]:
@@ -55,7 +55,7 @@ def tree(rows: Iterable[Row], known: dict[str, Profile], host_id: str) -> Row:
 
 
 def brief(row: Row, known: dict[str, Profile], host_id: str) -> Row:
-    """One node, in a list."""
+    """Return the template values of a node in a list."""
     facts = NodeFacts.from_dict(row)
     profile, stands = standing(known.values(), facts, host_id)
     return {
@@ -68,7 +68,7 @@ def brief(row: Row, known: dict[str, Profile], host_id: str) -> Row:
 
 
 def node(row: Row, known: dict[str, Profile], host_id: str, values: NodeValues) -> Row:
-    """One node on its own page."""
+    """Return the template values of a node's page."""
     facts = NodeFacts.from_dict(row)
     _, stands = standing(known.values(), facts, host_id)
     shown = brief(row, known, host_id)

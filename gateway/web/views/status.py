@@ -50,7 +50,7 @@ HARMLESS: Final = ("qos0_offline", "congested")  # QoS 0 promises nothing
 
 
 def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) -> Values:
-    """The one line at the top of every page, and how bad it is: good, warn or bad."""
+    """Return the status line at the top of every page, and its severity: good, warn or bad."""
     if report is None:
         return {"level": "bad", "text": f"No broker: {error}"}
     status = report["status"]
@@ -146,7 +146,7 @@ def sessions(report: Report, history: History) -> Values:
 
 
 def session_row(row: Report, drawn: Chart) -> Values:
-    """One session or group, in a list or alone."""
+    """Return the template values of a session or shared group."""
     group = row["kind"] == "group"
     queued = row["queue_messages"]
     return {

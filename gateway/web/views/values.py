@@ -59,7 +59,7 @@ class NodeValues:
             }
 
     def rows(self) -> list[dict[str, Any]]:
-        """Devices with their metrics, the node itself first; ``live``: it came with the last answer."""
+        """Return the devices with their metrics, the node first. ``live`` marks values from the last response."""
         devices: dict[str, list[dict[str, Any]]] = {}
         for device, name in sorted(self._values)[:METRICS_MAX]:
             value = self._values[device, name]

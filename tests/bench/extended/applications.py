@@ -1,4 +1,4 @@
-"""The log of APPLICATION clients: what many readers of one stream cost, and a long drain beside live traffic."""
+"""Measure the APPLICATION log: the cost of many readers, and a long drain beside live traffic."""
 
 import math
 from collections.abc import Mapping
@@ -18,10 +18,10 @@ STREAM_RATE: Final = 1000  # messages/s into the log that is drained
 
 
 def readers(bench: Bench, count: int, run_ms: int) -> Figures:
-    """Bytes written for each message by how many applications read the stream: none of them there, or all of them.
+    """Measure the bytes written per message by number of readers, all offline or all online.
 
-    With a log that is kept everything is written, also what everybody has acknowledged before that. Those that are
-    there get a paced stream: at full speed more readers would make smaller commits.
+    A retained log stores every message, even acknowledged ones. Online readers get a paced stream, because at full
+    speed more readers would cause smaller commits.
     """
     found: Figures = {}
     for number in READERS:
@@ -36,9 +36,9 @@ def readers(bench: Bench, count: int, run_ms: int) -> Figures:
 
 
 def drain(bench: Bench, count: int, live_ms: int, rounds: int) -> Figures:
-    """One application drains ``count`` messages while more come in; then some rounds at half speed.
+    """Drain ``count`` messages while more arrive, then repeat at half speed.
 
-    Of these the one in the middle counts: 10 ms of somebody else decide a 99th percentile.
+    The median round counts, because a 10 ms disturbance can decide a 99th percentile.
     """
     found = at_pace(bench, 0, count, live_ms)
     runs = []
@@ -50,14 +50,14 @@ def drain(bench: Bench, count: int, live_ms: int, rounds: int) -> Figures:
 
 
 def harm(run: Figures) -> float:
-    """The live p99 beside a paced drain over that before it; a drain that fell behind its rate has missed."""
+    """Return the live p99 during a paced drain, relative to that before it. A drain below its rate fails."""
     if run["rate"] < 0.95 * run["pace"]:
         return math.inf
     return float(run["beside"]["transit_us"][1] / run["before"]["transit_us"][1])
 
 
 def at_pace(bench: Bench, pace: int, count: int, live_ms: int) -> Figures:
-    """Live traffic before and beside a drain at so many messages/s (0 = all it can), each checked to be the next."""
+    """Measure live traffic before and during a drain at this rate (0 = unlimited), checking the order."""
     queue = {"qos": 1, "payload": PAYLOAD_BYTES, "messages": count, "warm_ms": 0, "order": 1}
     stream = {"publishers": 1, "first": 100, "rate": STREAM_RATE, "calm": 1}
     with bench.serving(FOREBAY, {**APPLICATIONS, "application_log.drain_rate": pace}, WINDOW) as broker:

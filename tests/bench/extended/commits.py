@@ -25,7 +25,7 @@ def rss() -> int:
 
 
 def queue(count: int, group: int) -> dict[str, float]:
-    """In this process: fill the queue."""
+    """Fill the queue in this process."""
     limits = Limits()
     limits.store_bytes_max = 0
     rig = Rig(limits)

@@ -29,7 +29,7 @@ WAIT_S: Final = 120.0
 
 
 async def filled(port: int, names: list[str], count: int) -> None:
-    """Sessions of these names, with so many messages each."""
+    """Create sessions with these names and fill their queues."""
     for name in names:
         wanted = subscriptions(consumer(port, name, lambda count: None).registrations, 5)
         client = Client("127.0.0.1", port, client_id=name, clean=False, expiry_s=3600)

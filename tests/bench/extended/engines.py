@@ -1,4 +1,4 @@
-"""The engines that keep the log of the APPLICATIONs side by side: publishing into it and draining it."""
+"""Compare the APPLICATION log engines for publishing and draining."""
 
 import os
 import tempfile
@@ -80,7 +80,7 @@ def one(bench: Bench, rig: EngineRig, count: int) -> Figures:
 
 
 def wait_up(broker: Server) -> None:
-    """What is published before that is kept here first. TimeoutError."""
+    """Wait until the engine is connected, since earlier messages are queued locally. Raises TimeoutError."""
     assert isinstance(broker, Broker)
     end = time.monotonic() + START_S
     while ask(broker.data_dir / "control.sock", {"cmd": "status"})["engine"].get("state", "up") != "up":

@@ -25,7 +25,7 @@ FLOOD: Final = 400  # QoS 0 messages in one read
 
 @final
 class Meter:
-    """A store on the disk, its commits timed from the hand-over to the answer on the loop."""
+    """A store on disk that times each commit from submission to its callback on the event loop."""
 
     def __init__(self, path: Path) -> None:
         self.loop = asyncio.get_running_loop()
@@ -76,7 +76,7 @@ class Meter:
 
 
 def full_batches(count: int) -> list[Batch]:
-    """Batches of the core's own making with MESSAGES messages each."""
+    """Let the core build batches of MESSAGES messages each."""
     rig = Rig(Limits())
     rig.subscriber("collector", "plant/#", 1, True)
     rig.commit()

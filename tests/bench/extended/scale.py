@@ -1,4 +1,4 @@
-"""What many connections and a long queue cost: memory, disk, the start, the drain."""
+"""Measure memory, disk, start-up and drain time with many connections and a long queue."""
 
 import socket
 import subprocess
@@ -20,7 +20,7 @@ SETTLE_S: Final = 0.4
 
 
 def connections(bench: Bench, kind: str, counts: tuple[int, ...]) -> Figures:
-    """RSS without clients, and bytes for each idle connection; for the most of them with a subscription each too."""
+    """Measure RSS without clients and per idle connection; the largest count also with subscriptions."""
     with bench.serving(kind, {}, 20) as broker:
         time.sleep(SETTLE_S)
         found: Figures = {"idle_rss": broker.rss_bytes()}
@@ -31,7 +31,7 @@ def connections(bench: Bench, kind: str, counts: tuple[int, ...]) -> Figures:
 
 
 def connection_bytes(bench: Bench, kind: str, count: int, subscriptions: int) -> float:
-    """What RSS grows by, for each connection."""
+    """Return the growth of RSS per connection."""
     with bench.serving(kind, {}, 20) as broker:
         time.sleep(SETTLE_S)
         before = broker.rss_bytes()
@@ -71,7 +71,7 @@ def disk_bytes(directory: Path) -> int:
 
 
 def queued(bench: Bench, kind: str, count: int, live_ms: int = LIVE_MS) -> Figures:
-    """Fill the queue of a collector that is away, restart, drain it with live traffic beside."""
+    """Fill an offline collector's queue, restart, and drain it beside live traffic."""
     settings = PERSISTENCE if kind == MOSQUITTO else {"store.max_bytes": "4GiB"}
     shape = {"qos": 1, "payload": QUEUED_PAYLOAD_BYTES}
     with bench.serving(kind, settings, DRAIN_INFLIGHT) as broker:

@@ -1,4 +1,4 @@
-"""How many messages should gather: buffered-msg-count by path and rate."""
+"""Measure the effect of buffered-msg-count by delivery path and rate."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, TextIO
@@ -50,7 +50,7 @@ def measure(
 
 
 def show(found: Mapping[str, Figures], out: TextIO) -> None:
-    """As a table that documentation can take over."""
+    """Print the results as a Markdown table."""
     print("\nMessages that gather (1 = none), by path and rate\n", file=out)
     print("| path | offered/s | count | messages/s | CPU us/message | syscalls/message | p50 ms | p99 ms |", file=out)
     print("|---|---|---|---|---|---|---|---|", file=out)

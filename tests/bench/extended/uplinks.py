@@ -1,4 +1,4 @@
-"""What uplinks cost: a long drain against that of a local subscriber, and the disk for several against that for one."""
+"""Compare an uplink's drain with a local subscriber's, and the disk use of several uplinks with one."""
 
 import json
 from typing import Final
@@ -12,7 +12,7 @@ COUNTS: Final = (1, 3)
 
 
 def setting(ports: list[int], version: str) -> dict[str, object]:
-    """Uplinks for all that the load publishes, with nothing of their own on the wire."""
+    """Return uplinks that forward the whole load, without heartbeat or status messages."""
     rows = [
         {
             "name": f"u{number}",
@@ -30,14 +30,14 @@ def setting(ports: list[int], version: str) -> dict[str, object]:
 
 
 def rate(bench: Bench, broker: Server, count: int, load: dict[str, object]) -> float:
-    """Messages/s of one drain, each message checked to be the next of its publisher."""
+    """Return the rate of one drain, checking each publisher's order."""
     draining = {"qos": 1, "payload": PAYLOAD_BYTES, "collectors": 1, "messages": count, "warm_ms": 0, "order": 1}
     drained = finished(bench.start_load(broker, {**draining, "publishers": 0, **load}))
     return float(drained["messages"] / drained["seconds"])
 
 
 def drain(bench: Bench, count: int) -> Figures:
-    """``count`` messages that waited go to a subscriber here, and over an uplink to one that the broker dials."""
+    """Drain ``count`` queued messages to a local subscriber, and over an uplink."""
     found: Figures = {"count": count}
     with bench.serving(FOREBAY, {"client_type": "load-*=application", "store.max_bytes": "4GiB"}, WINDOW) as broker:
         fill(bench, broker, count)
@@ -50,7 +50,7 @@ def drain(bench: Bench, count: int) -> Figures:
 
 
 def stored(bench: Bench, broker: Server, count: int) -> Figures:
-    """Publish while no remote is there."""
+    """Publish while the remote broker is unreachable."""
     return bench.run_load(
         broker, {"qos": 1, "payload": PAYLOAD_BYTES, **GROUP, "messages": count, "warm_ms": 0, "order": 1}
     )

@@ -1,6 +1,6 @@
-"""Edge nodes against a host over links that lose, repeat, reorder and break: afterwards the host knows what is.
+"""Edge nodes and a host over links that lose, duplicate, reorder and break: the host ends with the true state.
 
-While anything goes wrong, the requirements checker finds nothing that our machines do not meet.
+The requirements checker must find no violation throughout.
 """
 
 import os
@@ -136,7 +136,7 @@ class Links(RuleBasedStateMachine):
         self.requirements_are_met()
 
     def differences(self) -> list[str]:
-        """What the host believes and is not so."""
+        """List the differences between the host's state and the truth."""
         found = []
         for node in self.nodes:
             view = self.host.nodes.get(node.id)

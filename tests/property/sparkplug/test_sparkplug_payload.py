@@ -1,4 +1,4 @@
-"""Whatever can be said comes back the same, and whatever bytes come are a payload or one PayloadError."""
+"""Every payload survives a round trip, and any bytes decode to a payload or raise PayloadError."""
 
 import struct
 from typing import Any
@@ -178,7 +178,7 @@ def test_floats_keep_their_bits(narrow: float, wide: float) -> None:
 
 
 def decodes_or_is_refused(raw: bytes) -> None:
-    """One PayloadError, or a payload that can be said again where its form is allowed, and then means the same."""
+    """Check that the bytes raise PayloadError, or decode to a payload that survives a round trip."""
     try:
         payload = decode(raw)
     except PayloadError:

@@ -38,7 +38,7 @@ TEN_YEARS_S: Final = 10 * 365 * 86400
 
 @final
 class Gateway:
-    """The service on this machine and a session of it that is away while messages come."""
+    """The service on this machine, with an offline session that queues messages."""
 
     def __init__(self, port: int, data: Path, user: str | None, password: str | None) -> None:
         self.port, self.data, self.user, self.password = port, data, user, password
@@ -47,7 +47,7 @@ class Gateway:
             assert wire.subscribe("faults/kept", qos=1) == [1]
 
     def connect(self, client_id: str, present: int | None = None) -> Wire:
-        """Without a second try: a connection that is refused is a fault."""
+        """Connect without retrying, since a refused connection is a fault."""
         return Wire.connect(
             self.port, client_id, 5, clean=present is None and client_id == "", props=FOREVER if client_id else (),
             timeout=ANSWERS_S, present=present, username=self.user, password=self.password,
@@ -59,7 +59,7 @@ class Gateway:
         self.kept.append(text)
 
     def check(self) -> None:
-        """Everything acknowledged is delivered, in order; what was not may be among it."""
+        """Check that all acknowledged messages are delivered in order. Unacknowledged ones may be among them."""
         with self.connect("faults-reader", present=1) as wire:
             got: list[str] = []
             while [text for text in got if text in self.kept] != self.kept:
@@ -90,7 +90,7 @@ def started_again(pid: int) -> bool:
 
 
 def restart(gateway: Gateway) -> None:
-    """By its owner: nobody is refused meanwhile."""
+    """Restart the service; no connection may be refused meanwhile."""
     pid = main_pid()
     gateway.publish("before the restart")
     subprocess.run(["systemctl", "restart", "--no-block", UNIT], check=True)
@@ -114,7 +114,7 @@ def kill(gateway: Gateway) -> None:
 
 
 def freeze(gateway: Gateway) -> None:
-    """SIGSTOP: the watchdog finds out."""
+    """Stop the process with SIGSTOP, which the watchdog must detect."""
     pid = main_pid()
     gateway.publish("before the freeze")
     os.kill(pid, signal.SIGSTOP)
@@ -124,7 +124,7 @@ def freeze(gateway: Gateway) -> None:
 
 
 def full(gateway: Gateway) -> None:
-    """Somebody else takes all the room: messages wait, all else goes on, and room makes them acknowledged."""
+    """Fill the disk. Messages wait unacknowledged until there is room, and other traffic continues."""
     assert gateway.data.is_mount(), f"{gateway.data} is no file system of its own: this would fill the machine's"
     pid = main_pid()
     gateway.publish("before the disk was full")
@@ -154,7 +154,7 @@ def unanswered(wire: Wire) -> None:
 
 
 def clock(gateway: Gateway) -> None:
-    """The first synchronisation moves the clock by ten years: nothing expires by it, nobody is cut off."""
+    """Step the clock by ten years; nothing may expire or disconnect."""
     pid = main_pid()
     gateway.publish("before the clock was set")
     with gateway.connect("faults-online") as wire:
@@ -173,7 +173,7 @@ def clock(gateway: Gateway) -> None:
 
 
 def remount(gateway: Gateway) -> None:
-    """Read-only by force, then writable again: what waited is acknowledged, and nothing is started again."""
+    """Force the disk read-only and back. Waiting messages are then acknowledged, without a restart."""
     pid = main_pid()
     gateway.publish("before the remount")
     Path("/proc/sysrq-trigger").write_text("u")  # all that is on disks
@@ -192,7 +192,7 @@ def remount(gateway: Gateway) -> None:
 
 
 def readonly(gateway: Gateway) -> None:
-    """The file system finds itself damaged (ext4): messages wait unacknowledged, all else goes on."""
+    """Trigger an ext4 error. Messages wait unacknowledged, and other traffic continues."""
     pid = main_pid()
     gateway.publish("before the damage")
     number = gateway.data.stat().st_dev

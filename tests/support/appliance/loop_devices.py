@@ -1,4 +1,4 @@
-"""Loop devices, for what must be a disk."""
+"""Loop devices for tests that need a block device."""
 
 import os
 import subprocess
@@ -26,7 +26,7 @@ def loop_device(file: Path) -> Iterator[Path]:
 
 @contextmanager
 def mounted(device: Path, at: Path) -> Iterator[None]:
-    """A new ext4 file system on the device, mounted; it may be gone again at the end."""
+    """Create and mount an ext4 file system on the device. The test may unmount it."""
     subprocess.run(["mkfs.ext4", "-q", device], check=True)
     at.mkdir()
     subprocess.run(["mount", device, at], check=True)

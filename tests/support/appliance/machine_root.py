@@ -1,4 +1,4 @@
-"""A folder that looks like the root of an appliance: what the initramfs tells, a boot partition, a data partition."""
+"""A folder that imitates an appliance's root: the initramfs facts, a boot partition and a data partition."""
 
 import json
 import os
@@ -9,7 +9,7 @@ ENTRY = "title Forebay 1.2.0\nversion 1.2.0\nsort-key forebay\nlinux /a/vmlinuz\
 
 
 def kernel(text: str) -> bytes:
-    """What begins like a kernel of this machine."""
+    """Return bytes with the header of a kernel for this machine."""
     machine = {"x86_64": 0x8664, "aarch64": 0xAA64}[os.uname().machine]
     head = b"MZ".ljust(0x3C, b"\0") + struct.pack("<I", 0x40)
     return head + b"PE\0\0" + struct.pack("<H", machine) + text.encode()
@@ -43,7 +43,7 @@ def machine_root(root: Path, slot: str = "a", boot_id: str = "first") -> Path:
 
 
 def boots(root: Path, slot: str, boot_id: str) -> None:
-    """What the initramfs leaves after a boot into a slot."""
+    """Write the initramfs facts of a boot into a slot."""
     (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot_id}\n")
     lines = {"DISK": "/dev/sdx", "SLOT": slot, "BOOT": "/dev/sdx1", "ROOT_A": f"{root}/dev/sdx2",
              "ROOT_B": f"{root}/dev/sdx3", "SETTINGS": "/dev/sdx4", "DATA": "/dev/sdx5",

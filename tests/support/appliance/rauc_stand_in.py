@@ -1,6 +1,6 @@
-"""A program in the place of ``rauc install``, whose service needs a system bus: it does what RAUC does, in its order.
+"""A stand-in for ``rauc install``, whose service needs a system bus. It performs RAUC's steps in order.
 
-Everything else of rauc is asked of the real one.
+Other rauc commands go to the real program.
 """
 
 import configparser
@@ -14,7 +14,7 @@ from pathlib import Path
 
 
 def put_on_path(folder: Path, root: Path) -> str:
-    """A PATH with the stand-in first, for that root of an appliance; systemctl only notes what it is asked."""
+    """Return a PATH with the stand-in and a systemctl that only records its arguments."""
     folder.mkdir()
     texts = {
         "rauc": f'#!/bin/sh\nexec {sys.executable} {Path(__file__).resolve()} {root} "$@"\n',

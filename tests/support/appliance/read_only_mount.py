@@ -1,4 +1,4 @@
-"""A folder that is made read-only under files that are open in it, as SysRq+u does with all file systems."""
+"""Make a folder read-only while files in it are open, as SysRq+u does."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts are root's")
 
 
 def force_read_only(folder: Path) -> None:
-    """A mount of it lies above; open files do not notice."""
+    """Bind-mount the folder read-only. Open files stay writable."""
     subprocess.run(["mount", "--bind", folder, folder], check=True)
     subprocess.run(["mount", "-o", "remount,bind,ro", folder], check=True)
 

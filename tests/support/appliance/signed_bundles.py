@@ -47,7 +47,7 @@ def authority(folder: Path) -> Path:
 
 
 def bundle(path: Path, keys: Path, version: Version, compatible: str = "forebay-test", root: bytes = b"root") -> Path:
-    """A bundle with that program in it."""
+    """Create a bundle with that program version."""
     content = path.with_name(path.name + ".content")
     (content / "boot").mkdir(parents=True)
     (content / "boot" / "vmlinuz").write_bytes(kernel(version.version))

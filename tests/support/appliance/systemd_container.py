@@ -1,4 +1,4 @@
-"""A Debian whose first process is systemd, in namespaces of this machine: up in a second, and no harm to its host."""
+"""A Debian container with systemd as its first process, isolated in namespaces."""
 
 import contextlib
 import os
@@ -53,7 +53,7 @@ def debian(archive: Path) -> None:
 
 
 def missing() -> str:
-    """Why such a machine cannot be had here; "" where it can."""
+    """Return why such a container is unavailable here, or ""."""
     if os.geteuid() != 0:
         return "needs root"
     for tool in ("mmdebstrap", "unshare", "nsenter"):
@@ -109,19 +109,19 @@ class Machine:
             time.sleep(0.1)
 
     def reboot(self, between: Callable[[], object]) -> None:
-        """As after a power cut: all its processes end at once, then this is called, then it starts again."""
+        """Simulate a power cut: kill all processes, call the function, and boot again."""
         self.__exit__()
         between()
         self.__enter__()
 
     def run(self, *command: str, check: bool = True, env: dict[str, str] | None = None) -> str:
-        """What it prints, on both outputs; a failure ends the test."""
+        """Run a command and return both its outputs. A failure fails the test."""
         done = self._inside(command, env or {})
         assert not check or done.returncode == 0, f"{command}: {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
     def asks(self, *command: str) -> str:
-        """The first line of what it prints, whatever becomes of it."""
+        """Return the first line of a command's output, ignoring its exit status."""
         return self._inside(command, {}).stdout.partition("\n")[0]
 
     def _inside(self, command: tuple[str, ...], env: dict[str, str]) -> "subprocess.CompletedProcess[str]":
@@ -131,7 +131,7 @@ class Machine:
         return subprocess.run(line, capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL)
 
     def _first(self) -> int:
-        """Its process 1, as the host numbers it."""
+        """Return the host's pid of the container's first process."""
         assert self._process is not None
         pid = self._process.pid
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()

@@ -1,4 +1,4 @@
-"""What the unit tests of the core share: a broker in memory, and clients that come in with one call."""
+"""Shared helpers of the core's unit tests: an in-memory broker and its clients."""
 
 from typing import Any
 

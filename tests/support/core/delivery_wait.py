@@ -1,4 +1,4 @@
-"""Deliveries to their end, as the broker knows it: silence may also be that of a machine that has other work."""
+"""Receive until the broker reports an empty queue, since silence may only mean a busy machine."""
 
 import time
 from collections.abc import Iterator
@@ -14,9 +14,9 @@ _LOOK_S: Final = 0.2
 
 
 def until_settled(broker: Broker, wire: Wire, client_id: str) -> Iterator[Packet]:
-    """Every packet, until the broker has nothing queued or unacknowledged for this session, or sends none all the same.
+    """Yield packets until this session has nothing queued or unacknowledged, or the broker stalls.
 
-    Who takes them answers them; the session is the one of ``wire``.
+    The caller acknowledges them.
     """
     give_up = time.monotonic() + PATIENCE_S
     over = False

@@ -1,4 +1,4 @@
-"""A broker in memory with an engine that the test is."""
+"""An in-memory broker whose log engine the test controls."""
 
 from collections.abc import Mapping, Sequence
 

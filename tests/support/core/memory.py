@@ -1,7 +1,7 @@
-"""The broker without sockets, disk and clock: Router and Decoder, driven as the real loop drives them.
+"""The real Router and Decoder without sockets, disk or clock.
 
-The store is a few dictionaries; a commit happens at once, or when the test says so, or fails. ``crash`` throws the
-router away and makes a new one of what was committed.
+The store is a few dictionaries. A commit completes at once, on request, or fails. ``crash`` rebuilds the router from
+the committed data.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +26,7 @@ WAIT_MS_MAX = 100  # gateway time that waiting for a packet may take: what is du
 
 @final
 class DictStore:
-    """What is committed, by the rules of ``Batch``."""
+    """The committed data, applied by the rules of ``Batch``."""
 
     def __init__(self) -> None:
         self.sessions: dict[int, SessionRow] = {}
@@ -91,7 +91,7 @@ class DictStore:
         return made
 
     def read_now(self, ids: Iterable[int]) -> list[tuple[int, bytes]]:
-        """(segment id, records) of those that are there."""
+        """Return (segment id, records) for the segments that exist."""
         return [(segment, self.segments[segment][2]) for segment in ids if segment in self.segments]
 
     def used_bytes(self) -> int:
@@ -115,7 +115,7 @@ def _replace(table: dict[K, bytes], changes: Mapping[K, bytes | None]) -> None:
 
 @final
 class MemoryLink:
-    """One connection; what the broker wrote gathers in ``inbox``, or in ``unsent`` while the peer does not read."""
+    """One connection. The broker's output collects in ``inbox``, or in ``unsent`` while the peer does not read."""
 
     def __init__(self, broker: "MemoryBroker", number: int, login: Login | None = None) -> None:
         self.broker = broker
@@ -177,7 +177,7 @@ class MemoryLink:
 
 @final
 class MemoryBroker:
-    """See the module. ``holding`` keeps the commits back: ``release`` lets one or all go, ``fail`` refuses one."""
+    """A broker in memory. With ``holding``, commits wait until ``release`` completes or ``fail`` rejects them."""
 
     def __init__(self, settings: Mapping[str, object] | None = None) -> None:
         given = tuple(f"{name}={_text(value)}" for name, value in (settings or {}).items())
@@ -208,7 +208,7 @@ class MemoryBroker:
         return link
 
     def dial(self, login: Login) -> MemoryLink:
-        """A connection to a remote, for an uplink; what this side says to it gathers in ``inbox``."""
+        """Open an uplink's outbound connection, whose output collects in ``inbox``."""
         self.opened += 1
         link = MemoryLink(self, self.opened, login)
         self.links[link.client] = link
@@ -219,7 +219,7 @@ class MemoryBroker:
         del self.links[link.client]
 
     def crash(self) -> None:
-        """As kill -9: whatever was not committed is gone; the new one starts where the clock stands."""
+        """Simulate kill -9: discard uncommitted state and restart at the current time."""
         for link in self.links.values():
             link.closed = True
         self.links.clear()
@@ -244,7 +244,7 @@ class MemoryBroker:
             self.router.on_bad_packet(client, error.reason, error.text, self.now)
 
     def pump(self) -> None:
-        """One turn of the loop after another, until nothing moves."""
+        """Run event-loop iterations until nothing changes."""
         while self._turn():
             pass
 
@@ -297,7 +297,7 @@ class MemoryBroker:
     # What a test may do to it
 
     def hold(self) -> None:
-        """From now on no commit ends."""
+        """Stop completing commits."""
         self.holding = True
 
     def release(self) -> None:
@@ -306,7 +306,7 @@ class MemoryBroker:
         self.pump()
 
     def release_one(self) -> bool:
-        """Only the commit that is under way is on disk; False when none was."""
+        """Complete only the commit in progress; return False if there is none."""
         if self.submitted is None:
             return False
         self._commit()
@@ -314,14 +314,14 @@ class MemoryBroker:
         return True
 
     def fail(self, text: str = "disk I/O error") -> None:
-        """The commit that is under way comes back as failed; nothing of it is kept."""
+        """Fail the commit in progress, storing nothing."""
         batch, self.submitted = self.submitted, None
         assert batch is not None, "no commit is under way"
         self.router.on_commit_failed(batch.number, text, self.now)
         self.pump()
 
     def wait(self, link: MemoryLink, milliseconds: int) -> None:
-        """Time passes until something comes on this connection, at most so much."""
+        """Advance the time until this connection receives data, up to a limit."""
         end = self.now + milliseconds
         while self.now < end and not link.inbox and not link.closed:
             self.now = min(end, max(self.router.on_tick(self.now), self.now + 1))
@@ -329,7 +329,7 @@ class MemoryBroker:
             self.pump()
 
     def advance(self, milliseconds: int) -> None:
-        """Time passes; everything that is due in between happens at its time (long spans in a thousand steps)."""
+        """Advance the time, running each timer when it is due (long spans in 1,000 steps)."""
         end = self.now + milliseconds
         coarse = milliseconds // 1000 if milliseconds > 600_000 else 1
         while True:

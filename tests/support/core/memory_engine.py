@@ -1,4 +1,4 @@
-"""An engine in memory, which a test makes slow, full, absent or another gateway's."""
+"""An in-memory log engine that a test can make slow, full, unreachable or taken over."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -9,7 +9,7 @@ from gateway.services.engine.base.protocol import CursorTaken, EngineDown, Engin
 
 @final
 class MemoryEngine:
-    """The protocol ``store.engine.Engine``. ``up`` and ``refusal`` say how connect() goes; ``go`` lets append() on."""
+    """Implements ``Engine``. ``up`` and ``refusal`` control ``connect``; ``go`` releases ``append``."""
 
     name = "memory"
 

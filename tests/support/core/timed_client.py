@@ -1,4 +1,4 @@
-"""A client of the broker in memory for tests that count milliseconds: looking what has come lets no time pass."""
+"""A client of the in-memory broker for timing tests. Reading from it does not advance the clock."""
 
 from typing import final
 
@@ -29,7 +29,7 @@ class Station:
         self.early = came[1:]  # what came right behind it
 
     def come(self) -> list[Packet]:
-        """Every packet that has come since the last look."""
+        """Return the packets received since the last call."""
         self.data += self.link.inbox
         self.link.inbox.clear()
         found = []
@@ -41,7 +41,7 @@ class Station:
         return found
 
     def pids(self, kind: int) -> list[int]:
-        """The packet ids of those of this kind that have come; others are passed over."""
+        """Return the packet ids of the received packets of this kind, discarding others."""
         return [packet["pid"] for packet in self.come() if packet.type == kind]
 
     def subscribe(self, *filters: str, qos: int = 1) -> list[int]:
@@ -56,7 +56,7 @@ class Station:
         return used
 
     def publish(self, topic: str, payload: bytes = b"", qos: int = 1, retain: bool = False, props: Props = ()) -> int:
-        """Send and wait for nothing; the packet id."""
+        """Publish without waiting, and return the packet id."""
         used = self.pid() if qos else 0
         self.link.send(mqtt.publish(topic, payload, qos, retain, False, used, self.version, props))
         return used

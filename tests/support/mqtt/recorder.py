@@ -1,8 +1,7 @@
-"""A TCP proxy between a client and a broker that reads every packet that passes, and can hold the line at any of them.
+"""A TCP proxy that records every MQTT packet between a client and a broker, and can pause at any of them.
 
-``trace`` shows what passed as short lines: ``in`` is what the broker sent, ``out`` what the client did. A delivery is
-``d1``, ``d2`` ... in the order in which they came, a message of the client ``c1``, ``c2`` ...; acknowledgements carry
-the name of what they answer.
+``trace`` has one short line per packet: ``in`` from the broker, ``out`` from the client. Deliveries are named ``d1``,
+``d2`` ... and the client's messages ``c1``, ``c2`` ...; an acknowledgement carries its message's name.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""A broker that a test plays by hand: a real listener, packets as bytes."""
+"""A scripted broker on a real listener, whose packets the test supplies as bytes."""
 
 import asyncio
 import ssl
@@ -16,7 +16,7 @@ WAIT_S = 60.0
 
 @final
 class Peer:
-    """One connection that the client made; all that it sent is in ``seen``, packet by packet."""
+    """One client connection. ``seen`` has all packets received from it."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, version: int) -> None:
         self.seen: list[bytes] = []
@@ -24,7 +24,7 @@ class Peer:
         self._reader, self._writer = reader, writer
 
     async def packet(self) -> bytes:
-        """The next one. Raises IncompleteReadError at the end."""
+        """Return the next packet. Raises IncompleteReadError at the end of the stream."""
         async with asyncio.timeout(WAIT_S):
             frame = await self._reader.readexactly(2)
             while frame[-1] & 0x80:
@@ -35,14 +35,14 @@ class Peer:
         return frame
 
     async def until(self, kind: int) -> bytes:
-        """The next of a packet type; what comes before it is only seen."""
+        """Return the next packet of a type, only recording those before it."""
         while True:
             frame = await self.packet()
             if frame[0] >> 4 == kind:
                 return frame
 
     async def over(self) -> None:
-        """Read to the client's end."""
+        """Read until the client closes."""
         try:
             while True:
                 await self.packet()
@@ -50,7 +50,7 @@ class Peer:
             pass
 
     def send(self, *packets: str | bytes) -> None:
-        """Bytes, or hexadecimal ones."""
+        """Send bytes, or a hex string."""
         for packet in packets:
             self._writer.write(bytes.fromhex(packet) if isinstance(packet, str) else packet)
 
@@ -61,7 +61,7 @@ class Peer:
         return connect
 
     async def nothing(self) -> None:
-        """The client has sent nothing more, as its answer to a ping of ours cannot tell: a short silence does."""
+        """Check that the client sends nothing for a short time."""
         try:
             async with asyncio.timeout(0.1):
                 frame = await self._reader.readexactly(1)
@@ -75,7 +75,7 @@ class Peer:
 
 @final
 class Scripted:
-    """A listener; each script plays one connection, in their order, and its failure is the test's."""
+    """A listener that runs one script per connection, in order. A failing script fails the test."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class Scripted:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def played(self) -> None:
-        """All scripts that began are over. Raises what the first of them raised."""
+        """Wait for the started scripts, and raise the first exception."""
         async with asyncio.timeout(WAIT_S):
             await asyncio.gather(*self._tasks)
 

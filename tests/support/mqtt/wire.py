@@ -1,4 +1,4 @@
-"""A raw MQTT client for the tests: blocking socket, one packet at a time, nothing done behind the test's back."""
+"""A raw MQTT test client on a blocking socket. It sends nothing on its own."""
 
 import contextlib
 import socket
@@ -115,7 +115,7 @@ class Wire:
         return packet
 
     def failure(self, why: str) -> WireError:
-        """An error that shows the end of the conversation."""
+        """Build an error that shows the last packets exchanged."""
         rest = f"\n  undecoded: {bytes(self.data[:80]).hex(' ')}" if self.data else ""
         return WireError(why + "".join(f"\n  {line}" for line in self.history[-12:]) + rest)
 
@@ -136,7 +136,7 @@ class Wire:
         return self.check(packet, kind, fields)
 
     def wait_for(self, kind: int, timeout: float | None = None, **fields: Any) -> Packet:
-        """The first packet of this kind; others that come before it stay for later calls, in their order."""
+        """Return the first packet of this kind, keeping earlier ones in order for later calls."""
         deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
         for index, packet in enumerate(self.waiting):
             if packet.type == kind:
@@ -173,7 +173,7 @@ class Wire:
             raise self.failure(f"expected a close, but got {packet!r}")
 
     def quiet(self, seconds: float = 0.3) -> list[Packet]:
-        """Every packet until none came for ``seconds`` (or the broker closed)."""
+        """Return all packets until the broker is silent for ``seconds`` or closes."""
         return list(self.until_quiet(seconds))
 
     def until_quiet(self, seconds: float) -> Iterator[Packet]:
@@ -271,7 +271,7 @@ class Wire:
         self.wait_for(mqtt.PINGRESP)
 
     def disconnect(self, code: int | None = None, props: Props | None = None) -> None:
-        """Say goodbye and wait until the broker has closed."""
+        """Send DISCONNECT and wait until the broker has closed."""
         self.send(mqtt.disconnect(self.version, code, props))
         with contextlib.suppress(OSError, TimeoutError):
             while self._read_fresh(self.timeout) is not None:

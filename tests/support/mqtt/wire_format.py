@@ -1,7 +1,7 @@
-"""MQTT bytes for the tests: an encoder and a parser of their own, so that a fault of the product's codec cannot hide.
+"""An independent MQTT encoder and parser for the tests, so that they can detect faults in the product's codec.
 
-The encoder builds whatever it is told to, sense or nonsense; the parser reads what a broker sends, strictly.
-Properties are lists of (identifier, value); a user property's value is a pair of strings.
+The encoder also builds invalid packets; the parser is strict. Properties are lists of (identifier, value), and a user
+property's value is a pair of strings.
 """
 
 import struct
@@ -31,7 +31,7 @@ Props = Iterable[tuple[int, Any]]
 
 
 class WireError(AssertionError):
-    """The broker sent bytes that are no MQTT, or other than what the test expects."""
+    """The broker sent invalid MQTT, or not what the test expected."""
 
 
 def varint(value: int) -> bytes:
@@ -76,7 +76,7 @@ def properties(props: Props) -> bytes:
 
 @final
 class Will:
-    """What the broker publishes for a client that is gone."""
+    """A will message."""
 
     def __init__(self, topic: str, payload: bytes = b"", qos: int = 0, retain: bool = False, props: Props = ()) -> None:
         self.topic, self.payload, self.qos, self.retain, self.props = topic, payload, qos, retain, list(props)

@@ -23,7 +23,7 @@ _NUMBERS: Final = itertools.count(1)
 
 @functools.cache
 def nats_binary() -> tuple[str, str]:
-    """The path of a nats-server, and why there is none; built where Go is, into a cache outside of the tree."""
+    """Return the path of nats-server, or why it is unavailable. It is built with Go into a cache."""
     there = CACHE / "nats" / "nats-server"
     if there.exists():
         return str(there), ""
@@ -78,13 +78,13 @@ class NatsServer(Server):
 
 
 def nats_cluster(folder: Path, size: int = 3) -> list[NatsServer]:
-    """Servers that know each other, not started."""
+    """Return the servers of a cluster, not yet started."""
     ports = [free_port() for _ in range(size)]
     return [NatsServer(folder / f"nats{number}", ports, number) for number in range(size)]
 
 
 def nats_settings(servers: Sequence[NatsServer], **more: object) -> dict[str, object]:
-    """Of a gateway that has them as its engine, with every client whose id begins with app- an APPLICATION."""
+    """Return gateway settings for this engine. Client ids that begin with app- are APPLICATION clients."""
     return {
         "application_log.engine": "nats",
         "application_log.nats.servers": ",".join(server.url for server in servers),
@@ -96,7 +96,7 @@ def nats_settings(servers: Sequence[NatsServer], **more: object) -> dict[str, ob
 
 
 class EngineRig(Protocol):
-    """One kind of engine for the tests that all kinds pass."""
+    """One kind of engine, for the contract tests that all engines must pass."""
 
     outside: bool  # a server beside the gateway, that can be killed
     single: bool  # each message is settled by itself, whatever is settled before and behind it
@@ -145,7 +145,7 @@ class NatsRig:
 
 @final
 class KafkaRig:
-    """The server is that of all tests; topics are its own by their prefix."""
+    """Uses the shared Kafka server, with its own topic prefix."""
 
     outside, single, trims = True, False, True
 
@@ -174,7 +174,7 @@ class KafkaRig:
 
 
 def engine_rig(kind: str, folder: Path) -> tuple[EngineRig | None, str]:
-    """An engine that is not started, or why there is none here."""
+    """Return an engine that is not started yet, or why it is unavailable."""
     if kind == "sqlite":
         return SqliteRig(), ""
     if kind == "nats":
@@ -187,7 +187,7 @@ def engine_rig(kind: str, folder: Path) -> tuple[EngineRig | None, str]:
 
 
 def old_nats_binary(folder: Path) -> tuple[str, str]:
-    """Debian's nats-server, which is too old, and why there is none; its package is only unpacked."""
+    """Return Debian's outdated nats-server, unpacked but not installed, or why it is unavailable."""
     there = CACHE / "nats-old" / "nats-server"
     if there.exists():
         return str(there), ""

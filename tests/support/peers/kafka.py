@@ -1,4 +1,4 @@
-"""A real Kafka for the tests: one node in KRaft mode on loopback, ended kindly or not and started again on its data."""
+"""A real single-node Kafka in KRaft mode on loopback, which tests can stop, kill and restart."""
 
 import asyncio
 import atexit
@@ -59,7 +59,7 @@ class Kafka(Server):
         ]  # fmt: skip
 
     def _configure(self) -> Path:
-        """Its configuration, and the mark of a formatted disk: the tool that writes it is a JVM of its own."""
+        """Write the configuration and the storage format marker, which avoids starting another JVM."""
         self.data_dir.mkdir(parents=True, exist_ok=True)
         mark = self.data_dir / "meta.properties"
         if not mark.exists():
@@ -85,7 +85,7 @@ class Kafka(Server):
         return config
 
     def wait_ready(self, timeout: float = READY_S) -> None:
-        """Until it takes clients: a listening port is not enough."""
+        """Wait until Kafka serves clients; an open port is not enough."""
         super().wait_ready(timeout)
         failed: list[BaseException] = []
         thread = threading.Thread(target=self._ask, args=(timeout, failed))  # the caller may be in an event loop
@@ -117,7 +117,7 @@ class Kafka(Server):
 
 @functools.cache
 def shared() -> Kafka:
-    """One for all tests of a process, since each takes seconds to start; perhaps not running. Names must differ."""
+    """Return the Kafka shared by all tests of a process, which may not be running. Tests must use distinct names."""
     folder = Path(tempfile.mkdtemp(prefix="forebay-kafka-"))
     made = Kafka(folder / "data")
     atexit.register(shutil.rmtree, folder, True)

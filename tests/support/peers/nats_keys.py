@@ -1,4 +1,4 @@
-"""Operator, accounts and a user of a NATS server that lets in by signed tokens, made anew each time."""
+"""Generate the operator, accounts and user of a NATS server with JWT authentication."""
 
 import base64
 import binascii
@@ -16,7 +16,7 @@ _UNLIMITED: Final = ("subs", "data", "payload", "imports", "exports", "conn", "l
 
 @final
 class Key:
-    """An nkey: an Ed25519 key whose text says what it is of."""
+    """An nkey: an Ed25519 key whose text form includes its role."""
 
     def __init__(self, kind: int) -> None:
         self._kind = kind
@@ -25,7 +25,7 @@ class Key:
         self.seed = _text(bytes([_SEED | kind >> 5, (kind & 31) << 3]) + self._key.private_bytes_raw())
 
     def says(self, of: "Key", what: dict[str, Any]) -> str:
-        """A token about another key."""
+        """Sign a token for another key."""
         claims = {"jti": of.public, "iat": 1_767_225_600, "iss": self.public, "sub": of.public, "name": "test"}
         claims["nats"] = {"version": 2, **what}
         signed = ".".join(
@@ -35,7 +35,7 @@ class Key:
 
 
 def server_lines(operator: Key, account: Key) -> str:
-    """For the configuration: who belongs to ``account`` comes in."""
+    """Return the server configuration that admits the users of ``account``."""
     system = Key(ACCOUNT)
     limits = {"wildcards": True, **dict.fromkeys(_UNLIMITED, -1)}
     without = {"wildcards": True, **dict.fromkeys(_UNLIMITED[:-2], -1)}
@@ -51,7 +51,7 @@ def server_lines(operator: Key, account: Key) -> str:
 
 
 def credentials(account: Key) -> str:
-    """A .creds file of a new user of it."""
+    """Write a .creds file for a new user of the account."""
     user = Key(USER)
     token = account.says(user, {"type": "user", "subs": -1, "data": -1, "payload": -1})
     return f"""-----BEGIN NATS USER JWT-----

@@ -1,4 +1,4 @@
-"""An ASGI application asked without a socket."""
+"""Call an ASGI application without a socket."""
 
 import asyncio
 import urllib.parse
@@ -18,7 +18,7 @@ def scope(
     path: str = "/", method: str = "GET", headers: Mapping[str, str] | None = None, client: str = "127.0.0.1",
     server: str = "127.0.0.1", body: bytes = b"",
 ) -> dict[str, Any]:  # fmt: skip
-    """Of a request to this path, which may have a query."""
+    """Return the ASGI scope of a request to this path, which may have a query."""
     bare, _, query = path.partition("?")
     given = {"host": "127.0.0.1:8080", **(headers or {})}
     if body:
@@ -32,7 +32,7 @@ def scope(
 
 
 async def called(app: ASGIApp, path: str = "/", body: bytes = b"", unfinished: bool = False, **more: Any) -> Said:
-    """The whole answer to one request; ``unfinished``: more of its body is to come, and never does."""
+    """Return the whole response to a request. With ``unfinished``, its body never completes."""
     sent: list[Message] = []
     parts: list[Message] = [{"type": "http.request", "body": body, "more_body": unfinished}]
 

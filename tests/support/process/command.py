@@ -1,4 +1,4 @@
-"""The command ``forebay`` as the tests call it: arguments in, exit code and output out; and all that it has."""
+"""Run the ``forebay`` command for tests, and list its subcommands."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
@@ -17,7 +17,7 @@ Forebay = Callable[..., Result]
 
 
 def commands(group: Any, words: tuple[str, ...] = ("forebay",)) -> Iterator[tuple[str, Any]]:
-    """The commands below a group, by what is typed for them."""
+    """Return the commands below a group, by their command line."""
     for name, command in group.commands.items():
         if isinstance(command, TyperGroup):
             yield from commands(command, (*words, name))

@@ -1,4 +1,4 @@
-"""Real broker processes for the tests: start, wait until they serve, end them kindly or not, start them again."""
+"""Real broker processes for the tests: start, wait until ready, stop or kill, and restart."""
 
 import contextlib
 import importlib.util
@@ -26,10 +26,10 @@ _given: set[int] = set()
 
 
 def free_port() -> int:
-    """A port of loopback that nobody has, from below those that the kernel gives to connections.
+    """Return an unused loopback port below the ephemeral range.
 
-    A connection could take one of those before the server does for whom it is meant; and so could another test, so each
-    process of a run has a range of its own and gives none twice. Not from ``random``, whose seed they may share.
+    An outgoing connection could take an ephemeral port first. Each test process has its own range and never repeats a
+    port. ``random`` is not used, since processes may share its seed.
     """
     count = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     own = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -149,7 +149,7 @@ class Server:
         return self.process is not None and self.process.poll() is None
 
     def log(self) -> str:
-        """What it has printed so far, over all its starts."""
+        """The process's output over all its starts."""
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     def kill9(self) -> None:
@@ -272,7 +272,7 @@ class Broker(Server):
 
 @final
 class Mosquitto(Server):
-    """Debian's mosquitto with the same face, to test the tests and to measure against.
+    """Debian's mosquitto behind the same interface, to validate tests and for comparison.
 
     ``settings`` are lines of its configuration; anonymous clients are let in, acknowledgements are not delayed.
     """

@@ -1,4 +1,4 @@
-"""Who may do what, as docs/reference/security.md has it: its table is made of these rows, and the tests try each."""
+"""The permissions table of docs/reference/security.md, which is generated from these rows and tested."""
 
 from typing import Final, NamedTuple
 

@@ -1,4 +1,4 @@
-"""A broker with its status page, asked over HTTP as a program would ask it."""
+"""A broker with its status page, and an HTTP client for it."""
 
 import asyncio
 import base64
@@ -32,7 +32,7 @@ def wait_for(true: Callable[[], object], what: str, timeout: float = WAIT_S) -> 
 
 
 async def until(true: Callable[[], object], what: str) -> None:
-    """The same on an event loop."""
+    """Wait for a condition on an event loop."""
     deadline = time.monotonic() + WAIT_S
     while not true():
         assert time.monotonic() < deadline, what
@@ -74,7 +74,7 @@ class Page:
         return self.ask("POST", path, urllib.parse.urlencode(form), headers)
 
     def wait(self) -> "Page":
-        """Until it answers."""
+        """Wait until the page responds."""
 
         def answers() -> bool:
             try:
@@ -101,7 +101,7 @@ def basic(user: str, password: str) -> dict[str, str]:
 
 
 def broker_with_page(data_dir: Path, settings: Mapping[str, object] | None = None, **more: Any) -> tuple[Broker, Page]:
-    """Both not started; the page comes with the broker."""
+    """Return a broker and its page, not yet started."""
     port = free_port()
     broker = Broker(data_dir, {"http.listen": f"127.0.0.1:{port}", **(settings or {})}, **more)
     return broker, Page(port)

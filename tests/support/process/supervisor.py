@@ -1,4 +1,4 @@
-"""What systemd does for a unit of ``Type=notify`` with sockets and a watchdog, done to real processes by real means."""
+"""A stand-in for systemd that runs a ``Type=notify`` unit with sockets and a watchdog."""
 
 import os
 import signal

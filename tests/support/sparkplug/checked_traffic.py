@@ -1,4 +1,4 @@
-"""Traffic written by hand for the requirements checker, and what it says of it."""
+"""Scripted traffic for the requirements checker, and its results."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -15,7 +15,7 @@ NCMD, DCMD = ("spBv1.0/g/NCMD/e", 1), ("spBv1.0/g/DCMD/e/#", 1)
 
 
 def judged(seen: Iterable[Observation], *, servers: int = 1) -> dict[Outcome, set[str]]:
-    """Ids, without their prefix, by what came of them."""
+    """Return the requirement ids, without their prefix, by outcome."""
     checker = Checker(servers=servers)
     for one in seen:
         checker.see(one)
@@ -46,7 +46,7 @@ def connected(bd_seq: int = 0, *, version: int = 4, **changes: object) -> Connec
 
 
 def session(*more: Observation, bd_seq: int = 0, version: int = 4) -> list[Observation]:
-    """A session of a node with a device as it should be, and what comes after its births (next seq: 2)."""
+    """Return a conforming session of a node with a device, followed by more events (next seq: 2)."""
     return [
         connected(bd_seq, version=version),
         Subscribed("n", T0, (NCMD, DCMD)),

@@ -1,4 +1,4 @@
-"""A relay between MQTT clients and a broker that tells the requirements checker what passes through it."""
+"""A relay between MQTT clients and a broker that feeds the traffic to the requirements checker."""
 
 import asyncio
 import time
@@ -116,8 +116,7 @@ class _Connection:
 
 
 class Relay:
-    """Listens on ``port`` once started. ``fate`` says of each PUBLISH to a client: pass, lose, or keep until after the
-    next one."""
+    """Listens on ``port``. ``fate`` decides for each PUBLISH to a client: pass, lose, or delay behind the next."""
 
     def __init__(self, name: str, broker_port: int, observe: Callable[[Observation], None]) -> None:
         self.name, self.observe = name, observe

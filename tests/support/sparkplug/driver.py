@@ -22,7 +22,7 @@ class Machine(Protocol):
 
 
 class Driver:
-    """One machine, a session at a time; ``told`` gets what is not for the connection."""
+    """Runs one state machine, a session at a time. ``told`` collects its application events."""
 
     def __init__(
         self, client_id: str, machine: Machine, ports: list[int], told: Callable[[Action], None] = lambda action: None
@@ -88,7 +88,7 @@ class Driver:
                 task.cancel()
 
     async def stop(self) -> None:
-        """End the session without a word."""
+        """End the session without a DISCONNECT."""
         tasks = self._tasks
         self._end()
         await asyncio.gather(*tasks, return_exceptions=True)

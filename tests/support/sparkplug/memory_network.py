@@ -1,6 +1,6 @@
-"""A network in memory for Sparkplug machines: servers, links that lose, repeat and reorder, and virtual time.
+"""An in-memory network for Sparkplug state machines, with virtual time and links that lose, repeat and reorder.
 
-What the clients send and receive is told to ``observe`` as the checker wants it.
+All traffic is passed to ``observe`` in the checker's format.
 """
 
 import heapq

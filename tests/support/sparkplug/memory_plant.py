@@ -12,7 +12,7 @@ T = 1_700_000_000_000
 
 
 class Plant:
-    """A broker with a collector that is there, and a node ``e`` of group ``g``."""
+    """A broker with an online collector, and a node ``e`` of group ``g``."""
 
     def __init__(self, will_qos: int = 1, **limits: Any) -> None:
         self.broker = broker(**limits)
@@ -28,12 +28,12 @@ class Plant:
         return self.edge
 
     def say(self, kind: str, body: bytes, qos: int = 0, client: Client | None = None) -> Got:
-        """Publish, and what the collector gets of it."""
+        """Publish, and return what the collector receives."""
         (client or self.edge).put(TOPIC.format(kind), body, qos)
         return self.collector.take(payload=body, qos=1)
 
     def quiet(self, kind: str, body: bytes, qos: int = 1) -> None:
-        """Publish what the collector is not to get."""
+        """Publish a message that the collector must not receive."""
         self.edge.put(TOPIC.format(kind), body, qos)
         self.collector.expect_nothing()
 

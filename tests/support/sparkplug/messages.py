@@ -1,4 +1,4 @@
-"""Sparkplug messages made by hand, for tests of those who receive them."""
+"""Build Sparkplug messages for tests of their receivers."""
 
 from collections.abc import Sequence
 from typing import Final

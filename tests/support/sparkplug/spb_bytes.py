@@ -1,4 +1,4 @@
-"""Sparkplug payloads by hand, byte by byte: what the tests of the gateway publish, without the package under test."""
+"""Encode Sparkplug payloads byte by byte, independently of the package under test."""
 
 
 def varint(number: int) -> bytes:

@@ -1,4 +1,4 @@
-"""A broker of the tests at the far end of an uplink: it answers as it is told to, and forwards or does not."""
+"""A mock remote broker for uplinks, whose acknowledgements and forwarding the test controls."""
 
 import asyncio
 import ssl
@@ -118,7 +118,7 @@ class FakeRemote:
         return ServerWebSocket(Told(self), (), lambda why: None, lambda: None) if self._websocket else Told(self)
 
     def forward(self, packet: Publish) -> None:
-        """To whoever has subscribed to just that topic, at QoS 0."""
+        """Send a message at QoS 0 to the subscribers of exactly that topic."""
         for link in self.links:
             if packet.topic.decode() in link.filters:
                 link.write(encode_publish(link.decoder.version, packet.topic, packet.payload, 0, False, False, 0, b""))
@@ -139,7 +139,7 @@ class FakeRemote:
         await self.stop()
 
     async def stop(self) -> None:
-        """Nobody listens any more, and every connection breaks."""
+        """Stop listening and close every connection."""
         if self._server is not None:
             self._server.close()
             self.cut()

@@ -1,4 +1,4 @@
-"""Uplinks in memory: a gateway with one, the broker at its other end played by the test, and two gateways joined."""
+"""In-memory uplinks: a gateway with a scripted remote broker, or two connected gateways."""
 
 from typing import TypeVar, final
 
@@ -27,7 +27,7 @@ P = TypeVar("P", bound=Packet)
 
 @final
 class Peer:
-    """The broker at the other end of a dialled connection."""
+    """The remote broker of an outbound connection."""
 
     def __init__(self, link: MemoryLink) -> None:
         self.link = link
@@ -35,7 +35,7 @@ class Peer:
         self.waiting: list[Packet] = []
 
     def packets(self) -> list[Packet]:
-        """All that has come and was not expected yet."""
+        """Return the received packets that were not consumed yet."""
         if self.link.inbox:
             self.decoder.feed(bytes(self.link.inbox))
             self.link.inbox.clear()
@@ -53,7 +53,7 @@ class Peer:
         return found[0]
 
     def publishes(self) -> list[Publish]:
-        """All that comes is PUBLISHes."""
+        """Return the received packets, which must all be PUBLISH."""
         found = self.packets()
         assert all(isinstance(p, Publish) for p in found), found
         return [p for p in found if isinstance(p, Publish)]
@@ -136,14 +136,14 @@ def kinds(b: MemoryBroker) -> list[str]:
 
 @final
 class Joined:
-    """An uplink of one gateway in memory that ends at another; nothing moves between them but by ``carry``."""
+    """An in-memory uplink between two gateways. Data moves only when ``carry`` is called."""
 
     def __init__(self, here: MemoryBroker, there: MemoryBroker, made: Login) -> None:
         self.near = here.dial(made)
         self.far = there.open()
 
     def carry(self) -> bool:
-        """What each has said reaches the other; True when something did."""
+        """Transfer the pending bytes in both directions; return True if there were any."""
         moved = False
         for one, other in ((self.near, self.far), (self.far, self.near)):
             data = bytes(one.inbox)

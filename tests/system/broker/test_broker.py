@@ -1,4 +1,4 @@
-"""The broker as a process: what it does with bad peers, signals, addresses, certificates and users."""
+"""The broker process: misbehaving peers, signals, addresses, certificates and users."""
 
 import contextlib
 import os
@@ -43,7 +43,7 @@ def wait_until(true: object, what: str, timeout: float = 30.0) -> None:
 
 
 def refusal(broker: Broker, log: Path, status: int = 1) -> str:
-    """The one line with which it does not start."""
+    """Return the error line of a failed start."""
     broker.log_file = log
     broker.start(wait=False)
     assert broker.process is not None
@@ -55,7 +55,7 @@ def refusal(broker: Broker, log: Path, status: int = 1) -> str:
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """One that stays."""
+    """A broker shared by the tests."""
     with Broker(tmp_path_factory.mktemp("broker") / "data") as started:
         yield started
         assert "defect" not in started.log()

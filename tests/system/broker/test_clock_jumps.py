@@ -1,6 +1,6 @@
-"""A wall clock that jumps by two weeks, a year and ten: nothing that runs on gateway time may notice.
+"""Wall clock jumps of two weeks, one year and ten years must not affect gateway time.
 
-A real broker under libfaketime, which moves the wall clock alone; jumps while it serves, and while it is away.
+A real broker runs under libfaketime. The clock jumps while it runs and while it is stopped.
 """
 
 import contextlib
@@ -37,7 +37,7 @@ pytestmark = [
 
 
 def wall_clock(broker: Broker) -> float:
-    """What a process in the broker's environment takes for the time, less what it is; the other clocks are true."""
+    """Return the wall clock offset that a process in the broker's environment sees."""
     shown = subprocess.run(
         [sys.executable, "-c", PROBE], env=broker.environment(), capture_output=True, text=True, check=True
     ).stdout
@@ -71,7 +71,7 @@ def wait_until_gone(broker: Broker, client_id: str) -> float:
 
 
 class Queued:
-    """A session that ends soon, and two that are away with a message that expires as soon and one of an hour."""
+    """A session that expires soon, and two offline ones with a short-lived and a one-hour message."""
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
@@ -91,7 +91,7 @@ class Queued:
         self.sent = time.monotonic()
 
     def check(self, name: str, *, expired: bool) -> None:
-        """What is still there, and for how long."""
+        """Check the remaining items and their remaining lifetimes."""
         with Wire.connect(self.broker.port, name, 5, clean=False, props=AWAY, present=1) as away:
             got = away.take(1 if expired else 2)
             away.expect_nothing()
@@ -108,7 +108,7 @@ class Queued:
         assert topics == ({"r/long"} if expired else {"r", "r/long"})
 
     def check_the_end(self) -> None:
-        """The short ones end when they should, by a clock that never jumped; then the long ones are still there."""
+        """Check that the short-lived items expire on time and the long-lived ones remain."""
         assert has_session(self.broker, "brief")
         gone = wait_until_gone(self.broker, "brief")
         assert SHORT_S <= gone - self.brief_left <= SHORT_S + SLACK_S
@@ -141,7 +141,7 @@ def test_expiry_is_exact_over_a_jump_and_a_restart(tmp_path: Path, offset: str, 
 
 
 def test_connections_and_keep_alive_do_not_notice_jumps(tmp_path: Path) -> None:
-    """Nobody is disconnected by a jump, and one that is silent is, 1.5 times its keep alive later as ever."""
+    """A jump disconnects no client, and a silent one still times out after 1.5 times its keep alive."""
     with Broker(tmp_path / "data", faketime="+0") as broker:
         long = Wire.connect(broker.port, "long", keepalive=3600)
         alive = Wire.connect(broker.port, "alive", keepalive=60)
@@ -186,7 +186,7 @@ def test_messages_held_for_their_acknowledgement_do_not_notice_a_jump(tmp_path: 
 
 
 def lets_in(port: int, trust: ssl.SSLContext) -> bool:
-    """Whether a client with this certificate may connect; with TLS 1.3 the no comes after the handshake."""
+    """Tell whether a client with this certificate can connect. TLS 1.3 refuses only after the handshake."""
     try:
         Wire.connect(port, "again", tls=trust).close()
     except (OSError, WireError):

@@ -1,4 +1,4 @@
-"""What a hostile or unlucky peer does to a running broker: its memory, its answers and the others stay as they are."""
+"""Hostile or faulty peers affect neither the broker's memory nor its other clients."""
 
 import os
 import shutil

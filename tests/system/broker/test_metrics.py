@@ -1,4 +1,4 @@
-"""The counters of /metrics after a run in which much went wrong, against the ledger and against what was seen."""
+"""After a run with many failures, /metrics agrees with the status counters and with the clients' counts."""
 
 import random
 import time
@@ -32,7 +32,7 @@ PLAIN = {
 
 
 def at_rest(page: Page, broker: Broker) -> tuple[dict[tuple[str, tuple[tuple[str, str], ...]], float], dict[str, Any]]:
-    """Metrics and status of a moment between two statuses that are the same."""
+    """Return metrics and status from a moment when the status is stable."""
     deadline = time.monotonic() + WAIT_S
     while True:
         status = status_of(broker)
@@ -48,7 +48,7 @@ def at_rest(page: Page, broker: Broker) -> tuple[dict[tuple[str, tuple[tuple[str
 
 
 def agrees(page: Page, broker: Broker, before: dict[str, Any]) -> dict[str, Any]:
-    """Each counter of the page is what the ledger counted since ``before``."""
+    """Check that each metric equals the growth of its status counter since ``before``."""
     found, status = at_rest(page, broker)
     counters, then = status["counters"], before["counters"]
     for name, (source, label, values) in NAMES.items():
@@ -67,7 +67,7 @@ def agrees(page: Page, broker: Broker, before: dict[str, Any]) -> dict[str, Any]
 
 
 def chaos(broker: Broker, seed: int) -> int:
-    """Publishers and a collector that come, go and break off; how many publishes were acknowledged at QoS 1."""
+    """Run flapping publishers and a collector; return the number of acknowledged QoS 1 publishes."""
     chance, acknowledged = random.Random(seed), 0
     for turn in range(12):
         with Wire.connect(broker.port, f"machine-{chance.randrange(3)}", version=chance.choice((4, 5))) as machine:
@@ -140,7 +140,7 @@ def test_counters_agree_with_the_ledger_after_a_chaotic_run(tmp_path: Path) -> N
 
 
 def test_a_broken_line_is_no_metric(tmp_path: Path) -> None:
-    """Client ids are taken as they come, whatever the text format makes of their characters."""
+    """Client ids with any characters are escaped correctly."""
     broker, page = broker_with_page(tmp_path / "data")
     name = 'odd "name" {x="y"} # \\'
     with broker:

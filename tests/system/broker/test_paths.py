@@ -1,4 +1,4 @@
-"""The three outbound paths over real sockets: which messages come in which read, and when."""
+"""The batching and timing of the three outbound paths, over real sockets."""
 
 import socket
 import time
@@ -36,7 +36,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 @pytest.fixture(scope="module")
 def restless(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """One whose idle time is short."""
+    """A broker with a short idle flush time."""
     settings = {**GATHER, "mqtt.buffered-delivery.idle-session-flush-timeout-ms": IDLE_MS}
     with Broker(tmp_path_factory.mktemp("restless") / "data", settings) as started:
         yield started
@@ -73,7 +73,7 @@ class Taker:
         return WIRES[-1]
 
     def read(self, timeout: float) -> list[Packet]:
-        """What one read brings; empty when nothing has come in this time."""
+        """Return the packets of one read, or none after the timeout."""
         data = bytes(self.wire.data)  # what came with the last packet of a handshake
         self.wire.data.clear()
         if not data:
@@ -105,7 +105,7 @@ class Taker:
 
 
 class Giver:
-    """A publisher whose messages reach the broker one by one, each in a turn of its own."""
+    """A publisher whose messages reach the broker in separate event-loop iterations."""
 
     def __init__(self, broker: Broker) -> None:
         self.wire = Wire.connect(broker.port, version=5)
@@ -132,7 +132,7 @@ levels = pytest.mark.parametrize("qos", [0, 1])
 @pytest.mark.parametrize("path", ALL)
 @levels
 def test_write_and_flush_sends_each_message_with_its_turn(tmp_path: Path, path: str, qos: int) -> None:
-    """The default of the first two; and the end of each batch on the third, whose default is to gather."""
+    """Two paths flush at once by default. The third batches, and flushes at the end of each batch."""
     with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
         taker, giver = Taker(started, path, qos), Giver(started)
         for number in range(3):
@@ -179,7 +179,7 @@ def test_a_count_of_0_or_1_lets_nothing_wait(tmp_path: Path, count: int) -> None
 
 @pytest.mark.parametrize("flush", [True, False])
 def test_what_one_turn_brings_shares_a_write(tmp_path: Path, flush: bool) -> None:
-    """None waits for a later turn; ``flush`` is for the third path, which else gathers within the batch."""
+    """No message waits for a later iteration. ``flush`` disables batching on the third path."""
     settings = {
         "client_type": "app-*=application",
         "mqtt.persistent-session.app.persisted-messages.write-and-flush": flush,
@@ -335,7 +335,7 @@ def test_a_connection_that_ends_leaves_nothing_that_would_be_flushed_to_the_next
 
 
 def test_the_end_of_a_batch_flushes_whatever_the_count(broker: Broker) -> None:
-    """25 that waited: two counts of ten and five over, all there long before the idle time."""
+    """25 queued messages are sent as 10, 10 and 5, long before the idle time."""
     taker, giver = Taker(broker, APPLICATION, 1), Giver(broker)
     taker.wire.disconnect()
     giver.give(taker, *range(25))
@@ -349,7 +349,7 @@ def test_the_end_of_a_batch_flushes_whatever_the_count(broker: Broker) -> None:
 
 
 def test_more_than_a_batch_follows_behind_it(tmp_path: Path) -> None:
-    """500 with room for all: three batches, none of which waits for an answer or for more traffic."""
+    """500 messages are sent in three batches, without waiting for acknowledgements or more traffic."""
     with Broker(tmp_path / "data", {"client_type": "app-*=application", "mqtt.max_inflight": 1000}) as started:
         taker, giver = Taker(started, APPLICATION, 1), Giver(started)
         taker.wire.disconnect()

@@ -1,8 +1,7 @@
-"""Settlement on MQTT, row by row and arrow by arrow, over connections whose bytes are read.
+"""The consumer's settlement table, checked case by case on the wire.
 
-Against Forebay, which delays copies itself, and against mosquitto, which does not. The two differences from the
-settlement that RustStream documents stand in docs/reference/consumer.md: a copy is safe before its original is
-acknowledged, and a copy that waits is on disk.
+It runs against Forebay, which delays copies itself, and mosquitto, which does not. Unlike in RustStream, a copy is safe
+before its original is acknowledged, and a delayed copy is on disk (docs/reference/consumer.md).
 """
 
 import asyncio
@@ -96,7 +95,7 @@ class Case:
             wire.disconnect()
 
     async def settled(self, count: int = 1) -> None:
-        """So many deliveries came, and all that follows them is over."""
+        """Wait until this many deliveries have arrived and are settled."""
         await until(lambda: len(self.got) >= count)
         await until(lambda: not self.app.stats.copies)
         with Wire.connect(self.broker.port) as wire:
@@ -104,7 +103,7 @@ class Case:
         await asyncio.sleep(0.05)  # what must not be sent has its chance
 
     async def passed(self, *names: str, lines: list[str]) -> None:
-        """Of these messages just that has passed; its end may still be under way."""
+        """Check that exactly these packets passed for the messages."""
         await until(lambda: len(self.recorder.of(*names)) >= len(lines))
         assert self.recorder.of(*names) == lines
 
@@ -204,7 +203,7 @@ async def test_retry_under_a_cap_is_a_copy_now(case: Case, qos: int) -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 async def test_retry_after_is_a_copy_after_d(case: Case, qos: int) -> None:
-    """Difference: the copy is with the broker, or on our disk, before the original is acknowledged."""
+    """The copy is at the broker or in the journal before the original is acknowledged."""
     case.subscribe(qos=qos)
     case.says = [retry_after(1)]
     loop = asyncio.get_running_loop()
@@ -443,7 +442,7 @@ async def test_a_copy_reaches_every_subscription_whose_filter_matches(case: Case
 
 
 async def test_a_copy_that_waits_outlives_the_consumer(case: Case) -> None:
-    """Difference: it is on the broker's disk or ours, not in the process."""
+    """A delayed copy is on the broker's disk or in the journal, not only in memory."""
     case.subscribe()
     case.says = [retry_after(2)]
     async with case.running():
@@ -525,7 +524,7 @@ async def test_3_1_1(broker: Server, tmp_path: Path) -> None:
 
 
 def errors(caplog: pytest.LogCaptureFixture) -> list[str]:
-    """What the log says of AckErrors."""
+    """Return the AckErrors in the log."""
     found = [record for record in caplog.records if "AckError" in record.getMessage()]
     assert all(record.__dict__["ack_error"] == "unsupported" for record in found)
     assert all(record.levelno >= logging.DEBUG for record in found)

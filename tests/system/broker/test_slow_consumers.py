@@ -1,6 +1,6 @@
-"""Consumers that do not acknowledge, hardly read, or answer what nobody asked: whom they harm, on all three paths.
+"""Slow, silent and misbehaving consumers harm no other client, on all three outbound paths.
 
-The healthy neighbour's deliveries are counted, not timed: it gets all, in order, while the other one misbehaves.
+A healthy subscriber must get every message in order meanwhile. Deliveries are counted, not timed.
 """
 
 import socket
@@ -135,7 +135,7 @@ def flood(kind: int) -> bytes:
 @paths
 @pytest.mark.parametrize("reads", [True, False], ids=["reading its answers", "reading nothing"])
 def test_one_that_floods_acknowledgements_of_unknown_ids(broker: Broker, path: str, reads: bool) -> None:
-    """Each is answered or ignored as the standard says; who does not read his answers is read no further."""
+    """Each is answered or ignored as the standard says. Reading pauses for a client that reads no responses."""
     before = broker.rss_bytes()
     name = f"flood{reads}"
     healthy = consumer(broker, path, name + ".good", 1)

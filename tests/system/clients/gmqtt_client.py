@@ -1,6 +1,6 @@
-"""gmqtt as a real client (see drivers.py). It does not report acknowledgements: its storage is watched for them.
+"""gmqtt as a real client (see drivers.py). It reports no acknowledgements, so its storage is watched instead.
 
-It does not know a repeated QoS 2 delivery (same packet id before PUBREL): what comes with DUP is said as D, not R.
+It does not detect a repeated QoS 2 delivery, so messages with DUP are printed as D rather than R.
 """
 
 # ruff: noqa: ASYNC110, ASYNC240  (a file is looked for, nothing else runs on this loop)
@@ -23,7 +23,7 @@ def say(*words: object) -> None:
 
 
 class Watched(PersistentStorage):  # type: ignore[misc]
-    """Says A when the client drops a stored publish because the broker has acknowledged it."""
+    """Prints A when the client discards a stored publish after its acknowledgement."""
 
     def __init__(self) -> None:
         super().__init__()

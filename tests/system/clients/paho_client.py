@@ -34,7 +34,7 @@ class Client(paho.Client):
 
 
 def turn(client: paho.Client) -> None:
-    """Handle what is there; after a loss connect again, for as long as it takes."""
+    """Handle network events, and reconnect until it succeeds."""
     if client.loop(0.005) != paho.MQTT_ERR_SUCCESS:
         time.sleep(0.1)
         with contextlib.suppress(OSError):

@@ -12,7 +12,7 @@ port, plan = int(sys.argv[1]), json.load(sys.stdin)
 
 
 def metrics(values: dict[str, list[Any]]) -> list[Metric]:
-    """Of names, datatypes and values."""
+    """Build metrics from names, datatypes and values."""
     found = []
     for name, (kind, value) in values.items():
         datatype = DataType[kind.upper().replace("ARRAY", "_ARRAY")]

@@ -1,4 +1,4 @@
-"""``forebay collect`` is killed again and again: nothing is lost, and nothing twice that the gateway named."""
+"""``forebay collect`` is killed repeatedly: no message is lost, and none with an ingest id is stored twice."""
 
 import asyncio
 import random

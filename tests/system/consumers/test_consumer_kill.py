@@ -48,7 +48,7 @@ def broker(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 @final
 class Run:
-    """One client id: consumers behind a recorder, one after another."""
+    """Successive consumers with one client id, behind a recorder."""
 
     def __init__(self, broker: Server, recorder: Recorder, path: Path, name: str, qos: int) -> None:
         self.broker, self.recorder, self.path, self.name, self.qos = broker, recorder, path / name, name, qos
@@ -106,7 +106,7 @@ def packets(run: Run) -> list[str]:
 async def disturbed(
     broker: Server, path: Path, name: str, qos: int, step: "int | str", passes: bool, takeover: bool
 ) -> None:
-    """Kill the consumer at this packet, or this step of its own; then somebody goes on."""
+    """Kill the consumer at this packet or internal step, then let another continue."""
     async with Recorder(broker.port) as recorder:
         run = Run(broker, recorder, path, name, qos)
         try:
@@ -137,7 +137,7 @@ async def disturbed(
 
 
 async def undisturbed(broker: Server, path: Path, qos: int) -> int:
-    """How many packets there are."""
+    """Run without a kill, and return the number of packets."""
     async with Recorder(broker.port) as recorder:
         run = Run(broker, recorder, path, f"calm{qos}", qos)
         try:

@@ -1,4 +1,4 @@
-"""Whoever uses the SDK sees a type for everything: pyright's own count."""
+"""The SDK's public interface is fully typed, according to pyright."""
 
 import json
 import shutil

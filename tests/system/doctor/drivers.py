@@ -1,6 +1,6 @@
-"""Real clients as a plant has them: paho (also as set by Telegraf), gmqtt and mqtt.js (also as set by Node-RED).
+"""Real clients with typical settings: paho (also as Telegraf), gmqtt and mqtt.js (also as Node-RED).
 
-All of them come back by themselves when the gateway does. Payloads are numbers, a filler behind them.
+All reconnect by themselves. Payloads are numbers followed by filler.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ class Device(Protocol):
     def is_connected(self) -> bool: ...
 
     def close(self) -> None:
-        """Say goodbye and stay away."""
+        """Disconnect permanently."""
 
 
 @final
@@ -203,7 +203,7 @@ class Gmqtt:
         self.loop.run(hand_over())
 
     def settle(self, numbers: Iterable[int]) -> None:
-        """It does not report acknowledgements: until nothing waits for one."""
+        """Wait until no message is unacknowledged, since gmqtt reports no acknowledgements."""
         wait_until(lambda: bool(self.client._persistent_storage.is_empty), f"{self.client_id}: acknowledgements")
 
     def is_connected(self) -> bool:

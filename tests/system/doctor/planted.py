@@ -1,7 +1,6 @@
-"""The misconfigurations, one each, on plants where all else is right; and plants where all is.
+"""Test plants with one misconfiguration each, and correct ones.
 
-A case builds its clients on a port; the test names each client id after its case. ``settings`` other than the common
-ones give a case a gateway of its own.
+A case builds its clients on a port, with ids named after it. A case with its own ``settings`` gets its own gateway.
 """
 
 from collections.abc import Callable, Iterable
@@ -36,7 +35,7 @@ class Plant:
 @final
 @dataclass(frozen=True, slots=True)
 class Case:
-    """``code`` "" = nothing is to be found. ``setting`` must be in the finding's, ``where`` is whose machine."""
+    """``code`` is the expected finding, or "". It must name ``setting``, and ``where`` is the machine to change."""
 
     name: str
     code: str
@@ -138,7 +137,7 @@ def late(site: Site, name: str) -> Plant:
 
 @final
 class Absent:
-    """A client that is not there at first."""
+    """A client that is initially offline."""
 
     def __init__(self, device: Device) -> None:
         self.device = device

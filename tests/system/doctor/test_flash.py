@@ -1,8 +1,8 @@
-"""What a Raspberry Pi's settings write to its card with the wear allowance spent, counted at a block device.
+"""The writes of a Raspberry Pi profile with its wear allowance spent, counted at a block device.
 
-1,000 messages of 200 bytes a second: nothing but the clock while the collector is there; while it is away no more than
-four times the payload, its return counted in. ``forebay size`` says both within a fifth. No times: where the machine
-is too slow for the rate, the model is asked for the rate that there was. FOREBAY_FLASH_S makes it longer.
+At 1,000 messages/s of 200 bytes, only the clock is written while the collector is online. While it is offline, at most
+four times the payload is written, including the drain. ``forebay size`` must predict both within 20%, for the rate that
+the machine achieved. FOREBAY_FLASH_S makes the run longer.
 """
 
 import json
@@ -91,7 +91,7 @@ def collect(port: int, taken: Any, stop: Any) -> None:
 
 @final
 class Collector:
-    """A process of its own: what publishes must not keep it from answering within the commit window."""
+    """Runs in its own process, so that the publisher cannot delay it beyond the commit window."""
 
     def __init__(self, port: int) -> None:
         context = multiprocessing.get_context("fork")
@@ -132,7 +132,7 @@ def store(broker: Broker) -> dict[str, Any]:
 
 
 def predicted(count: int, seconds: float) -> tuple[float, float]:
-    """Bytes a message away, bytes a second online."""
+    """Return the predicted bytes per message offline, and bytes per second online."""
     load = Load(rate=count / seconds, payload=PAYLOAD, topic=len(TOPIC), drain=5 * RATE)
     sized = size(load, board(BOARD), allowance=0)
     return sized.written_per_message, sized.written_s_online

@@ -1,4 +1,4 @@
-"""Findings that need a remote, a disk or time: planted on gateways that run, each with the setting that it names."""
+"""Doctor findings that need a remote, a disk or time, on running gateways."""
 
 import json
 import os
@@ -32,7 +32,7 @@ RULES = (
 
 
 def findings(broker: Broker, outage_s: int = 8 * 3600) -> dict[str, list[dict[str, Any]]]:
-    """By code."""
+    """Return the findings by code."""
     told = ask(broker.data_dir / "control.sock", {"cmd": "doctor"})
     found: dict[str, list[dict[str, Any]]] = {}
     for finding in report(told, Ask(outage_s=outage_s, unacked_s=3600))["findings"]:
@@ -47,7 +47,7 @@ def wait_found(broker: Broker, *codes: str) -> dict[str, list[dict[str, Any]]]:
 
 @pytest.fixture(scope="module")
 def crooked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """With clients of every kind that the tests below look for."""
+    """A gateway with all the misconfigured clients that the tests below look for."""
     with ExitStack() as stack:
         broker = stack.enter_context(Broker(tmp_path_factory.mktemp("crooked") / "data", CROOKED))
         devices = [
@@ -130,7 +130,7 @@ def test_a_store_that_takes_nothing(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def linked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """A gateway with four uplinks to one broker, which lets one of them do all that it wants."""
+    """A gateway with four uplinks to one broker, of which only one has all permissions."""
     folder = tmp_path_factory.mktemp("uplinks")
     far = Broker(folder / "far", {"allow_anonymous": "false", "acl": RULES})
     far.data_dir.mkdir()

@@ -1,8 +1,7 @@
-"""Each planted misconfiguration is found, with the setting that puts it right; then the outage is made, and what the
-doctor has said would be lost is lost, and what it has not said is kept.
+"""Doctor finds each planted misconfiguration and its fix, and an outage then loses exactly what it predicted.
 
-The outage: the collector goes, messages come, the gateway is killed, the publisher makes more, the gateway starts, the
-collector comes back.
+In the outage the collector leaves, messages arrive, the gateway is killed, the publisher continues, the gateway starts
+and the collector returns.
 """
 
 import contextlib
@@ -52,7 +51,7 @@ class Stage:
         return self.brokers[case.name if case.settings else "common"]
 
     def each(self, work: Any) -> None:
-        """For all cases at a time; a fault of one is told with its name and ends only that one."""
+        """Run a step for all cases in parallel. A failure is reported by name and ends only its case."""
 
         def one(case: Case) -> None:
             try:
@@ -80,7 +79,7 @@ class Stage:
         self.each(lambda case, plant: come_back(case, plant, losses(self, case)))
 
     def all_found(self) -> bool:
-        """Ask the doctors; some faults take a moment to show."""
+        """Run doctor until all findings appear, since some take a moment."""
         for name, broker in self.brokers.items():
             self.reports[name] = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), ASK)
         return all(not case.code or case.code in codes(self, case) for case in CASES)
@@ -106,12 +105,12 @@ class Stage:
 
 
 def is_in(name: str, text: str) -> bool:
-    """As a word: a name such as a05 may stand by chance within an id that the gateway has made up."""
+    """Match a whole word, since a name such as a05 can occur inside a generated id."""
     return re.search(rf"(?<![0-9A-Za-z]){re.escape(name)}(?![0-9A-Za-z])", text) is not None
 
 
 def findings(stage: Stage, case: Case) -> list[dict[str, Any]]:
-    """Those of this case: of its clients, and where the gateway is its own all."""
+    """Return the findings for this case's clients, or all if it has its own gateway."""
     report = stage.report(case)
     ids = {case.name}
     for flow in report["flows"]:  # a client id that is made up does not tell whose it is
@@ -184,7 +183,7 @@ def come_back(case: Case, plant: Plant, loses: set[str]) -> None:
 
 
 def kept(case: Case, loses: set[str]) -> set[int]:
-    """What must be with the collector in the end, by what the doctor has said."""
+    """Return the messages that the collector must receive, according to doctor."""
     if loses & {"always", "collector_away", "collector_away_too_long", "gateway_killed"}:
         return set()
     away = set(range(AWAY.start, AWAY.start + case.count))

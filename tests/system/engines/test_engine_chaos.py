@@ -1,5 +1,5 @@
-"""Three nats-servers and gateways before them under load, while any of them is killed: nothing acknowledged is lost,
-the order stays, what comes twice was on its way. And an application that changes gateways goes on where it was.
+"""Three nats-servers and their gateways are killed under load: no acknowledged message is lost, order is kept, and only
+inflight messages are duplicated. An application that changes gateways continues at its position.
 
 FOREBAY_ENGINE_S is how long servers are killed (6 s), FOREBAY_ENGINE_MOVES how often the application moves (4 times; 20
 in the long form), FOREBAY_SEED what is random.
@@ -83,7 +83,7 @@ def cluster(folder: Path, gateways: int) -> Iterator[Cluster]:
 
 
 def firsts(numbers: list[int]) -> list[int]:
-    """Each number once, where it came first."""
+    """Remove duplicates, keeping the first occurrence."""
     return list(dict.fromkeys(numbers))
 
 
@@ -111,7 +111,7 @@ def test_killed_servers_and_gateways_cost_nothing_that_was_acknowledged(tmp_path
 
 @final
 class Nomad(threading.Thread):
-    """An application that reads at one gateway until it is told to go to another; ``numbers`` is what came."""
+    """An application that moves between gateways on request. ``numbers`` has the received payloads."""
 
     def __init__(self, ports: list[int]) -> None:
         super().__init__(daemon=True)
@@ -133,7 +133,7 @@ class Nomad(threading.Thread):
         self.join(PATIENCE_S)
 
     def move(self) -> None:
-        """To the next gateway; returns once something has come there."""
+        """Connect to the next gateway, and wait for a message there."""
         before = len(self.gaps)
         self._at = (self._at + 1) % len(self._ports)
         self._moved_at = time.monotonic()

@@ -1,4 +1,4 @@
-"""What every engine of the log of the APPLICATIONs holds, seen from outside: append, read, settle, commit, trim."""
+"""The contract of every APPLICATION log engine, tested from outside: append, read, acknowledge, commit, trim."""
 
 import contextlib
 import time
@@ -59,14 +59,14 @@ class Site:
         return wire
 
     def publish(self, first: int, last: int, topic: str = "plant/a") -> None:
-        """Each acknowledged before the next; a lost connection is the caller's to see."""
+        """Publish one message at a time. The caller handles a lost connection."""
         with Wire.connect(self.gateway.port, "publisher", 5, timeout=WAIT_S) as wire:
             for n in range(first, last):
                 assert wire.publish_done(topic, b"%d" % n)["code"] < 0x80
             wire.disconnect()
 
     def stored(self) -> int:
-        """Messages that the log holds for somebody."""
+        """Return the number of messages in the engine's log."""
         if self.rig.outside:
             return int(self.engine()["log"].get("messages", -1))
         return int(self.status()["store"]["segments"])

@@ -1,4 +1,4 @@
-"""The engine against a real Kafka: what it says to keep is there, in order and once, whoever is killed."""
+"""The engine against a real Kafka: confirmed records are stored once and in order, despite kills."""
 
 import asyncio
 import logging
@@ -48,7 +48,7 @@ def records(first: int, count: int, topic: str = "line/7") -> list[Record]:
 
 
 async def append(engine: KafkaEngine, number: int, wanted: Sequence[Record]) -> int:
-    """How many it said to keep."""
+    """Append records, and return how many were confirmed."""
     said: list[int] = []
     await engine.append(number, wanted, said.append)
     assert said == sorted(said)
@@ -56,7 +56,7 @@ async def append(engine: KafkaEngine, number: int, wanted: Sequence[Record]) -> 
 
 
 async def read(cursor: Cursor, count: int, settle: bool = True, most: int = 1000) -> list[int]:
-    """The next so many."""
+    """Read this many records."""
     got: list[int] = []
     async with asyncio.timeout(30):
         while len(got) < count:
@@ -96,7 +96,7 @@ async def test_everything_of_a_record_comes_back(engine: KafkaEngine) -> None:
 
 
 async def test_no_more_than_a_pack_is_read_and_not_committed(engine: KafkaEngine) -> None:
-    """One message that is not settled holds up all behind its pack; a gateway that dies has at most a pack again."""
+    """An unacknowledged message blocks reading beyond its pack, so a crash repeats at most one pack."""
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 3 * PACK))
     entries = await cursor.read(1000, 5)

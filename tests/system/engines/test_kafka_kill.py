@@ -1,5 +1,5 @@
-"""The log of an APPLICATION on Kafka under load while Kafka and the gateway are killed at random: nothing acknowledged
-is lost, the order stays, and what comes twice was on its way when somebody died.
+"""Kafka and the gateway are killed at random under load: no acknowledged message is lost, order is kept, and only
+inflight messages are duplicated.
 
 FOREBAY_KAFKA_S is how long (5 s), FOREBAY_SEED what is random.
 """
@@ -65,7 +65,7 @@ def test_kafka_and_the_gateway_are_killed_under_load(tmp_path: Path) -> None:
 
 
 def hammer(chance: random.Random, kafka: Kafka, gateway: Broker) -> list[str]:
-    """Each once, in any order, then at random until the time is over."""
+    """Inject each fault once, then random ones until the time is up."""
     victims: dict[str, Kafka | Broker] = {"kafka": kafka, "gateway": gateway}
     due = chance.sample(list(victims), 2)
     told: list[str] = []

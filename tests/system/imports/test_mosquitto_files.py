@@ -1,6 +1,6 @@
-"""Twelve files of mosquitto as people have them: imported by the command, started, and real clients find what they say.
+"""Twelve typical mosquitto configurations are imported and started, and real clients check the result.
 
-What has no counterpart is named, and nothing else is.
+Exactly the keys without a counterpart are reported.
 """
 
 import os
@@ -61,7 +61,7 @@ class Guest:
         self.client.on_subscribe = self._subscribed
 
     def come(self, where: int | Path, host: str = "127.0.0.1") -> Self:
-        """Until it is in, or knows that it is not."""
+        """Connect, and wait until the client is accepted or refused."""
         try:
             if isinstance(where, Path):
                 self.client.connect(str(where), 1)
@@ -91,7 +91,7 @@ class Guest:
         return list(self.granted)
 
     def publish(self, topic: str, payload: str = "x", qos: int = 1) -> None:
-        """Until it is answered."""
+        """Publish and wait for the acknowledgement."""
         self.client.publish(topic, payload, qos).wait_for_publish(WAIT_S)
 
     def leave(self) -> None:
@@ -101,7 +101,7 @@ class Guest:
 
 @final
 class Gateway(Server):
-    """On what was imported, and nothing else; ``listen`` only where the file has no listener."""
+    """A gateway with only the imported settings. ``listen`` applies if the file has no listener."""
 
     def __init__(self, folder: Path, port: int, listen: bool) -> None:
         super().__init__(folder / "data", port, beside_env())
@@ -170,7 +170,7 @@ def wait_for(guest: Guest, *messages: tuple[str, bytes]) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """``said``: what is remarked on, in order; ``users`` are in its password file. ``listens``: it has a listener."""
+    """``said``: the expected remarks in order. ``users``: its password file. ``listens``: it has a listener."""
 
     text: str
     said: Sequence[str]
@@ -181,7 +181,7 @@ class Case:
 
 
 def as_shipped(site: Site) -> None:
-    """On loopback, for anybody; what is acknowledged outlives a kill."""
+    """Check anonymous access on loopback, and that acknowledged messages survive a kill."""
     away = site.guest("away", clean=False)
     assert away.subscribe("t") == [1]
     away.leave()

@@ -41,7 +41,7 @@ def queue(port: int) -> "Queue":
 
 
 class Queue:
-    """A session that is away while messages come for it; ``check`` reads all that was acknowledged, in order."""
+    """An offline session that queues messages. ``check`` reads all acknowledged ones in order."""
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -113,7 +113,7 @@ def test_a_frozen_process_is_put_down_and_nothing_acknowledged_is_lost(tmp_path:
 
 
 def test_a_busy_event_loop_is_put_down(tmp_path: Path, port: int) -> None:
-    """The process runs and its store's thread answers, but the loop never comes round."""
+    """The store's thread still responds, but the event loop hangs."""
     (tmp_path / "spin").mkdir()
     (tmp_path / "spin" / "sitecustomize.py").write_text(SPIN)
     flag = tmp_path / "flag"
@@ -163,7 +163,7 @@ def test_a_disk_that_hangs_is_no_life(tmp_path: Path, port: int, queue: Queue) -
 
 
 class Knocking(threading.Thread):
-    """Comes in again and again; each must get its CONNACK, however long it takes."""
+    """Connects repeatedly. Each attempt must get its CONNACK, however late."""
 
     def __init__(self, port: int) -> None:
         super().__init__(daemon=True)

@@ -1,4 +1,4 @@
-"""A plant changes its authority while everything runs: old one, both, new one; a link of before goes on publishing."""
+"""The CA is rotated without a restart (old, both, new), while an existing connection keeps publishing."""
 
 import socket
 import ssl
@@ -23,7 +23,7 @@ WAIT_S = 60.0
 
 
 class Plant(NamedTuple):
-    """The gateway's files as they are now, and the two authorities."""
+    """The gateway's current TLS files and the two CAs."""
 
     broker: Broker
     folder: Path
@@ -33,7 +33,7 @@ class Plant(NamedTuple):
     https: int
 
     def put(self, name: str, *parts: Path) -> None:
-        """All parts in one file, in the place of the one before."""
+        """Replace a file with these parts."""
         fresh = self.folder / f"{name}.fresh"
         fresh.write_bytes(b"".join(part.read_bytes() for part in parts))
         fresh.replace(self.folder / name)
@@ -46,7 +46,7 @@ class Plant(NamedTuple):
         return context
 
     def comes_in(self, context: ssl.SSLContext, user: str = "plc") -> bool:
-        """A CONNECT that gets its answer: with TLS 1.3 the server's no comes after the handshake."""
+        """Tell whether a CONNECT is answered. TLS 1.3 refuses only after the handshake."""
         try:
             with socket.create_connection(("127.0.0.1", self.mtls), WAIT_S) as sock:
                 with context.wrap_socket(sock, server_hostname="localhost") as secured:
@@ -160,6 +160,6 @@ def test_an_authority_is_replaced_while_everything_runs(
 
 
 def test_files_are_looked_at_often_enough() -> None:
-    """What is new serves within 5 s: a change is seen at one look, and read at the next when it stands still."""
+    """New files take effect within 5 s: one poll sees the change, and the next loads it."""
     assert 2 * POLL_MS <= 4000
     assert CERTIFICATE_S <= 4

@@ -1,4 +1,4 @@
-"""Secrets of every kind, planted where they belong; then nothing that a gateway says of itself may hold one."""
+"""Secrets of every kind are configured, and none may appear in any output of the gateway."""
 
 import base64
 import re
@@ -116,7 +116,7 @@ def clean(planted: Planted, what: str, told: str, known: tuple[str, ...] = ()) -
 
 
 def failures(planted: Planted) -> None:
-    """Each way in, with a secret that is wrong."""
+    """Try each kind of login with a wrong secret."""
     with Wire.open(planted.broker.port, 5) as wire:
         wire.send(mqtt.connect("leaky", 5, username="anna", password=WRONG))
         assert wire.expect(mqtt.CONNACK)["code"] == 0x86
@@ -169,7 +169,7 @@ def test_nothing_that_it_says_of_itself_holds_a_secret(planted: Planted, tmp_pat
 
 
 def addresses() -> list[str]:
-    """Of every page, with what it needs to show something."""
+    """List the URL of every page, with the required parameters."""
     found: list[str] = re.findall(r'Route\("([^"]+)"', Path(str(app.__file__)).read_text())
     assert len(found) > 15
     ids = {"/session": "$uplink/inline", "/session/end": "$uplink/inline", "/node": "g/e"}

@@ -1,4 +1,4 @@
-"""Each role by each way in; certificates that change while serving; what must not be told."""
+"""Each role on each kind of listener, certificate changes at run time, and secrets in output."""
 
 import os
 import signal
@@ -32,7 +32,7 @@ SECRET = "correct horse battery"
 
 
 class Plant(NamedTuple):
-    """A broker with every kind of listener, users of every role, and the plant's authority."""
+    """A broker with every kind of listener, users of every role, and a CA."""
 
     broker: Broker
     authority: Authority
@@ -104,7 +104,7 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
 
 
 def arrives(reader: Wire, topic: str) -> bool:
-    """Whether a message of the topic has come to one who reads everything."""
+    """Tell whether a message on the topic has reached a subscriber that may read everything."""
     reader.publish("last/of/all", b"", 0)
     topics: list[str] = []
     while "last/of/all" not in topics:
@@ -114,7 +114,7 @@ def arrives(reader: Wire, topic: str) -> bool:
 
 
 def attempt(wire: Wire, reader: Wire, action: str, topic: str) -> bool:
-    """Whether it is allowed, as its client is told and as others see it."""
+    """Tell whether an action is allowed, by its acknowledgement and by its effect."""
     refused = {"publish": 0x87, "subscribe": 0x87} if wire.version == 5 else {"publish": 0, "subscribe": 0x80}
     if action == "subscribe":
         (code,) = wire.subscribe(topic, qos=1)
@@ -189,7 +189,7 @@ def test_wrong_names_and_foreign_certificates_stay_outside(plant: Plant, tmp_pat
 
 
 def knock(context: ssl.SSLContext, port: int) -> None:
-    """A CONNECT that must get an answer: with TLS 1.3 the server's no comes after the handshake."""
+    """Send a CONNECT and require an answer. TLS 1.3 refuses only after the handshake."""
     with socket.create_connection(("127.0.0.1", port), WAIT_S) as sock:
         with context.wrap_socket(sock, server_hostname="localhost") as secured:
             secured.sendall(mqtt.connect("stranger", 5))
@@ -212,7 +212,7 @@ def shown(context: ssl.SSLContext, port: int) -> bytes:
 
 
 def test_renewed_certificates_and_lists_count_for_the_next_and_links_stay(plant: Plant) -> None:
-    """The gateway's own, then the list of those that are revoked, then the authority of the clients."""
+    """The server certificate is replaced, then the revocation list, then the client CA."""
     authority, ports = plant.authority, plant.ports
     authority.issue("leaving")
     links = [plant.connect(listener, "leaving", 5, client_id=f"old-{listener}")[0] for listener in BY_CERTIFICATE]
@@ -279,7 +279,7 @@ def test_a_ban_finds_who_waits_for_its_password_to_be_checked(plant: Plant, read
 
 
 def test_no_secret_is_told(plant: Plant, capsys: pytest.CaptureFixture[str]) -> None:
-    """Neither passwords, nor what is kept of them, nor keys, where operators look."""
+    """No passwords, hashes or keys appear in the output that operators see."""
     wire = Wire(plant.socket("tcp", ""), 5, WAIT_S)
     wire.send(mqtt.connect("leaky", 5, username="the-operator", password="another secret"))
     assert wire.expect(mqtt.CONNACK)["code"] == 0x86

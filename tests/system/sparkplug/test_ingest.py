@@ -1,7 +1,7 @@
-"""Nodes at QoS 0, collectors of paho, and a gateway that is killed in between: what was ingested comes to all.
+"""QoS 0 nodes, paho collectors and gateway kills: every ingested message reaches every collector.
 
-One collector is away the whole time, another is there and comes back after each kill. Whatever the one has seen with an
-ingest id the other must get too, under the same id, in the same order, births first.
+One collector is offline throughout, and another reconnects after each kill. Both must get the same messages with the
+same ingest ids, in the same order, births first.
 """
 
 import json
@@ -86,7 +86,7 @@ def until(true: Callable[[], bool], what: str, wait_s: float = 60) -> None:
 
 
 def until_all_speak(collector: Collector, births: int) -> None:
-    """Each node is born for so many times, and data has come since."""
+    """Wait until each node has had this many births, followed by data."""
 
     def spoke() -> bool:
         topics = [topic.split("/") for _, topic, _ in list(collector.got)]
@@ -97,8 +97,7 @@ def until_all_speak(collector: Collector, births: int) -> None:
 
 
 def known_on_disk(broker: Broker, restarts: int) -> bool:
-    """Each node is there, and what is known of it is of after so many restarts: written now and then, not with each
-    message."""
+    """Wait until each node's facts are stored after this many restarts. They are saved only periodically."""
     facts = [json.loads(data) for key, data in on_disk(broker.data_dir).bridge if key.startswith(KEY)]
     windows = [len(one["facts"]["loss_windows"]) for one in facts if one["connected"]]
     return windows == [restarts] * NODES
@@ -145,7 +144,7 @@ def test_everything_ingested_comes_to_all_in_order_births_first(broker: Broker) 
         summary = json.loads(nodes.communicate(timeout=60)[0])
 
     def settled(*names: str) -> bool:
-        """The nodes are gone, and nothing waits for these or is under way to them."""
+        """Wait until the nodes are gone and these collectors have nothing queued or in flight."""
         status = ask(broker.data_dir / "control.sock", {"cmd": "status"})
         rows = [ask(broker.data_dir / "control.sock", {"cmd": "session", "client_id": name}) for name in names]
         return status["connections"] == len(names) and not any(row["queue_messages"] + row["inflight"] for row in rows)

@@ -25,7 +25,7 @@ CLIENT = "forebay-republish-Out-edge"
 
 
 class Collector:
-    """A kept session at the destination: values of Counter by device, and the last type of message of each."""
+    """A persistent session at the destination. It records Counter and the last message type of each device."""
 
     def __init__(self, port: int) -> None:
         self.names: dict[int, str] = {}

@@ -44,7 +44,7 @@ async def until(holds: Callable[[], object], what: str) -> None:
 
 
 class Plant:
-    """A host on two brokers, a node that goes with it, another that does not."""
+    """A host on two brokers, one node that follows it as its primary host, and one that does not."""
 
     def __init__(self, checker: Checker, a: Relay, b: Relay) -> None:
         self.checker, self.a, self.b = checker, a, b
@@ -86,7 +86,7 @@ class Plant:
         await until(lambda: self.value(N2, "d", "temp") == self.value(N1, "d", "temp") == -4, "data came")
 
     async def certificates(self) -> None:
-        """Somebody who comes late reads the births, and STATE."""
+        """A late subscriber reads the births and the STATE."""
         got: set[str] = set()
 
         def deliver(one: Delivery) -> None:
@@ -145,7 +145,7 @@ class Plant:
         await until(lambda: not self.host.nodes[N2].online, "it left")
 
     async def a_stale_state(self) -> None:
-        """Somebody says that the host is offline: the host contradicts, the node does not believe it."""
+        """A false offline STATE is published. The host corrects it, and the node ignores it."""
         said: list[bytes] = []
 
         def deliver(one: Delivery) -> None:

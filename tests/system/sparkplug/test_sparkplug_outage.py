@@ -1,7 +1,7 @@
-"""Sparkplug libraries of others on one side, on the other collectors that are away while the gateway is killed.
+"""Third-party Sparkplug nodes publish while collectors are offline and the gateway is killed.
 
-A collector of ours is there all the time. Whatever it has seen with an ingest id the others must get too, in the same
-order, births first: paho and mqtt.js, each as MQTT 5.0 and 3.1.1 client.
+One collector stays online. The others (paho and mqtt.js, on MQTT 5.0 and 3.1.1) must get the same messages in the same
+order, births first.
 """
 
 import subprocess
@@ -34,7 +34,7 @@ KINDS: Final = [(kind, version) for kind in ("paho", "mqttjs") for version in (4
 
 @final
 class Collector:
-    """A client of others as a process; ``got`` is ingest id, topic and payload in hex of each message."""
+    """A third-party client as a process. ``got`` has each message's ingest id, topic and hex payload."""
 
     def __init__(self, kind: str, version: int, port: int) -> None:
         self.name, self.version = f"{kind}-{version}", version
@@ -76,13 +76,13 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 def speaking(broker: Broker) -> list[str]:
-    """Nodes of which 20 messages of data have come."""
+    """Return the nodes from which 20 data messages have arrived."""
     rows = ask(broker.data_dir / "control.sock", {"cmd": "sparkplug_nodes"})
     return [row["node"] for row in rows if sum(row["qos"].get("NDATA", ())) >= 20]
 
 
 def published(collectors: list[Collector], broker: Broker) -> None:
-    """The peers say what they have to say; the gateway is killed in the middle of it."""
+    """Let the peers publish, and kill the gateway midway."""
     for collector in collectors:
         collector.start()
         collector.stop()
@@ -111,7 +111,7 @@ def quiet(there: Collecting) -> None:
 
 
 def births_first(topics: list[str]) -> list[str]:
-    """Data of a node or device that is not born."""
+    """List the data messages that precede their birth."""
     born: set[str] = set()
     found = []
     for topic in topics:

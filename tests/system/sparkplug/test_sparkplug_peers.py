@@ -1,4 +1,4 @@
-"""Sparkplug libraries of others publish through the gateway: all that they send is decoded and means what they said."""
+"""Third-party Sparkplug libraries publish through the gateway, and all their values decode correctly."""
 
 import asyncio
 from collections.abc import Iterator

@@ -40,14 +40,14 @@ def edge(broker: Broker, bd_seq: int) -> Wire:
 
 
 def say_births(link: Wire, bd_seq: int, time: int = T) -> None:
-    """And see them on disk."""
+    """Publish the births and wait until they are stored."""
     link.publish_done("spBv1.0/g/NBIRTH/e", nbirth(bd_seq, 0, time, REBIRTH, metric("speed", 1, 1)), qos=1)
     link.publish_done("spBv1.0/g/DBIRTH/e/d", payload(metric("level", 1, 2), time=time, seq=1), qos=1)
 
 
 @final
 class Watch:
-    """``forebay sparkplug watch`` as a process, and what it says."""
+    """``forebay sparkplug watch`` as a process, with its output."""
 
     def __init__(self, broker: Broker, folder: Path) -> None:
         self._file = folder / "watch.out"
@@ -71,7 +71,7 @@ class Watch:
 
 
 def watching(broker: Broker) -> bool:
-    """Both its subscriptions are there."""
+    """Wait until both of its subscriptions exist."""
     rows = ask(broker.data_dir / "control.sock", {"cmd": "sessions"})
     return any(len(row["subscriptions"]) == 2 for row in rows)
 
@@ -132,7 +132,7 @@ def test_alias_only_data_after_a_kill(broker: Broker, tmp_path: Path, born_again
 
 
 def test_without_a_birth_on_disk_one_is_asked_for(broker: Broker, tmp_path: Path) -> None:
-    """The gateway is new, the node is not: nothing names its data until it has answered."""
+    """A new gateway cannot name a running node's data until the node answers the rebirth request."""
     with edge(broker, 3) as link, closing(Watch(broker, tmp_path)) as watch:
         until(lambda: watching(broker), broker.log)
         talk(link, range(1, 3))

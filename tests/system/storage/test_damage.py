@@ -1,4 +1,4 @@
-"""A data directory not as it was left: what can be kept is kept, the rest set aside, or one line says why not."""
+"""A damaged data directory: intact data is kept and the rest set aside, or the start fails with one line."""
 
 import os
 import random
@@ -125,7 +125,7 @@ def test_a_damaged_database_is_salvaged_and_served(
 
 
 def refused(broker: Broker, log: Path) -> str:
-    """The one line with which it does not start, and exit code 1."""
+    """Return the error line of a start that fails with exit code 1."""
     broker.log_file = log
     broker.start(wait=False)
     assert broker.process is not None

@@ -1,4 +1,4 @@
-"""A disk that is really full: nothing acknowledged is lost, publishers wait, and it ends by itself."""
+"""On a full disk no acknowledged message is lost, publishers wait, and the gateway recovers by itself."""
 
 import subprocess
 from collections.abc import Iterator
@@ -82,7 +82,7 @@ def test_publishers_wait_for_room_and_everything_else_goes_on(
 
 
 def test_what_a_forced_read_only_disk_takes_is_not_kept(disk: Path, tmp_path: Path) -> None:
-    """SysRq+u leaves open files writable, and their fsync says yes without writing: here a mount above the folder."""
+    """After SysRq+u, fsync on open files succeeds without writing. A read-only bind mount simulates that."""
     with serving(disk, tmp_path / "log") as broker:
         leave_behind(broker)
         data = str(broker.data_dir)
@@ -140,7 +140,7 @@ def test_after_the_hold_v5_is_refused_and_311_closed(disk: Path, tmp_path: Path)
 
 
 def test_what_is_drained_makes_room_by_itself(disk: Path, tmp_path: Path) -> None:
-    """The queue filled the disk: taking from it is what ends that."""
+    """The queue has filled the disk, so draining it must still work."""
     with serving(disk, tmp_path / "log") as broker:
         leave_behind(broker)
         with Wire.connect(broker.port, "p", 5) as publisher:

@@ -33,7 +33,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 def hammer(broker: Broker, chance: random.Random) -> None:
-    """The kills: at any moment, also while the broker is still starting."""
+    """Kill the broker at random moments, also during its start."""
     for turn in range(ROUNDS):
         time.sleep(chance.uniform(0.2, 1.5))
         broker.kill9()
@@ -52,7 +52,7 @@ def start_publishers(start: Callable[[str, str, str, int], Driver], kinds: Seque
 
 
 def accounts_of(publishers: Sequence[Driver]) -> list[Published]:
-    """Every publisher has got everything acknowledged."""
+    """Wait until every publisher has all its acknowledgements."""
     for publisher in publishers:
         publisher.wait_done()
         assert not publisher.refused, f"{publisher.name}: {publisher.refused[:5]}"
@@ -64,7 +64,7 @@ def accounts_of(publishers: Sequence[Driver]) -> list[Published]:
 
 
 def wait_for_all(accounts: Sequence[Published], got: Callable[[], list[tuple[str, int]]]) -> None:
-    """Until everything acknowledged has come, or clearly does not; and what comes twice has come by then, too."""
+    """Wait until all acknowledged messages and any duplicates have arrived, or clearly will not."""
     end = time.monotonic() + 60
     while any(not_yet(account, got()) for account in accounts) and time.monotonic() < end:
         time.sleep(0.2)
@@ -155,7 +155,7 @@ def test_a_shared_group_loses_nothing(tmp_path: Path, strategy: str) -> None:
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("late", ["first", "after deliveries"])
 def test_acknowledging_deliveries_of_before_the_crash(broker: Broker, version: int, qos: int, late: str) -> None:
-    """Packet ids of before a crash settle nothing but what they were given for."""
+    """Packet ids from before a crash acknowledge only their original messages."""
     props = [(mqtt.SESSION_EXPIRY, 3600)] if version == 5 else []
 
     def back(present: int) -> Wire:

@@ -1,4 +1,4 @@
-"""The disk budget: publishers are pushed back, then the oldest goes, counted; other drops are counted as well."""
+"""The disk quota: publishers get backpressure, then the oldest messages are dropped and counted."""
 
 from pathlib import Path
 
@@ -38,7 +38,7 @@ def disk_bytes(data: Path) -> int:
 
 
 def publish_to_the_budget(broker: Broker, wire: Wire) -> int:
-    """Publish one by one until it is not answered; the number of that one."""
+    """Publish until a message is not acknowledged, and return its number."""
     return publish_until_stuck(broker, wire, PAYLOAD_BYTES)
 
 
@@ -96,7 +96,7 @@ def test_where_nobody_drains_the_oldest_go_and_are_counted(tmp_path: Path) -> No
 
 
 def overflow(broker: Broker) -> None:
-    """Ten for a memory session that holds three and has a window of one."""
+    """Publish ten messages to a non-persistent session with a queue of three and a window of one."""
     with Wire.connect(broker.port, "memory", 5, props=[(mqtt.RECEIVE_MAXIMUM, 1)]) as wire:
         wire.subscribe("t/q", qos=1)
         with Wire.connect(broker.port, "p") as publisher:

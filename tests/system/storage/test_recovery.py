@@ -1,4 +1,4 @@
-"""Safe mode and a disk that cannot be written: what a real broker does, and how it gets out again."""
+"""A real broker enters and leaves safe mode and read-only mode."""
 
 import os
 import subprocess
@@ -149,7 +149,7 @@ def test_settings_that_crash_are_put_aside_for_the_last_good_ones(tmp_path: Path
 
 @pytest.fixture(autouse=True)
 def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Control sockets that cannot be in their folder are in one of the test's own."""
+    """Redirect the fallback control sockets to the test's own folder."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
 
 
@@ -236,7 +236,7 @@ def on_an_image(folder: Path) -> tuple[Broker, Path]:
 
 
 def test_of_a_database_that_is_lost_nothing_is_taken_for_known(tmp_path: Path) -> None:
-    """Its partition cannot be mounted: there is none, which does not mean that nobody was to get anything."""
+    """If the data partition cannot be mounted, the missing sessions must not be taken for no subscribers."""
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("absent", "it cannot be mounted"))
     with broker.start():
@@ -245,7 +245,7 @@ def test_of_a_database_that_is_lost_nothing_is_taken_for_known(tmp_path: Path) -
 
 
 def test_it_keeps_nothing_on_an_image_whose_data_are_in_ram(tmp_path: Path) -> None:
-    """The folder can be written, and yet all of it is gone at the next start: the initrd says so in /run."""
+    """The folder is writable but volatile, as the initrd reports in /run."""
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("ok", ""))
     with broker.start():

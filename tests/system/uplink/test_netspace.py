@@ -1,4 +1,4 @@
-"""The namespace of the chaos tests does what they rely on: it carries, it swallows, it carries again."""
+"""The network namespace of the chaos tests passes packets, drops them on request, and recovers."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""What goes over an uplink to mosquitto and to another gateway, and what comes back; at QoS 2 exactly once."""
+"""Uplinks to mosquitto and to another gateway, in both directions, and exactly once at QoS 2."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -67,7 +67,7 @@ def users(packet: mqtt.Packet) -> dict[str, str]:
 
 
 def publish(wire: Wire, topic: str, qos: int, props: list[tuple[int, Any]]) -> None:
-    """To the end of its handshake; the QoS is the payload."""
+    """Publish and complete the handshake. The payload is the QoS."""
     if qos:
         wire.publish_done(topic, b"%d" % qos, qos, props=props)
     else:

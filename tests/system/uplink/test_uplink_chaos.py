@@ -1,5 +1,5 @@
-"""An uplink under 2,000 messages/s at QoS 1 while everything on its way fails at random: nothing is lost, the order
-stays, and what comes twice was in flight when a connection ended, or just acknowledged when the gateway was killed.
+"""An uplink carries 2,000 messages/s at QoS 1 through random failures: nothing is lost and order is kept. Only messages
+in flight at a disconnect, or acknowledged just before a kill, are duplicated.
 
 FOREBAY_CHAOS_S is how long each remote is tried (12 s; ``make soak-uplinks`` takes 150), FOREBAY_SEED what is random.
 """
@@ -76,7 +76,7 @@ class Site:
     # what can go wrong
 
     def renew(self) -> None:
-        """Another certificate, file by file as any tool would write them."""
+        """Replace the certificate, one file at a time."""
         self.certificates += 1
         mine = self.ca.issue_cert("gateway", common_name=f"gateway-{self.certificates}")
         for part, pem in (("key", mine.private_key_pem), ("cert", mine.cert_chain_pems[0])):
@@ -151,7 +151,7 @@ def test_against_mosquitto(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
 def test_against_another_gateway(tmp_path: Path) -> None:
-    """Whoever is subscribed there gets it all, too."""
+    """A subscriber at the remote gateway gets all messages too."""
     print("seed", SEED)
     with site(tmp_path, "gateway") as here, ExitStack() as stack:
         with here.space.inside():

@@ -1,4 +1,4 @@
-"""Uplinks that lead back to where they came from: what is published somewhere arrives everywhere, and rests then."""
+"""Uplinks that form a loop: each message arrives everywhere and does not circulate."""
 
 import json
 from collections import Counter
@@ -59,7 +59,7 @@ def forwards(broker: Broker) -> bool:
 
 
 def arrivals(made: dict[str, Broker]) -> dict[str, Counter[bytes]]:
-    """What a subscriber of each gateway gets of what is published at each, until all is there and no more comes."""
+    """Return what each gateway's subscriber receives from each publisher, once traffic has stopped."""
     subscribers = {name: Wire.connect(broker.port, "sub") for name, broker in made.items()}
     for wire in subscribers.values():
         wire.subscribe("x/#", qos=1)
@@ -97,7 +97,7 @@ def test_a_ring_of_three(stack: ExitStack, tmp_path: Path) -> None:
 
 
 def test_a_ring_of_three_both_ways_comes_to_rest(stack: ExitStack, tmp_path: Path) -> None:
-    """There are two ways to each, so all come, and none more often than that."""
+    """Each gateway has two routes, so a message arrives at least once and at most twice."""
     made = gateways(stack, tmp_path, {"a": "b", "b": "c", "c": "a"}, "both")
     everything = {f"{name}{number}".encode() for name in "abc" for number in range(COUNT)}
     for found in arrivals(made).values():

@@ -1,4 +1,4 @@
-"""The error's places, and what counts when objects are compared."""
+"""Error paths, and the equality of model objects."""
 
 from sparkplug.model import Metric, Payload, PayloadError
 

@@ -1,4 +1,4 @@
-"""Payloads of other implementations, strictness on the way out, and what must be refused."""
+"""Payloads from other implementations, strict encoding, and invalid input."""
 
 import math
 from typing import Any
@@ -26,7 +26,7 @@ def test_it_is_encoded_as_the_reference(case: Case) -> None:
 
 
 def meant_otherwise(case: Case, encoder: str) -> dict[str, Any]:
-    """What an encoder's bytes say where they do not say what was meant."""
+    """Return the actual meaning of an encoder's bytes where it differs from the intended one."""
     expected = case.expected
     metrics = [dict(metric) for metric in expected["metrics"]]
     if encoder == "aiospb8":

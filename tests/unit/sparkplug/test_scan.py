@@ -1,4 +1,4 @@
-"""The short look at a payload: what it finds, where it may stand, and that nothing raises."""
+"""The payload scanner finds its fields in any position, and never raises."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""What the relay of the uplink tests makes of the bytes that passed, and what it calls a fault."""
+"""The uplink tests' relay: parsing of the recorded traffic, and detection of violations."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The judge of the kill campaigns must not be blind."""
+"""The verdict of the kill campaigns detects each kind of violation."""
 
 import pytest
 

@@ -155,7 +155,7 @@ class KafkaCursor:
             raise EngineDown(f"topic {partition.topic}: {str(e) or 'no answer'}") from e
 
     async def read(self, most: int, wait_s: float) -> list[Entry]:
-        """See Cursor; not more than fills the pack."""
+        """Read as ``Cursor.read`` does, within the limit of uncommitted records."""
         consumer = self._consumer
         if consumer is None:
             raise EngineDown("no consumer")
@@ -205,7 +205,7 @@ class KafkaCursor:
                 self._given.settle(position)
 
     def _room(self) -> int:
-        """An acked message counts until it is committed."""
+        """Return how many more records may be read. An acknowledged one counts until it is committed."""
         uncommitted = len(self._given)
         if self._given.end >= 0:
             uncommitted += max(self._given.end - self._committed, 0)

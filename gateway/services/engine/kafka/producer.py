@@ -44,7 +44,7 @@ class Pending(NamedTuple):
 
 @final
 class Lane:
-    """One topic."""
+    """The write state of one topic."""
 
     def __init__(self, topic: str) -> None:
         self.topic = topic

@@ -17,7 +17,7 @@ Headers = Sequence[tuple[str, bytes]]
 
 
 def pack(record: Record) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:
-    """Key, value and headers."""
+    """Encode a record as key, value and headers."""
     flags = record.qos | (_RETAIN if record.retain else 0) | (_EXPIRES if record.expires_ms else 0)
     head = bytes((flags,))
     if record.expires_ms:
@@ -26,7 +26,7 @@ def pack(record: Record) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:
 
 
 def unpack(key: bytes | None, value: bytes | None, headers: Headers) -> Record | None:
-    """None when it was not written by a gateway."""
+    """Decode a record, or return None if no gateway wrote it."""
     head = next((data for name, data in headers if name == HEADER), b"")
     if not head or key is None:
         return None

@@ -1,4 +1,4 @@
-"""MQTT topics as NATS subjects and back, and filters as the subjects of a consumer, which may not overlap."""
+"""Convert MQTT topics to NATS subjects and back, and filters to non-overlapping consumer subjects."""
 
 import hashlib
 import re

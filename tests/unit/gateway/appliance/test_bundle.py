@@ -37,7 +37,7 @@ def test_signed_by_somebody_else(keys: Path, tmp_path: Path) -> None:
 
 @needs_rauc
 def test_each_changed_byte_of_the_payload_is_seen(keys: Path, tmp_path: Path) -> None:
-    """Which rauc info alone would not see."""
+    """``rauc info`` alone would not detect this."""
     path = bundle(tmp_path / "a.raucb", keys, NEW, root=os.urandom(700_000))
     data = bytearray(path.read_bytes())
     for at in (200, 350_000, 650_000):

@@ -1,4 +1,4 @@
-"""Against a real broker."""
+"""The health check against a real broker."""
 
 import contextlib
 import os
@@ -34,7 +34,7 @@ def test_a_healthy_gateway(tmp_path: Path) -> None:
 
 
 def test_rules_and_users_do_not_keep_it_out(tmp_path: Path) -> None:
-    """It needs no user: who may open the control socket owns the gateway."""
+    """The check needs no user, because access to the control socket grants full control."""
     data = tmp_path / "data"
     settings = {"allow_anonymous": "false", "acl": "allow write a/#"}
     with Broker(data, settings=settings):
@@ -76,7 +76,7 @@ def test_a_disk_that_takes_no_more(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_cannot_be_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Then the control socket is elsewhere, and what is acknowledged is not kept."""
+    """The control socket is then at its fallback path, and acknowledged messages are not stored."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     with contextlib.closing(listen(elsewhere(control(tmp_path / "data")))):
         assert wait_for_health(control(tmp_path / "data"), 0) == f"the broker cannot write to {tmp_path}/data"

@@ -23,7 +23,7 @@ def boot(tmp_path: Path) -> Path:
 
 
 def starts(boot: Path) -> str:
-    """The folder that the firmware takes kernel and initrd from; the latter then does what it does first.
+    """Simulate a boot: return the folder that the firmware loads, marked if it is a trial.
 
     It says so when that is a trial.
     """

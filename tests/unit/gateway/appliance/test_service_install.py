@@ -1,4 +1,4 @@
-"""The service on a machine that is a folder: files, user and links by the real tools of systemd."""
+"""Install the service into a root folder, with systemd's real tools."""
 
 import os
 import shutil

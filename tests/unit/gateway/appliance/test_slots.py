@@ -39,7 +39,7 @@ def test_no_appliance(tmp_path: Path) -> None:
 
 
 def test_a_partition_of_another_disk_is_never_a_slot(tmp_path: Path) -> None:
-    """As a second flashed disk has, with the same labels."""
+    """A second flashed disk has the same labels."""
     root = machine_root(tmp_path)
     link = root / "sys/class/block/sdx3"
     link.unlink()

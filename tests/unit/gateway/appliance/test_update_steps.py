@@ -1,4 +1,4 @@
-"""The decisions, over a real folder of loader entries; the installation itself is in the test of the command."""
+"""The update decisions, on a real folder of loader entries. The command's tests cover the installation."""
 
 from pathlib import Path
 
@@ -52,7 +52,7 @@ def entries(root: Path) -> list[str]:
 
 
 def boot_next(root: Path, boot_id: str) -> str:
-    """What the firmware does."""
+    """Simulate the firmware's next boot."""
     entry = updates(root).loader.entries()[0]  # type: ignore[union-attr]
     if entry.left:
         entry.path.rename(entry.path.with_name(f"{entry.slot}+{entry.left - 1}-{3 - entry.left + 1}.conf"))
@@ -117,7 +117,7 @@ def test_one_that_never_came_up(root: Path) -> None:
 
 
 def test_one_whose_program_does_not_run_is_left_by_its_unit(root: Path) -> None:
-    """Which says why in a file."""
+    """The failed boot leaves its reason in a file."""
     installed(root)
     assert [boot_next(root, str(number)) for number in range(4)] == ["b", "b", "b", "a"]
     words = appliance(root).state_dir / LAST_WORDS

@@ -1,4 +1,4 @@
-"""The plant's own authority: what it issues is what ``ssl`` takes, and what it revokes is not."""
+"""The private CA: ``ssl`` accepts its certificates, and rejects revoked ones."""
 
 import builtins
 import ssl

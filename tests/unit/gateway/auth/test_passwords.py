@@ -1,4 +1,4 @@
-"""The password file: who gets in, what a damaged line does, and that a rewrite loses nothing."""
+"""The password file: authentication, damaged lines, and lossless rewriting."""
 
 import stat
 import threading
@@ -64,7 +64,7 @@ def test_hashes_are_argon2id_within_19_mib_and_salted(passwords: Passwords) -> N
 
 
 def test_an_unknown_user_costs_a_hash_too(passwords: Passwords) -> None:
-    """The hash that a stranger is held against is as costly as a user's."""
+    """The dummy hash for an unknown user costs as much as a real one."""
     assert extract_parameters(passwords_module._NOBODY).memory_cost == MEMORY_KIB
     assert not passwords.verify("nobody", b"anything")
 

@@ -1,4 +1,4 @@
-"""Tokens: made once, kept as hashes, taken back."""
+"""API tokens: creation, storage as hashes, and revocation."""
 
 import stat
 from pathlib import Path

@@ -12,7 +12,7 @@ from tests.support.process.command import Forebay, Result
 
 @pytest.fixture
 def forebay(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path) -> Forebay:
-    """In a folder of its own and with a screen 200 wide."""
+    """Run the command in its own folder, on a terminal 200 columns wide."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "200")
 

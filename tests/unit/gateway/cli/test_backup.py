@@ -40,7 +40,7 @@ def answered(wire: Wire) -> bytes | None:
 
 
 def waiting(port: int, client_id: str) -> list[int]:
-    """The numbers that a persistent session still gets."""
+    """Return the numbers queued for a persistent session."""
     with Wire.connect(port, client_id, clean=False, present=1) as wire:
         with Wire.connect(port, "last") as last:
             last.publish_done("t/end", b"end", qos=2)
@@ -157,7 +157,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
 
 
 def test_every_file_that_the_settings_name_comes_along(forebay: Forebay, tmp_path: Path) -> None:
-    """Whatever setting there will be: they are looked up in the table by their kind."""
+    """This covers future settings too, since they are found in the table by their type."""
     keys = [name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath)]
     keys = [name for name in keys if name not in ("data_dir", "listeners.unix", "import.mosquitto_db")]
     of_uplink = [name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)]

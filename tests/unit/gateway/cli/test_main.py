@@ -1,4 +1,4 @@
-"""The command as a whole: its exit codes, and one line for whatever is wrong."""
+"""The command's exit codes and one-line errors."""
 
 import json
 import os

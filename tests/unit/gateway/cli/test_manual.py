@@ -1,4 +1,4 @@
-"""The man page: every command is in it, and what shows man pages has nothing against it."""
+"""The man page has every command, and renders without warnings."""
 
 import re
 import shutil

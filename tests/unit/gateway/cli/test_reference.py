@@ -1,4 +1,4 @@
-"""docs/reference/settings.md says what the table says."""
+"""docs/reference/settings.md matches the settings table."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""``forebay run``: what reaches the broker, and what it ends with."""
+"""``forebay run``: the options passed to the broker, and the exit status."""
 
 import os
 import socket

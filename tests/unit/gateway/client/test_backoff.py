@@ -1,4 +1,4 @@
-"""Pauses, and when they end."""
+"""Reconnect backoff and its time limit."""
 
 import asyncio
 import random

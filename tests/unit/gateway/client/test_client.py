@@ -1,4 +1,4 @@
-"""The client against brokers that are played by hand: what gmqtt alone would get wrong, byte by byte."""
+"""The client against scripted brokers, covering the cases that gmqtt alone gets wrong."""
 
 import asyncio
 import itertools
@@ -767,7 +767,7 @@ async def test_tls_and_a_certificate_that_nobody_knows() -> None:
 
 
 async def test_a_message_that_the_broker_ends_connections_over_is_not_sent_for_ever() -> None:
-    """Too large for a broker that did not say so: the others arrive, and its sender is told."""
+    """A message exceeds a limit that the broker did not announce. Its sender gets an error, and the others arrive."""
     took: list[bytes] = []
 
     async def first(peer: Peer) -> None:

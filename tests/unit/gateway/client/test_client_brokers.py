@@ -40,7 +40,7 @@ async def soon(true: Callable[[], object]) -> None:
 
 
 async def collected(port: int, count: int, qos: int = 1, version: int = 5) -> list[bytes]:
-    """Take so many, leave what comes then."""
+    """Receive this many messages, and leave later ones unacknowledged."""
     got: list[bytes] = []
     ended = asyncio.Event()
 

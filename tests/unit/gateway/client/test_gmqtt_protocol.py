@@ -1,4 +1,4 @@
-"""The bytes of one connection."""
+"""The byte stream of one connection."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""gmqtt with our hand on its wire."""
+"""The gmqtt session adapter."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Deliveries and their answers, by the bytes that would be written."""
+"""Incoming deliveries and their acknowledgements, checked by the bytes written."""
 
 import logging
 

@@ -1,4 +1,4 @@
-"""The sending half, by the bytes that would be written."""
+"""Outgoing publishes, checked by the bytes written."""
 
 import asyncio
 from collections.abc import Sequence
@@ -42,7 +42,7 @@ class Written:
 
 
 class Kept:
-    """An outbox in memory, which says when it may write."""
+    """An in-memory outbox whose writes the test can delay."""
 
     def __init__(self, rows: Sequence[tuple[int, bytes, bool]] = ()) -> None:
         self.rows = list(rows)
@@ -307,7 +307,7 @@ BAD = b"bad"
 
 
 async def test_a_message_that_ends_connections_is_found_and_set_aside(caplog: pytest.LogCaptureFixture) -> None:
-    """The peer does not say which of them it was: afterwards each goes alone."""
+    """The broker does not say which message caused the close, so each is then sent alone."""
     out = Outgoing()
     out.connect()
     payloads = (b"1", BAD, b"3")

@@ -1,4 +1,4 @@
-"""A store under the sending half: what is on disk before what is sent, and after a restart."""
+"""The outbox stores messages before they are sent, and restores them after a restart."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Reason codes and what a CONNACK says."""
+"""Reason codes and CONNACK properties."""
 
 import pytest
 

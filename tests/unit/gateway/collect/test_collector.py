@@ -1,4 +1,4 @@
-"""The collector's batches, without a broker: deliveries as they would come, a file that obeys the test."""
+"""The collector's batching, with simulated deliveries and a controllable file."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""A collector's files: what is there after a crash, what is stored twice."""
+"""A collector's output files: recovery after a crash, and duplicates."""
 
 import json
 import sqlite3

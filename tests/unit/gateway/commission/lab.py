@@ -1,4 +1,4 @@
-"""A device and a probe of it in virtual time: what the device does when its link fails is what the test says."""
+"""A simulated device and its probe in virtual time. The test sets how the device reacts to a link failure."""
 
 import dataclasses
 from collections.abc import Callable
@@ -17,7 +17,7 @@ CLOCK_MS = 1_800_000_000_000  # the device's clock when the lab's stands at 0
 
 @dataclasses.dataclass
 class Policy:
-    """What a device does."""
+    """A device's behaviour."""
 
     qos: int = 1
     resends: bool = True

@@ -1,4 +1,4 @@
-"""What each kind of collector is told."""
+"""The settings generated for each kind of collector."""
 
 import dataclasses
 import tomllib

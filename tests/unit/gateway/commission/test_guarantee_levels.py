@@ -1,4 +1,4 @@
-"""The ladder: for each kind of node the step that holds, the reason, what remains and what to set."""
+"""The guarantee level of each kind of node, with its reason, remaining risk and advice."""
 
 from typing import Any
 
@@ -72,7 +72,7 @@ def test_a_qos_1_header_alone_proves_nothing() -> None:
 
 
 def test_data_at_qos_0_takes_a_probed_node_down_again() -> None:
-    """The setting was taken back, or never held: what comes on the wire counts."""
+    """The observed QoS counts, even if the device's setting says otherwise."""
     upgradable = profile(upgrade={"possible": True, "text": "Set QoS to 1.", "ncmd": NCMD})
     standing = stand(upgradable, facts(0), Probed("qos1_ram", "2026-11-30"))
     assert standing.step is Step.INGEST

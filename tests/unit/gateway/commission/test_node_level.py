@@ -1,4 +1,4 @@
-"""Which profile stands for a node, and which probe counts."""
+"""The choice of profile and probe result for a node."""
 
 import dataclasses
 from typing import Any

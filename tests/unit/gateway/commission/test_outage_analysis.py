@@ -1,4 +1,4 @@
-"""What became of an outage: by counter, by time, in which order, with which seq."""
+"""Outage analysis by counter and by timestamp, including order and seq."""
 
 import dataclasses
 from typing import Any
@@ -12,7 +12,7 @@ EVERY = 100
 
 
 def message(at: int, count: int | None, made: int | None = None, **fields: Any) -> Message:
-    """Made at gateway time ``made``, by default when it comes."""
+    """Return a message created at gateway time ``made``, by default on arrival."""
     integers: dict[str, tuple[int, ...]] = {} if count is None else {"n": (count,)}
     time = None if made is not None and made < 0 else CLOCK + (at if made is None else made)
     return Message(

@@ -1,4 +1,4 @@
-"""Events of the control socket become sightings; births say what aliases mean."""
+"""Decoding of the control socket's probe events, with aliases resolved by births."""
 
 import base64
 from typing import Any

@@ -1,4 +1,4 @@
-"""Device profiles: ours, reading with every fault told in a line, an operator's own, matching, writing."""
+"""Device profiles: the built-in ones, error messages, custom profiles, matching and writing."""
 
 import dataclasses
 import tomllib

@@ -1,4 +1,4 @@
-"""The model's parts: rows, pages, what follows from them. Against a real broker: tests/system/doctor/test_size.py."""
+"""The sizing model's rows, pages and totals. tests/system/doctor/test_size.py compares it with a real broker."""
 
 import dataclasses
 import itertools

@@ -1,4 +1,4 @@
-"""A delivery and a broker for the tests of the parts; tests of the whole use the real ones."""
+"""A fake delivery and broker for the consumer's unit tests."""
 
 import asyncio
 import logging
@@ -42,7 +42,7 @@ class Given:
 
 @final
 class Peer:
-    """Takes what is published: each with the next of ``codes``, 0 when there is none; ``open`` is the connection."""
+    """Records publishes, and answers each with the next of ``codes``, or 0. ``open`` is the connection state."""
 
     def __init__(self, log: list[str] | None = None) -> None:
         self.log = [] if log is None else log

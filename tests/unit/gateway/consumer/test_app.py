@@ -1,4 +1,4 @@
-"""The consumer itself: what it refuses, and one run from the beginning to the end."""
+"""The consumer: invalid declarations, and a complete run."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Registrations: what is refused before anything is sent, and what goes on the wire."""
+"""Validation of registrations, and the resulting subscriptions."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Whose a delivery is, what is held, and the end."""
+"""Routing of deliveries to handlers, slot counting and shutdown."""
 
 import asyncio
 import logging
@@ -37,7 +37,7 @@ class Bench:
 
 
 class Reader:
-    """A handler that notes what it got."""
+    """A handler that records its messages."""
 
     def __init__(self, answer: Outcome | None = None) -> None:
         self.got: list[str] = []

@@ -373,7 +373,7 @@ class Unshown:
 
 @pytest.mark.parametrize("batch", [None, 1])
 async def test_a_worker_that_dies_ends_the_consumer(tmp_path: Path, batch: int | None) -> None:
-    """Else nobody would take what comes, and nobody would know."""
+    """Otherwise deliveries would silently stop."""
 
     async def handler(message: Any) -> object:
         return Unshown()

@@ -1,4 +1,4 @@
-"""What the actions do, in their order."""
+"""The execution order of settlement actions."""
 
 import asyncio
 import logging

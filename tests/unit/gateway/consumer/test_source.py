@@ -1,4 +1,4 @@
-"""Topics, filters and what is refused about them."""
+"""Validation of topics and filters."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""What an engine takes: publishers wait for it while it is up, and for the disk here while it is not."""
+"""Publishers wait for the engine while it is up, and for the local disk while it is down."""
 
 from gateway.core.model.engine_state import CLOSED, ENDED, ENGINE_ID, FILTERS, KNOWN, OPENED
 from tests.support.core.engine_rig import application, come_up, keep, payloads, port_of, taken, with_engine

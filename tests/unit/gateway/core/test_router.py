@@ -1,4 +1,4 @@
-"""The face of the core: what comes in at the wrong time does no harm, and what is taken is taken once."""
+"""The router ignores untimely input, and returns each output only once."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The way back from the disk, also from a damaged one: what can be read lives on, the rest is said."""
+"""Start-up from stored data, also if damaged: readable data is kept and the rest is reported."""
 
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
@@ -73,7 +73,7 @@ def test_a_damaged_retained_message_and_will_are_left_out() -> None:
 
 
 def test_a_group_without_members_ends_with_the_start() -> None:
-    """Its only durable member was there in memory: nobody can ever take from it."""
+    """The group has no durable member left, so its queue could never be drained."""
     b = broker()
     client = connect(b, "s")
     client.subscribe("$share/g/t", qos=1)

@@ -1,4 +1,4 @@
-"""What waits for a commit goes on when it is on disk, and not before."""
+"""Actions that wait for a commit continue once it is on disk, and not before."""
 
 from tests.support.core.core_rig import broker, connect, core_of, session_of
 from tests.support.core.timed_client import Station

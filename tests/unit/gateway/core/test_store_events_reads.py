@@ -1,4 +1,4 @@
-"""Segments that were read go to whom they were asked for, once."""
+"""Segments that were read go once to the queue that requested them."""
 
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
@@ -16,7 +16,7 @@ def rig(*names: str) -> MemoryBroker:
 
 
 def asked(b: MemoryBroker, name: str) -> list[tuple[int, list[int]]]:
-    """What is read for a client that comes back; not answered yet."""
+    """Return the pending read for a client that reconnects."""
     b.hold()
     Station(b, name)
     batch, b.submitted = b.submitted, None

@@ -1,4 +1,4 @@
-"""What time brings: keep alive, expiry, a full disk and one that fails."""
+"""Timers: keep alive, expiry, and a full or failing disk."""
 
 import pytest
 
@@ -111,7 +111,7 @@ def test_a_refused_id_is_free_again_also_after_a_crash_and_without_its_connectio
 
 
 def test_what_the_store_has_in_hand_is_not_given_back() -> None:
-    """It may get to the disk yet."""
+    """The commit may still succeed."""
     b, client, publisher = trouble(5)
     publisher.publish("t", b"1", 1)
     b.fail()

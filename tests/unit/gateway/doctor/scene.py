@@ -1,4 +1,4 @@
-"""A factory where all is right, and one thing changed in it."""
+"""A correctly configured plant, in which a test changes one thing."""
 
 import dataclasses
 from typing import Any
@@ -46,7 +46,7 @@ def report(snapshot: Snapshot, **ask: Any) -> Report:
 
 
 def only(snapshot: Snapshot, **ask: Any) -> Finding:
-    """The one finding that there is."""
+    """Return the only finding."""
     findings = report(snapshot, **ask).findings
     assert len(findings) == 1, [(f.code, f.what) for f in findings]
     return findings[0]

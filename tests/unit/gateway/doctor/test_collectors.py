@@ -1,4 +1,4 @@
-"""Sessions that do not outlive an outage, or are somebody else's."""
+"""Findings about sessions that do not survive an outage, or belong to another client."""
 
 import dataclasses
 from typing import Any

@@ -1,4 +1,4 @@
-"""The broker's half: what the settings say comes along, and nothing that judges is loaded for it."""
+"""The broker's diagnostics include the settings, and import no analysis code."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""What is said of an engine."""
+"""Findings about a log engine."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The shape that programs read."""
+"""The JSON form of findings."""
 
 import json
 import re

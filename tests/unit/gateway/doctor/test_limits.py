@@ -1,4 +1,4 @@
-"""What the gateway limits, against what comes."""
+"""Findings about the gateway's limits, relative to its traffic."""
 
 import dataclasses
 from typing import Any

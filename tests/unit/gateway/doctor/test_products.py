@@ -1,4 +1,4 @@
-"""Which program is behind a client id."""
+"""Identifying a product by its client id."""
 
 import pytest
 
@@ -53,5 +53,5 @@ def test_the_end_that_looks_drawn_by_lot(client_id: str, root: str) -> None:
 
 @pytest.mark.parametrize("client_id", ["a" * 65_535, "1-" * 32_767, "-" * 65_535])
 def test_the_longest_ids_cost_no_more_than_their_length(client_id: str) -> None:
-    """With a pattern that tries each place anew a thousand of them take hours."""
+    """A backtracking pattern would take hours for a thousand such ids."""
     assert {stem(client_id) for _ in range(1000)} == {""}

@@ -1,4 +1,4 @@
-"""What a publisher loses while it is cut off, or by the QoS it publishes at."""
+"""Findings about a publisher's QoS and offline buffering."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The broker's half goes through JSON, the report comes out of the other."""
+"""The report is built from the broker's diagnostics after a round trip through JSON."""
 
 import json
 from typing import Any
@@ -13,7 +13,7 @@ from tests.support.core.core_rig import broker, connect, core_of
 
 
 def read(told: dict[str, Any]) -> Any:
-    """As it comes over the wire."""
+    """Return the diagnostics after a round trip through JSON."""
     return json.loads(json.dumps(told, default=list))
 
 

@@ -1,4 +1,4 @@
-"""Who collects, and whose id is another each time."""
+"""Identifying collectors and random client ids."""
 
 import dataclasses
 

@@ -11,7 +11,7 @@ RULE = b":qemu-test:M::\\x7fELF:\\xff:/usr/bin/qemu:OPF"
 
 
 def plans() -> tuple[Plan, Plan]:
-    """Of this machine's architecture, and of another one."""
+    """Return one plan for this machine's architecture and one for another."""
     found = [read_plan(IMAGES, "x86-64"), read_plan(IMAGES, "arm64")]
     found.sort(key=lambda plan: plan.machine != os.uname().machine)
     return found[0], found[1]

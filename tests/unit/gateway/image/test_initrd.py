@@ -62,7 +62,7 @@ def test_the_archive_holds_what_starts(tmp_path: Path) -> None:
 
 
 def unpacked(data: bytes) -> dict[str, tuple[int, bytes]]:
-    """By the description of the format: a header of 6 and 13 times 8 characters, name, padding, content, padding."""
+    """Parse a newc cpio archive independently: header, name, padding, content, padding."""
     found: dict[str, tuple[int, bytes]] = {}
     at = 0
     while True:

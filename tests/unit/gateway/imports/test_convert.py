@@ -1,4 +1,4 @@
-"""What is carried over, what is said, what is refused."""
+"""Converted settings, remarks and refusals."""
 
 import pytest
 

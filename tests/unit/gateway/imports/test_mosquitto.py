@@ -1,4 +1,4 @@
-"""Files of mosquitto as people have them: what carries over, and what is named."""
+"""Typical mosquitto configurations: the converted settings and the remarks."""
 
 import gzip
 import re
@@ -28,7 +28,7 @@ def imported(folder: Path, text: str, **files: str) -> tuple[Settings, list[str]
 
 
 class Case(NamedTuple):
-    """A file, the names of ours that must come out with their values, and words that the remarks must have."""
+    """A file, the expected settings, and the words that the remarks must contain."""
 
     text: str
     expected: dict[str, object]

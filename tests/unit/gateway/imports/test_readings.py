@@ -1,4 +1,4 @@
-"""Values of other brokers: what each kind takes, and what it refuses."""
+"""The values that each parser accepts and refuses."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The asking side of the control socket, against a real socket."""
+"""The control socket client, against a real socket."""
 
 import json
 import socket

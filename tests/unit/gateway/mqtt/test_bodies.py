@@ -1,4 +1,4 @@
-"""Bodies byte by byte: what each version accepts and what it refuses, and why."""
+"""The packet bodies that each protocol version accepts and refuses."""
 
 import pytest
 

@@ -262,7 +262,7 @@ def cpu_s(raw: bytes, chunk: int) -> float:
 
 
 def test_a_big_packet_in_small_chunks_is_not_quadratic() -> None:
-    """Copied at each chunk they would take 64 times as much in these as in larger ones."""
+    """Copying the buffer at each chunk would make small chunks 64 times slower."""
     packet = publish("a", bytes(64_000_000))
     assert cpu_s(packet, 16_384) < 9 * cpu_s(packet, 1 << 20)
 
@@ -278,7 +278,9 @@ def test_one_byte_chunks_do_not_hold_more_than_the_bytes() -> None:
 @pytest.mark.parametrize("chunk", [1, 2, 3, 7, 100, 150, 10_000])
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_a_publish_that_is_too_large_can_be_passed_over(qos: int, chunk: int) -> None:
-    """It comes without its payload; what follows it comes as ever, and nothing of it is held."""
+    """The oversized packet is returned without its payload, which is not buffered, and later packets
+    decode normally.
+    """
     small = make_publish("s", b"x", 1, packet_id=9, version=4).frame
     big = make_publish("big/topic", bytes(5000), qos, packet_id=7 if qos else 0, version=4).frame
     stream = small + big + small + big + big + small

@@ -1,4 +1,4 @@
-"""What comes out is what went in, whatever was copied and whatever was kept; packets are those of the encoder."""
+"""The output buffer returns exactly what was written, and its packets match the encoder's."""
 
 import pytest
 from hypothesis import given

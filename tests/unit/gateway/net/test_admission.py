@@ -164,7 +164,7 @@ async def test_a_flood_of_wrong_passwords_costs_few_hashes(rig: Rig) -> None:
 
 
 async def test_those_who_waited_are_refused_one_in_each_turn_of_the_loop(rig: Rig) -> None:
-    """Live messages come in between; each turn that touched the router asks for the next, which must not add up."""
+    """Live messages are handled in between, and repeated calls must not multiply the logins per iteration."""
     go = threading.Event()
     rig.admission.verify = lambda _username, _password: not go.wait(60)
     rig.admission.failures = Failures(1)
@@ -213,7 +213,7 @@ async def test_who_comes_and_goes_is_kept_out_and_named(rig: Rig) -> None:
 
 
 async def test_only_who_is_let_in_counts(rig: Rig) -> None:
-    """Else anybody could keep a client out by its name."""
+    """Otherwise anyone could get a client banned by using its name."""
     rig.admission.verify = rig.verify
     rig.admission.flapping = Flapping(3, 1000, 5000)
     for _ in range(10):

@@ -1,4 +1,4 @@
-"""Connections on a transport that only notes what it is told, with the real core behind them."""
+"""Connections on a recording transport, with the real core."""
 
 import asyncio
 from collections.abc import Callable
@@ -82,7 +82,7 @@ class Transport:
 
 @final
 class Loop:
-    """One event loop turn at a time; the disk is as fast as light."""
+    """Runs one event-loop iteration at a time, with instant commits."""
 
     def __init__(self, limits: Limits | None = None) -> None:
         self.now = 1000

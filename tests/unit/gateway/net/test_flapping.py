@@ -1,4 +1,4 @@
-"""Clients that come and go."""
+"""Bans for flapping clients."""
 
 from gateway.net.flapping import BANS_MAX, KEYS_MAX, Flapping
 

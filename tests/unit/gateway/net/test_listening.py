@@ -51,7 +51,7 @@ class Rig:
         return settings
 
     def look(self) -> None:
-        """Twice: what changes between two looks is still being written."""
+        """Poll twice, since a file that changes between two polls is still being written."""
         for _ in range(2):
             self.now += POLL_MS
             self.listeners.look(self.now)

@@ -88,7 +88,7 @@ class Rig:
 
 
 class Asker:
-    """Who sits at the control socket."""
+    """A client of the control socket."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer

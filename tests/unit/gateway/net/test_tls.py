@@ -86,7 +86,7 @@ def trusting(authority: trustme.CA, certificate: trustme.LeafCert | None = None)
 
 
 class Plant:
-    """An authority, the gateway's files, and a client's certificate."""
+    """A CA, the gateway's TLS files, and a client certificate."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = trustme.CA()
@@ -121,7 +121,7 @@ def test_a_client_without_one_comes_in_only_where_none_is_required(plant: Plant)
 
 
 def revocations(plant: Plant, *revoked: trustme.LeafCert) -> bytes:
-    """A list of the plant's authority."""
+    """Return a revocation list of the CA."""
     key = serialization.load_pem_private_key(plant.authority.private_key_pem.bytes(), None)
     issuer = x509.load_pem_x509_certificate(plant.authority.cert_pem.bytes())
     day = datetime.timedelta(days=1)

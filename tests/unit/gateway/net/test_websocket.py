@@ -27,7 +27,7 @@ def frame(opcode: int, payload: bytes, fin: bool = True, masked: bool = True) ->
 
 
 class Side(asyncio.Protocol):
-    """What MQTT would be; keeps what comes."""
+    """A stand-in for the MQTT protocol that records its input."""
 
     def __init__(self) -> None:
         self.stream: Stream | None = None
@@ -115,7 +115,7 @@ class Raw:
         return raw
 
     async def ask(self, head: bytes) -> str:
-        """The head of the answer to a handshake."""
+        """Send a handshake and return the response headers."""
         self.writer.write(head)
         async with asyncio.timeout(WAIT_S):
             return (await self.reader.readuntil(b"\r\n\r\n")).decode()

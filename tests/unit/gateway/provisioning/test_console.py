@@ -5,7 +5,7 @@ from gateway.provisioning.console import Actions, View, addresses, answer, scree
 
 
 class Done:
-    """What the keys did."""
+    """Records the console's actions."""
 
     def __init__(self) -> None:
         self.users: list[tuple[str, str]] = []

@@ -1,4 +1,4 @@
-"""The runner between two servers of mosquitto: what it acknowledges, and when."""
+"""The republish driver between two mosquitto servers, and the timing of its acknowledgements."""
 
 import asyncio
 import shutil
@@ -31,7 +31,7 @@ def servers(tmp_path: Path) -> Iterator[tuple[Mosquitto, Mosquitto]]:
 
 
 class Ears:
-    """What comes at the destination: type and device."""
+    """Records the message type and device of each message at the destination."""
 
     def __init__(self, port: int) -> None:
         self.said: list[tuple[str, bytes]] = []

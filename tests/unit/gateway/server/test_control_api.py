@@ -1,4 +1,4 @@
-"""What the control socket does to a running broker, and what it refuses."""
+"""The control socket's commands and refusals, on a running broker."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""Starts that came to nothing, over restarts."""
+"""Counting crashed starts across restarts."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""When safe mode begins and ends, and with which settings; a real broker in it: tests/system/storage/test_recovery.py."""
+"""When safe mode begins and ends, and which settings it uses. The system tests cover a real broker."""
 
 import io
 from pathlib import Path

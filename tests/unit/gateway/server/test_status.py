@@ -1,4 +1,4 @@
-"""What the broker says of itself over the control socket."""
+"""The status reports of the control socket."""
 
 from pathlib import Path
 

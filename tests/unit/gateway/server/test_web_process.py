@@ -1,4 +1,4 @@
-"""Processes beside the broker."""
+"""The broker's child processes."""
 
 import io
 import os

@@ -1,4 +1,4 @@
-"""The rows of ``client_type``: what is taken, what is refused by row and key, and that what is shown reads back."""
+"""The ``client_type`` rows: valid values, errors by row and key, and the round trip through text."""
 
 import tomllib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The settings of an engine: what is taken, and the line that a wrong value gets."""
+"""The engine settings: valid values and error messages."""
 
 import pytest
 

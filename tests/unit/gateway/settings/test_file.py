@@ -1,4 +1,4 @@
-"""Changing the settings file: one key, with all else as its owner wrote it."""
+"""Editing one key of the settings file preserves the rest."""
 
 import tomllib
 from pathlib import Path

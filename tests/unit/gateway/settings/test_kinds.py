@@ -1,4 +1,4 @@
-"""Each kind of value: what it takes, what it refuses, and that what it shows reads back as the same value."""
+"""Each value type: valid and invalid values, and the round trip through text."""
 
 import tomllib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The settings of the outbound paths: a TBMQ operator's keys and variables as they stand."""
+"""The outbound settings accept TBMQ's keys and variables unchanged."""
 
 import dataclasses
 import re

@@ -1,4 +1,4 @@
-"""The settings of who comes in by which way."""
+"""The listener and authentication settings."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A settings file as TOML, and the one line for one that is none."""
+"""Reading a settings file as TOML, and the error for an invalid one."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Where settings come from, which source wins, and the one line that a wrong one gets."""
+"""The sources of settings, their precedence, and error messages."""
 
 from pathlib import Path
 

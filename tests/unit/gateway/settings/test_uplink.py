@@ -1,4 +1,4 @@
-"""One [[uplink]]: defaults, what must go together, the one line that a wrong one gets, and secrets."""
+"""An [[uplink]] table: defaults, constraints, error messages and secrets."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Backups of a small gateway, and what can be done to them."""
+"""Backups of a small gateway, and helpers that modify them."""
 
 import sqlite3
 import tarfile

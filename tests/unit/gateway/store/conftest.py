@@ -32,7 +32,7 @@ def opened(path: Path) -> Iterator[Callable[..., Opened]]:
 
 @pytest.fixture
 def data(tmp_path: Path) -> Path:
-    """The data folder of a gateway that rests."""
+    """The data folder of a stopped gateway."""
     opened = Opened(tmp_path / "data" / DATABASE)
     opened.close()
     (tmp_path / "data" / "passwd").write_text("someone:hash\n")

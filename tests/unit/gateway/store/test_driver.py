@@ -1,4 +1,4 @@
-"""The pump between a real core and a real store."""
+"""The driver between a real core and a real store."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""A store that cannot write: what it knows, and that nothing is said to be kept."""
+"""A read-only store loads its data and never confirms a commit."""
 
 import errno
 from pathlib import Path

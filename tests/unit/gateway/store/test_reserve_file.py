@@ -1,4 +1,4 @@
-"""The reserve is there when there is room, given up once, and made again later."""
+"""The reserve file is created when there is room, released once, and recreated later."""
 
 import sqlite3
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a commit carries comes back after a restart, whole or not at all."""
+"""A commit survives a restart, whole or not at all."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Failures of the disk, its figures, and the room it takes."""
+"""The writer's disk failures, statistics and space use."""
 
 import os
 import queue
@@ -85,7 +85,7 @@ def test_a_file_that_is_no_longer_there_takes_nothing(opened: Open, path: Path, 
 
 @needs_root
 def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(opened: Open, path: Path) -> None:
-    """In the middle of a commit, and before the next: open files can be written on. Here a mount lies above."""
+    """The disk turns read-only during and between commits, while open files stay writable."""
     opened().close()
     folder = path.parent
     forced: list[str] = []

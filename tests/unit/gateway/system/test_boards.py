@@ -1,4 +1,4 @@
-"""Board profiles: ours are valid and make sense, and each is found by what its machine says."""
+"""The built-in board profiles are valid and plausible, and each is detected on its machine."""
 
 import json
 import tomllib

@@ -1,4 +1,4 @@
-"""Gateway time over restarts: exact within a boot, never shortened by a wall clock nobody vouches for."""
+"""Gateway time across restarts is exact within a boot, and ignores an unsynchronised wall clock."""
 
 import ctypes
 import errno

@@ -1,4 +1,4 @@
-"""What the kernel says, from folders as real machines have them."""
+"""Reading disk information from sysfs trees like those of real machines."""
 
 import os
 from pathlib import Path

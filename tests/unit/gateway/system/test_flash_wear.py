@@ -1,4 +1,4 @@
-"""What is written over restarts and reboots, and how long the storage lasts."""
+"""Counting writes across restarts and reboots, and estimating the storage's life."""
 
 import json
 from pathlib import Path
@@ -162,7 +162,7 @@ def test_smartctl(tmp_path: Path, told: object, used: int) -> None:
 
 
 def test_smartctl_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its exit status is not 0 where a disk is worn; what it said before stays when it says nothing."""
+    """smartctl exits non-zero for a worn disk. Without new output, the last result stays."""
     tool, to = tmp_path / "smartctl", tmp_path / "smart.json"
     tool.write_text(
         '#!/bin/sh\necho "{\\"nvme_smart_health_information_log\\": {\\"percentage_used\\": 97}}"\nexit 64\n'

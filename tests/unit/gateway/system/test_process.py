@@ -19,7 +19,7 @@ def test_the_descriptor_limit_goes_to_the_hard_one() -> None:
 
 
 def printed(code: str) -> str:
-    """By a fresh process."""
+    """Return what a fresh process prints."""
     return subprocess.check_output([sys.executable, "-c", "from gateway.system import process\n" + code], text=True)
 
 

@@ -1,4 +1,4 @@
-"""What a process hears from systemd and says to it, over a real notify socket."""
+"""The systemd protocols, over a real notify socket."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ def manager(tmp_path: Path) -> Iterator[socket.socket]:
 
 @pytest.fixture
 def heard() -> Iterator[Heard]:
-    """Makes one of an environment; all are closed at the end."""
+    """A factory of Systemd objects from an environment, which are closed at the end."""
     with ExitStack() as stack:
         yield lambda told: stack.enter_context(closing(Systemd(told)))
 
@@ -147,7 +147,7 @@ print(os.get_inheritable(3), os.get_blocking(3), os.fstat(4) != os.fstat(5))
 
 
 def taken(*fds: int, who: str = "this") -> str:
-    """What a process takes that has these descriptors from 3 on."""
+    """Return the sockets that a process inherits from these descriptors."""
     moves = "import os, sys, fcntl\n"
     moves += f"aside = [fcntl.fcntl(fd, fcntl.F_DUPFD, 100) for fd in {list(fds)}]\n"
     moves += "for number, fd in enumerate(aside): os.dup2(fd, 3 + number)\n"

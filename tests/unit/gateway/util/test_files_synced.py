@@ -1,4 +1,4 @@
-"""Disks whose sync means nothing."""
+"""Detecting disks on which fsync falsely succeeds."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Figures for people."""
+"""Human-readable numbers."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A report as the broker gives it, with figures that tell themselves apart."""
+"""A sample broker report with distinct figures."""
 
 import asyncio
 from typing import Any
@@ -45,7 +45,7 @@ def engine(**more: Any) -> dict[str, Any]:
 
 
 def report(**more: Any) -> dict[str, Any]:
-    """Each counter is 100 more than when the broker started, a counter at its start its place in the list."""
+    """Each counter's start value is its index in the list, and its current value is 100 more."""
     before = {name: number for number, name in enumerate(Ledger().snapshot())}
     status = {
         "connections": 3, "sessions": {"total": 5, "connected": 3, "persistent": 2},

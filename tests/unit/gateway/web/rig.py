@@ -1,4 +1,4 @@
-"""The whole application before a broker that says what it is told to say."""
+"""The web application in front of a scripted broker."""
 
 import io
 import time
@@ -70,7 +70,7 @@ class Rig:
         return await self._keep(await called(self.app, path, headers=self._headers(more), **more))
 
     async def post(self, path: str, token: Any = None, form: Any = None, **more: Any) -> Said:
-        """With the token that a page has given, unless another is said."""
+        """Post a form with the page's CSRF token, unless another is given."""
         unfinished = more.pop("unfinished", False)
         fields = {"token": await self.token(**more) if token is None else token, **(form or {})}
         body = urllib.parse.urlencode(fields).encode()

@@ -1,4 +1,4 @@
-"""Who may see the page."""
+"""Authentication for the web UI."""
 
 import base64
 import stat

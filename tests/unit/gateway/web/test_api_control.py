@@ -1,4 +1,4 @@
-"""The control over HTTPS: who may ask what, and what an attacker gets."""
+"""The control API over HTTPS: permissions and unauthenticated requests."""
 
 import json
 from pathlib import Path

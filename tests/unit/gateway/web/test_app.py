@@ -1,4 +1,4 @@
-"""Which address leads where."""
+"""The HTTP routes."""
 
 from pathlib import Path
 

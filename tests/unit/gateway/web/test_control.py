@@ -1,4 +1,4 @@
-"""The asking side of the control socket on an event loop, against a real socket."""
+"""The asynchronous control socket client, against a real socket."""
 
 import asyncio
 from pathlib import Path
@@ -12,7 +12,7 @@ from tests.unit.gateway.web.reports import part
 
 
 class Answering:
-    """A broker's side; counts what it was asked."""
+    """A fake broker that counts its requests."""
 
     def __init__(self) -> None:
         self.asked: list[dict[str, Any]] = []

@@ -1,4 +1,4 @@
-"""Every response says what a browser must not do with it."""
+"""Every response has the security headers."""
 
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse

@@ -1,4 +1,4 @@
-"""Wrong logins of an address."""
+"""Lockout of an address after failed logins."""
 
 import pytest
 

@@ -61,7 +61,7 @@ def test_the_page_comes_and_goes_with_the_broker_and_harms_nobody_when_it_is_kil
 
 
 def page_pid(page: Page) -> int:
-    """Who listens at its port."""
+    """Return the pid of the process that listens on the page's port."""
     mine = {f"socket:[{inode}]" for inode in _inodes(page.port)}
     for folder in Path("/proc").glob("[0-9]*/fd"):
         try:

@@ -1,4 +1,4 @@
-"""Logging in, the forms, and what is around a page."""
+"""Login, forms and the page frame."""
 
 from pathlib import Path
 from typing import Any

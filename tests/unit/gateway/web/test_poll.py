@@ -1,4 +1,4 @@
-"""Asking the broker for all pages together."""
+"""One poll of the broker serves all pages."""
 
 import asyncio
 from pathlib import Path
@@ -14,7 +14,7 @@ from tests.unit.gateway.web.reports import part, report
 
 
 class Broker:
-    """Gives the report that it is told to give."""
+    """A fake broker that returns a given report."""
 
     def __init__(self) -> None:
         self.asked: list[dict[str, Any]] = []

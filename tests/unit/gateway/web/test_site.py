@@ -1,4 +1,4 @@
-"""Views, made once for everybody."""
+"""Views are rendered once for all viewers."""
 
 import asyncio
 import dataclasses

@@ -1,4 +1,4 @@
-"""Every page of a plant that fills it: small, and it says what it leaves out."""
+"""Every page stays small for a very large plant, and says what it omits."""
 
 import asyncio
 import base64
@@ -96,7 +96,7 @@ async def fill(rig: Rig) -> None:
 
 
 def loaded() -> int:
-    """What the browser gets beside the page."""
+    """Return the resources that the browser loads with the page."""
     return sum(path.stat().st_size for path in (HERE / "static").iterdir())
 
 

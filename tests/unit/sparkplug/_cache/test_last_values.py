@@ -1,4 +1,4 @@
-"""The last-value cache, fed through ``intake.take``."""
+"""The last-value cache, fed through ``interpreter.take``."""
 
 import json
 

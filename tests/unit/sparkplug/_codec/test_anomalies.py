@@ -1,4 +1,4 @@
-"""Remarks on the edge cases: what is tolerated is said, what is as it should be is not."""
+"""Tolerated deviations are reported as anomalies, and conforming payloads are not."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Arrays packed into bytes: the examples, the forms, and what is no array."""
+"""Array encoding: the specification's examples, each datatype, and invalid input."""
 
 from typing import Any
 

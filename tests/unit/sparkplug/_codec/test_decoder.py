@@ -1,4 +1,4 @@
-"""What is accepted beyond the usual form, and the bounds."""
+"""The unusual encodings that the decoder accepts, and its limits."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""What is not written: each with the metric and the reason."""
+"""Invalid values are refused with the metric's name and the reason."""
 
 from typing import Any
 

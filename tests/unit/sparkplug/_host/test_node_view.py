@@ -12,7 +12,7 @@ NODE, DEVICE = None, "d"
 
 
 class Seen:
-    """A view, and what it told."""
+    """A node view and the actions that it returned."""
 
     def __init__(self, *messages: Message) -> None:
         self.view = NodeView(ID, 2000)
@@ -40,7 +40,7 @@ class Seen:
         return source.metrics[name].value
 
     def values(self, *, late: bool) -> list[object]:
-        """Of data messages, births left out."""
+        """Return the values of data messages, without those of births."""
         told = [one for one in self.told if isinstance(one, Data) and one.late is late]
         return [one.metrics[0].value if one.metrics else None for one in told if len(one.payload.metrics) == 1]
 

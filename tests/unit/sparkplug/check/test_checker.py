@@ -136,7 +136,7 @@ def test_our_own_machines_meet_what_binds_them() -> None:
 
 
 def births() -> list[Published]:
-    """Of a node with all structures."""
+    """Return the births of a node with every kind of structure."""
     seen: list[Published] = []
     net = Net(0, lambda one: seen.append(one) if isinstance(one, Published) else None)
     node = EdgeNode(N1, rich_metrics())

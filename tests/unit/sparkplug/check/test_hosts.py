@@ -47,7 +47,7 @@ LEFT = Disconnected("h", T0, 0)
 
 
 def online(*more: Observation) -> list[Observation]:
-    """A host as it should be, and what comes after its birth."""
+    """Return the events of a conforming host, followed by more."""
     return [connect(), SUBSCRIBED, says(said(True)), *more]
 
 

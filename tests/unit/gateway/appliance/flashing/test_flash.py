@@ -113,7 +113,7 @@ def test_a_disk_that_turns_out_too_small(image: Path, tmp_path: Path) -> None:
 
 
 def at(phase: str, when: Callable[[int], bool], act: Callable[[], object]) -> Callable[[str, int, int], None]:
-    """Does something once, at a moment of the way."""
+    """Return a progress callback that runs an action once, at a given point."""
     pending = [act]
 
     def progress(now: str, done: int, total: int) -> None:

@@ -63,7 +63,7 @@ async def publish(port: int, first: int, last: int, topic: str = "t/a") -> None:
 
 
 def told(process: subprocess.Popen[str], what: str) -> str:
-    """The line of its progress that says this."""
+    """Return the progress line that contains this text."""
     assert process.stderr is not None
     return next(line for line in process.stderr if what in line)
 

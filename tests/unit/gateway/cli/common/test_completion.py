@@ -1,4 +1,4 @@
-"""What the shells are told can follow, by a gateway that runs, by its files, and without either."""
+"""Shell completion from a running gateway, from its files, and without either."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +14,7 @@ Complete = Callable[[str], list[str]]
 
 @pytest.fixture
 def complete(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> Complete:
-    """For a line whose last word is begun."""
+    """Return the completions of a partial command line."""
 
     def ask(line: str) -> list[str]:
         with monkeypatch.context() as shell:

@@ -1,4 +1,4 @@
-"""What clients share: who they are, whom they trust. How they end shows in the tests of the commands."""
+"""The shared options of the MQTT client commands: credentials and trusted CAs."""
 
 from pathlib import Path
 

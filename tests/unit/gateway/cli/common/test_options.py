@@ -1,4 +1,4 @@
-"""What the shared options make of the settings."""
+"""The effect of the shared options on the settings."""
 
 from pathlib import Path
 

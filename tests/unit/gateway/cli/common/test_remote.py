@@ -20,7 +20,7 @@ from tests.support.process.status_page import Page
 
 
 class Far(NamedTuple):
-    """A gateway, and what another machine has of it."""
+    """A gateway, and the credentials that a remote client has for it."""
 
     broker: Broker
     url: str

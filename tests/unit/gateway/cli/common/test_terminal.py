@@ -1,4 +1,4 @@
-"""What a terminal gets to see."""
+"""Terminal output and escaping."""
 
 import os
 import pty

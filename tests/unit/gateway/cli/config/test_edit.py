@@ -1,4 +1,4 @@
-"""``forebay config set`` and what belongs to it, with a gateway that runs and without."""
+"""``forebay config set`` and related commands, with and without a running gateway."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""``forebay config import``: files in, our settings out, and what is said on the way."""
+"""``forebay config import``: the resulting settings and remarks."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""``forebay collector``: rows, user, and what to type in."""
+"""``forebay collector``: the settings rows, the user, and the printed configuration."""
 
 import json
 import tomllib

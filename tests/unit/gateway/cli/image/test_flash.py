@@ -30,7 +30,7 @@ def image(tmp_path: Path) -> Path:
 
 
 def lsblk_says(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *rows: dict[str, Any]) -> None:
-    """From now on, whatever it is asked."""
+    """Make lsblk return this output for every call."""
     folder = tmp_path / "bin"
     folder.mkdir()
     (folder / "rows").write_text(json.dumps({"blockdevices": rows}))
@@ -131,7 +131,7 @@ def test_a_removable_disk_is_shown_and_asked_for_by_name(
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])
 def test_cut_in_the_middle(tmp_path: Path, end: signal.Signals) -> None:
-    """What was written by then must boot nothing; the image comes through a pipe, so that its middle lasts."""
+    """A partly written disk must not boot. The image comes through a pipe, so that the write can be interrupted."""
     pipe, target, data = tmp_path / "pipe", tmp_path / "target", os.urandom(24 * MIB)
     os.mkfifo(pipe)
     let_go = threading.Event()

@@ -1,4 +1,4 @@
-"""``forebay sparkplug check`` against a running broker, with devices that do well and badly."""
+"""``forebay sparkplug check`` against a running broker, with conforming and faulty devices."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 class Checked:
-    """What the command said."""
+    """The command's output."""
 
     def __init__(self, code: int, out: str, err: str) -> None:
         self.code, self.out, self.err = code, out, err

@@ -1,4 +1,4 @@
-"""``forebay sparkplug decode``: files in, what they say out."""
+"""``forebay sparkplug decode`` on files."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""``forebay sparkplug probe``: what it refuses, and that it asks first. What it finds: tests/system/sparkplug/test_probe.py."""
+"""``forebay sparkplug probe``: refusals and confirmation. The system tests cover its verdicts."""
 
 import json
 from collections.abc import Iterator

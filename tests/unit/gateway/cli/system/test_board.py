@@ -1,4 +1,4 @@
-"""``forebay board``: this machine, another one, what is set against what was found."""
+"""``forebay board``: detection, and a configured board that differs from the detected one."""
 
 import json
 from pathlib import Path

@@ -41,7 +41,7 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def snapshot(root: Path) -> dict[str, bytes]:
-    """All that an update could write, but for what only says how it went."""
+    """Return everything that an update could write, except its history."""
     folders = [root / "boot", root / "dev"]
     return {str(path): path.read_bytes() for folder in folders for path in folder.rglob("*") if path.is_file()}
 

@@ -1,4 +1,4 @@
-"""``forebay uplink add``: it writes what is sound, leaves all as it was otherwise, and a running gateway takes it."""
+"""``forebay uplink add`` writes only valid uplinks, and a running gateway applies them."""
 
 import json
 from pathlib import Path

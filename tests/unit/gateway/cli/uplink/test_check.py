@@ -1,4 +1,4 @@
-"""``forebay uplink test``: each step that works is told, and the one that does not."""
+"""``forebay uplink test`` reports each successful step and the one that fails."""
 
 import json
 from pathlib import Path

@@ -17,7 +17,7 @@ Pair = tuple[Broker, Broker]
 
 @pytest.fixture
 def pair(tmp_path: Path) -> Iterator[Pair]:
-    """The gateway with the uplink "far", and what it leads to."""
+    """A gateway with the uplink "far", and its remote broker."""
     with Broker(tmp_path / "far") as far:
         row = {
             "name": "far",

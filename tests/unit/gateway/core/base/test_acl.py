@@ -1,4 +1,4 @@
-"""Who may do what: the rules alone, and what the broker makes of them."""
+"""The ACL rules, alone and as the broker applies them."""
 
 import itertools
 
@@ -335,7 +335,7 @@ def test_nothing_is_asked_without_rules() -> None:
 
 
 def test_what_was_counted_of_the_time_before_is_what_is_read() -> None:
-    """A collector that begins with the earliest: what it may not read is not owed to it either."""
+    """A collector that starts at the earliest message does not get topics that it may not read."""
 
     rule = ClientRule("late", "", True, earliest=1)
     b = broker(

@@ -61,7 +61,7 @@ def test_an_empty_one_says_so() -> None:
 
 
 def test_what_was_taken_is_let_go_of_at_once() -> None:
-    """Not with the places at the front: a queue of a few large messages would keep a hundred."""
+    """Removed items must be released, or a short queue would keep a hundred large messages."""
     ours: Fifo[set[int]] = Fifo([set() for _ in range(10)])
     taken = weakref.ref(ours.popleft())
     assert taken() is None

@@ -1,4 +1,4 @@
-"""The envelope as user properties."""
+"""The ingest id and time as user properties."""
 
 import itertools
 

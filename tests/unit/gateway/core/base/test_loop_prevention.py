@@ -1,4 +1,4 @@
-"""The mark of what was handed on, among other properties."""
+"""The loop prevention marker among other user properties."""
 
 from gateway.core.base.loop_prevention import add_hop, first_mark, hops, is_from, origin_pair
 from gateway.mqtt.user_properties import encode_pair, find_value

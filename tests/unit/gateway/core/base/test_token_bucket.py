@@ -33,7 +33,7 @@ def test_all_limits_hold_and_so_do_those_that_are_shared() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_no_window_ever_gets_more_than_twice_its_count(seed: int) -> None:
-    """A full bucket and what flows in meanwhile."""
+    """The limit is a full bucket plus the refill in that time."""
     chance = random.Random(seed)
     count, seconds = chance.randint(1, 50), chance.randint(1, 20)
     meter, now, through = Meter([(count, seconds)], None, 0), 0, []

@@ -1,4 +1,4 @@
-"""Rules of an uplink: which topic they cover, what it is called elsewhere, which of them would loop."""
+"""An uplink's topic rules: matching, remapping and loop detection."""
 
 import pytest
 

@@ -372,7 +372,7 @@ def test_a_damaged_row_is_left_out() -> None:
 
 
 def refuse(b: MemoryBroker, milliseconds: int) -> None:
-    """So much time passes on a disk that takes no message, of whichever kind."""
+    """Let time pass while the disk rejects all messages."""
     b.holding = True
     end = b.now + milliseconds
     while True:
@@ -425,7 +425,7 @@ def test_what_is_due_waits_for_room() -> None:
 
 @pytest.mark.parametrize("crash", [False, True])
 def test_published_without_room_it_stays_on_disk(crash: bool) -> None:
-    """The commit with its publication fails: the end of its waiting must not get to the disk before it."""
+    """If the commit that publishes it fails, the delayed message must stay stored."""
     b = broker(error_hold_ms=60_000)
     away(b)
     connect(b, "p").put("$delayed/5/t/a", b"x")

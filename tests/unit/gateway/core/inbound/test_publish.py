@@ -1,4 +1,4 @@
-"""What a publisher gets for its PUBLISH: an answer in time, a pause, or a refusal; and that ids are free again."""
+"""A PUBLISH is acknowledged, paused or refused, and its packet id is freed."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Acknowledgements leave in order, each queue for itself; a ping answers for QoS 0."""
+"""Acknowledgements are sent in order, per queue. A PINGRESP confirms QoS 0 messages."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Who publishes too fast is read more slowly, and loses nothing."""
+"""A client that publishes too fast is read more slowly, and loses nothing."""
 
 import pytest
 

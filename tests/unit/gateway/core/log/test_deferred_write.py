@@ -1,4 +1,4 @@
-"""Delivered before durable: what is held back, for how long, and what ends it; the clock stands unless it is moved."""
+"""Deferred writes: which messages are deferred, for how long, and what ends the deferral."""
 
 from collections.abc import Callable
 
@@ -39,7 +39,7 @@ def batches(broker: MemoryBroker) -> int:
 
 
 def make_slow(broker: MemoryBroker, sender: Station, station: Station) -> None:
-    """One hold expires."""
+    """Let one deferred write time out, which marks the subscriber as slow."""
     sender.publish("t/slow", b"late")
     broker.advance(WINDOW_MS)
     assert station.take() == [b"late"]
@@ -55,7 +55,7 @@ def waits(broker: MemoryBroker) -> bool:
 
 
 def receivers(broker: MemoryBroker, segment: int) -> set[str]:
-    """For whom the messages of a stored segment are."""
+    """Return the target sessions of a stored segment."""
     sets = unpack_segment_targets(broker.store.segments[segment][1])[3]
     return {broker.store.sessions[target.sid][1] for stored in sets for target in stored.targets}
 
@@ -66,7 +66,7 @@ def receivers(broker: MemoryBroker, segment: int) -> set[str]:
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [1, 2])
 def test_prompt_receivers_need_no_disk(broker: MemoryBroker, version: int, qos: int) -> None:
-    """Not one commit, however long it goes on; a subscription at QoS 2 gets QoS 1 as QoS 1."""
+    """No commit is made however long it runs. A QoS 2 subscription receives QoS 1 messages at QoS 1."""
     stations = [receiver(broker, f"r{number}", version, qos) for number in range(3)]
     sender = publisher(broker, version)
     before = batches(broker)
@@ -94,7 +94,7 @@ def test_the_packet_ids_of_a_receiver_cost_few_commits(broker: MemoryBroker) -> 
 
 
 def test_deliveries_do_not_wait_for_the_next_block_of_packet_ids(broker: MemoryBroker) -> None:
-    """It is asked for in good time: a thousand go out while that commit is under way."""
+    """The next block of packet ids is reserved early enough for a thousand more deliveries."""
     station, sender = receiver(broker), publisher(broker)
     broker.hold()
     while broker.submitted is None:
@@ -159,7 +159,7 @@ def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: Memo
 
 
 def test_one_expired_hold_makes_a_session_slow(broker: MemoryBroker) -> None:
-    """Its messages go straight to the commit, until it has answered in time often enough, without a break."""
+    """A slow subscriber's messages are committed at once, until it has been prompt often enough in a row."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
     for turn in range(2 * PROMPT - 1):
@@ -179,7 +179,7 @@ def test_one_expired_hold_makes_a_session_slow(broker: MemoryBroker) -> None:
 
 
 def test_one_slow_among_fast_ones(broker: MemoryBroker) -> None:
-    """Not held; rows only for those that have not acknowledged when the commit is closed."""
+    """Without deferral, rows are written only for subscribers that have not acknowledged when the commit closes."""
     fast, slow, sender = receiver(broker, "fast"), receiver(broker, "slow"), publisher(broker)
     sender.publish("t/a", b"late")
     fast.take()
@@ -201,7 +201,7 @@ def test_one_slow_among_fast_ones(broker: MemoryBroker) -> None:
 
 
 def test_all_answer_before_the_commit_is_closed(broker: MemoryBroker) -> None:
-    """Of a message that is not held nothing is written either, when everyone has it before its turn comes."""
+    """Even without deferral, a message that everyone acknowledges before its commit is not written."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
     broker.hold()
@@ -408,7 +408,7 @@ def test_an_answer_behind_the_batch_is_written_behind_it(broker: MemoryBroker) -
 
 
 def test_held_messages_wait_out_a_store_that_fails(broker: MemoryBroker) -> None:
-    """Answered by their receiver, or by the commit that works in the end; never by one that failed."""
+    """The publisher is acknowledged after the receiver's PUBACK or a successful commit, never a failed one."""
     station, slow, sender = receiver(broker), receiver(broker, "slow"), publisher(broker)
     make_slow(broker, sender, station)
     slow.take()
@@ -446,7 +446,7 @@ def test_a_held_message_is_answered_by_its_receiver_while_the_store_fails(broker
 
 
 def test_what_needs_no_disk_goes_on_while_the_store_fails(broker: MemoryBroker) -> None:
-    """Prompt receivers answer for the disk; without them the publisher is read no further."""
+    """Prompt receivers replace the failed disk. Without them, reading from the publisher pauses."""
     station, sender, other = receiver(broker), publisher(broker), Station(broker, "q", persistent=False)
     broker.hold()
     Station(broker, "third")
@@ -461,7 +461,7 @@ def test_what_needs_no_disk_goes_on_while_the_store_fails(broker: MemoryBroker) 
 
 
 def test_order_after_a_crash_when_held_and_other_messages_mix(broker: MemoryBroker) -> None:
-    """A commit takes along what was held before it for the same queue: one FIFO for each session."""
+    """A commit includes the earlier deferred messages of the same queue, to keep their order."""
     one, two, sender = receiver(broker, "one"), receiver(broker, "two"), publisher(broker)
     two.subscribe("both/#", "two/#", qos=2)
     one.subscribe("both/#")

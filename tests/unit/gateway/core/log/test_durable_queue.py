@@ -1,4 +1,4 @@
-"""A durable queue: what is in flight, what comes back, and what is settled out of order."""
+"""A durable queue: inflight messages, redelivery, and out-of-order acknowledgements."""
 
 from gateway.core.base.limits import Limits
 from gateway.core.log import durable_queue
@@ -30,7 +30,7 @@ def test_what_comes_back_stands_where_it_stood() -> None:
 
 
 def test_acknowledged_before_an_older_one_that_came_back() -> None:
-    """It must be remembered: the cursor stays at the older one."""
+    """The acknowledgement must be stored separately, since the cursor stays at the older message."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     written = Segment(1)

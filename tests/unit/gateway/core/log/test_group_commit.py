@@ -1,4 +1,4 @@
-"""One commit: target sets once, messages that must wait, only what somebody still needs."""
+"""Group commit: shared target sets, waiting messages, and skipping of acknowledged ones."""
 
 import random
 
@@ -117,7 +117,7 @@ def test_many_readers_of_a_stream_cost_as_much_as_one() -> None:
 
 
 def test_drops_of_memory_sessions_are_not_stored() -> None:
-    """Their sids are given anew after a crash."""
+    """Their sids are reused after a crash."""
     b = broker(max_mqueue_len=1, counter_commit_ms=0)
     client = connect(b, "m", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)

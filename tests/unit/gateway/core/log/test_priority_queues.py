@@ -1,4 +1,4 @@
-"""Ranks of a session: queues on the log by priority, and what a change of the table leaves in order."""
+"""A session's priority queues in the log, and their order after the priority table changes."""
 
 from gateway.core.base.limits import ClientRule
 from gateway.core.log.priority_queues import META_CHANGES, META_TABLE, drops, idle, in_memory, restored, sids
@@ -15,7 +15,7 @@ def payloads(client: Client) -> list[bytes]:
 
 
 def away(b: MemoryBroker, *filled: tuple[str, int], qos: int = 1) -> None:
-    """A durable session that is not there while these topics get so many messages, numbered from 0."""
+    """Queue this many numbered messages per topic for an offline durable session."""
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("#", qos=qos)
     client.drop()
@@ -52,7 +52,7 @@ def test_an_ended_session_leaves_no_rank_behind() -> None:
 
 
 def test_a_slow_low_rank_holds_no_position_of_a_high_one() -> None:
-    """Where one cursor served both, all that was settled past the low one would have to be remembered."""
+    """With one cursor for both priorities, every acknowledgement past the low one would have to be stored."""
     b = broker(mqueue_priorities=TABLE, max_inflight=2)
     b.crash()
     away(b, ("low", 200), ("high", 200))
@@ -164,7 +164,7 @@ def test_a_rank_of_a_session_that_is_gone_is_none() -> None:
 
 
 def test_what_was_there_before_a_session_that_begins_with_the_earliest_is_not_overtaken() -> None:
-    """It stands in the first queue, whatever its topic's priority; what comes after it has a rank."""
+    """A message from before the table stays in the first queue; later ones go to their priority's queue."""
     b = broker(client_types=[ClientRule("app*", "", True, 1)], mqueue_priorities=[("t", 9)], sys_interval_ms=0)
     b.crash()
     away(b, ("t", 50))

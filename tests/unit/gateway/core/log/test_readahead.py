@@ -1,4 +1,4 @@
-"""A durable queue: the window in RAM, what lies behind it on disk, and the way there in slices."""
+"""A durable queue's window in RAM, and reading ahead from disk in slices."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def test_the_end_that_is_not_on_disk_yet_is_found_in_ram() -> None:
 
 
 def test_a_cursor_inside_a_segment_after_a_crash() -> None:
-    """The half-settled segments are counted last and must still be read first."""
+    """Partly acknowledged segments are counted last, but must be read first."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -112,7 +112,7 @@ def test_giving_up_a_damaged_segment_skips_nothing_else() -> None:
 
 
 def one_commit(b: MemoryBroker, count: int) -> None:
-    """A persistent session that is away, with so many messages in a segment of one commit."""
+    """Queue this many messages for an offline persistent session, in one segment."""
     client = connect(b, "s")
     client.subscribe("t", qos=1)
     client.drop()
@@ -174,7 +174,7 @@ def test_bytes_bound_a_slice_as_well() -> None:
 
 @pytest.mark.parametrize("seq", [2, 3, 4])
 def test_what_is_in_flight_is_passed_and_may_still_come_back(seq: int) -> None:
-    """A shared group's delivery that returns after its part was passed stands where it stood."""
+    """A shared delivery that is requeued after its batch was read keeps its position."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     segment = Segment(1)

@@ -1,4 +1,4 @@
-"""What stays of the log when all of it is settled."""
+"""Retention of the log after all its messages are acknowledged."""
 
 from gateway.core.base.limits import ClientRule
 from tests.property.audit import audit

@@ -1,4 +1,4 @@
-"""What an APPLICATION has not read falls off its log by bytes and by age, counted; all else stays."""
+"""An APPLICATION's unread messages expire by size and age, and are counted."""
 
 from gateway.core.base.limits import ClientRule
 from tests.property.audit import audit

@@ -1,4 +1,4 @@
-"""Small neighbours of the log are one segment in RAM; what several queues read is read and unpacked once."""
+"""Small adjacent segments are merged in RAM, and a segment is read and unpacked once for all queues."""
 
 import pytest
 

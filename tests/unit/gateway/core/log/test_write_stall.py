@@ -1,4 +1,4 @@
-"""A disk that takes everything but messages: they wait, all else goes on, and nothing is on disk too early."""
+"""While the disk rejects only messages, they wait, other changes are committed, and nothing is stored early."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def broker() -> MemoryBroker:
 
 
 def full(broker: MemoryBroker, milliseconds: int = 0) -> None:
-    """So much time passes on a disk without room for messages."""
+    """Let time pass while the disk has no room for messages."""
     broker.holding = True
     end = broker.now + milliseconds
     while True:
@@ -178,7 +178,7 @@ def test_after_the_hold_they_are_given_back_and_the_trouble_is_over(broker: Memo
 
 
 def dead(broker: MemoryBroker, milliseconds: int) -> None:
-    """So much time passes on a disk that takes nothing."""
+    """Let time pass while the disk rejects all writes."""
     broker.holding = True
     end = broker.now + milliseconds
     while broker.now < end:

@@ -1,4 +1,4 @@
-"""What a client id is remembered for."""
+"""The history kept for each client id."""
 
 from gateway.core.model import client_history as module
 from gateway.core.model.client_history import (

@@ -1,4 +1,4 @@
-"""Against a plain list: what is in flight, in which order, and which of it is the first."""
+"""The inflight tracker, compared with a plain list."""
 
 import pytest
 from hypothesis import given

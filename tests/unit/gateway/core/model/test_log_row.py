@@ -1,4 +1,4 @@
-"""A stored segment: unpacked piece by piece, and never half a message."""
+"""A stored segment is unpacked incrementally, in whole messages."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a watch keeps of a client until it is asked for."""
+"""The buffer of a probed client's events."""
 
 from gateway.core.model.probe_capture import BYTES_MAX, CLOSED, CONNECTED, PUBLISHED, Watch
 from gateway.core.model.session import Client

@@ -1,4 +1,4 @@
-"""Packed values come back as they were, and every one that is cut short is Corrupt."""
+"""Serialized values survive a round trip, and truncated ones raise Corrupt."""
 
 from collections.abc import Callable
 

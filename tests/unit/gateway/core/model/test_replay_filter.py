@@ -1,4 +1,4 @@
-"""Which messages of the time before belong to a session."""
+"""The selection of earlier messages for a session that replays the log."""
 
 from gateway.core.base.topics import Subscription
 from gateway.core.model.message import Message

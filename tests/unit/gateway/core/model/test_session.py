@@ -1,4 +1,4 @@
-"""Where a queue stands, and what waits on a connection."""
+"""Queue cursors, and a connection's pending output."""
 
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery

@@ -1,4 +1,4 @@
-"""Sparkplug topics, and what is remembered of those who speak on them."""
+"""Sparkplug topic parsing, and the state kept for each node."""
 
 import pytest
 

@@ -28,7 +28,7 @@ def test_flushes_by_count_and_counts_anew_after_the_flush() -> None:
 
 
 def test_a_write_between_the_call_for_a_flush_and_the_flush_goes_with_it() -> None:
-    """And one behind the flush counts as one: nothing is forgotten, nothing counted twice."""
+    """A message after the flush is counted exactly once."""
     f, c = cache(), client(3)
     assert [f.wrote(c, 0) for _ in range(4)] == [False, False, True, True]
     c.take()
@@ -121,7 +121,7 @@ def test_an_ended_connection_leaves_no_entry() -> None:
 
 
 class Model:
-    """What should be: for each client the times of what was written and not yet flushed."""
+    """The reference model: the times of each client's unflushed writes."""
 
     def __init__(self) -> None:
         self.unflushed: dict[int, list[int]] = {}
@@ -156,7 +156,7 @@ STEPS = st.lists(
 
 @given(STEPS, st.integers(0, 6), st.integers(0, 4), st.sampled_from([150, 350, 5000]))
 def test_as_the_model(steps: list[tuple[str, int]], count: int, size: int, expiration: int) -> None:
-    """Nothing waits longer than idle time and interval, nothing above the count, and no flush is without a reason."""
+    """No write waits longer than the idle time plus interval or beyond the count, and every flush has a cause."""
     f, model = FlushCache(size, expiration, INTERVAL, IDLE), Model()
     clients = [client(count) for _ in range(4)]
     touched: set[int] = set()

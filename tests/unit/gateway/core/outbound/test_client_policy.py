@@ -1,4 +1,4 @@
-"""Whose rule holds, and for how long a session remembers it."""
+"""The choice of a client's rule, and how long its session keeps it."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A paced drain, and how long it still takes."""
+"""A rate-limited drain and its estimated remaining time."""
 
 from gateway.core.base.limits import ClientRule
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
@@ -15,7 +15,7 @@ def rig(rate: int) -> MemoryBroker:
 
 
 def second(b: MemoryBroker, client: Station) -> list[int]:
-    """What is taken in a second, acknowledged each 10 ms."""
+    """Return the messages delivered in a second, acknowledging every 10 ms."""
     got: list[int] = []
     for _ in range(100):
         b.advance(10)

@@ -1,4 +1,4 @@
-"""The three outbound paths through the router, with the clock in the test's hands."""
+"""The three outbound paths through the router, with a simulated clock."""
 
 from typing import Any
 
@@ -36,7 +36,7 @@ def numbers(packets: list[Packet]) -> list[int]:
 
 
 def publish(giver: Station, count: int, qos: int = 0, start: int = 0, **options: Any) -> None:
-    """One for each turn of the loop."""
+    """Publish one message per event-loop iteration."""
     for number in range(start, start + count):
         giver.publish("t", str(number).encode(), qos, **options)
 
@@ -275,7 +275,7 @@ def test_a_reload_flushes_and_counts_for_those_who_are_connected(path: Path) -> 
 
 
 def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> Station:
-    """One that comes back to a queue."""
+    """Return an APPLICATION client that resumes a session with a backlog."""
     taker(b, "app", qos).disconnect()
     publish(Station(b, "p", persistent=False), queued, qos)
     return Station(b, "app", **options)

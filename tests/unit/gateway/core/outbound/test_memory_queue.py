@@ -1,4 +1,4 @@
-"""The queue of a memory session: its limits and what goes first when it is full."""
+"""A non-persistent session's queue: its limits and drop order."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def test_the_queue_of_a_memory_session_drops_qos_0_first() -> None:
 
 
 def test_all_queues_in_memory_together_are_bounded_at_the_cost_of_the_long_ones() -> None:
-    """Who has little waiting loses nothing; the long ones lose their oldest, counted."""
+    """Short queues lose nothing. Long ones lose their oldest messages, which are counted."""
     b = broker(waiting_bytes_max=400_000)
     publisher = connect(b, "p", clean=True, expiry=0)
     hogs = [connect(b, f"hog{n}", clean=True, expiry=0, receive_maximum=1) for n in range(4)]
@@ -76,7 +76,7 @@ def test_subscriptions_of_a_client_are_bounded(version: int) -> None:
 
 
 def test_what_cannot_push_back_is_bounded_all_the_same() -> None:
-    """Nobody waits for an answer to QoS 0: a flood of it must not gather without an end."""
+    """QoS 0 has no acknowledgement to delay, so a flood must still be bounded."""
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=5, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)

@@ -1,4 +1,4 @@
-"""What is sent again on a live connection, and incoming ids that are given up."""
+"""Retransmission on a live connection, and the timeout of incoming QoS 2 packet ids."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What waits goes on when there is room, in order, and once."""
+"""Queued messages are sent once and in order when there is room."""
 
 import pytest
 
@@ -73,7 +73,7 @@ def test_what_was_in_flight_before_a_crash_keeps_the_order_of_sending() -> None:
 @pytest.mark.parametrize("ranked", [False, True])
 @pytest.mark.parametrize("qos", [0, 1])
 def test_between_the_marks_free_slots_bound_what_goes(ranked: bool, qos: int) -> None:
-    """Above the high mark nothing goes, below half of it all; else an acknowledgement brings what the slots allow."""
+    """Nothing is sent above the high watermark. Below half of it everything is; between, only for freed slots."""
     b = broker(out_high_bytes=1000, max_inflight=4, mqueue_priorities=[("t", 3)] if ranked else [])
     b.crash()
     client = connect(b, "s", clean=True, expiry=0)

@@ -30,7 +30,7 @@ def aliased(client: Client, count: int) -> list[str]:
 
 
 def test_an_alias_is_told_before_it_is_used() -> None:
-    """Also where the size was asked for first."""
+    """This also holds if the packet size was computed first."""
     b = broker()
     client = connect(b, "s", topic_alias_maximum=2, maximum_packet_size=100)
     client.subscribe("#", qos=1)

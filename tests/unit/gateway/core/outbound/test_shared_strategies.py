@@ -1,4 +1,4 @@
-"""Who of a shared group gets a message, by strategy."""
+"""The strategies that choose a member of a shared group."""
 
 from collections import Counter
 

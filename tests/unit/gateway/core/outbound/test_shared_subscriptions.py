@@ -1,4 +1,4 @@
-"""Shared groups: who gets what when members come, go and end."""
+"""Shared groups while members connect, disconnect and end their sessions."""
 
 from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker

@@ -1,4 +1,4 @@
-"""What a receiver answers, and in which state it may."""
+"""A subscriber's acknowledgements, and the states in which each is valid."""
 
 import pytest
 

@@ -15,7 +15,7 @@ SESSION = "$uplink/up"
 
 
 def pause(b, peer: Peer, ms: int) -> list[Publish]:  # type: ignore[no-untyped-def]
-    """What is sent when so much time has passed, and the second after it."""
+    """Return the messages sent after this delay and in the following second."""
     b.advance(ms - 1)
     peer.nothing()
     b.advance(1001)

@@ -1,4 +1,4 @@
-"""A PUBLISH as it leaves over an uplink."""
+"""The encoding of a PUBLISH on an uplink."""
 
 from gateway.core.base.loop_prevention import add_hop, first_mark
 from gateway.core.base.uplink_config import OUT, Rule, Uplink

@@ -1,4 +1,4 @@
-"""To those that get it from the log, and to the rest, each in turn and both at once."""
+"""Fan-out to durable and non-persistent subscribers, separately and together."""
 
 from typing import Any
 
@@ -106,7 +106,7 @@ def test_nobody_gets_his_own_where_he_does_not_want_it(kept: bool) -> None:
 
 
 def test_qos_0_that_the_disk_would_have_to_keep_is_given_up_when_it_has_no_room() -> None:
-    """Nobody can be held back for it, and what waits for the disk in RAM is bounded."""
+    """A will has no publisher to pause, and the RAM for uncommitted messages is bounded."""
     b = broker(mqueue_store_qos0_persistent=True, pending_bytes_max=2000)
     b.crash()
     client = connect(b, "s")

@@ -1,4 +1,4 @@
-"""Where a topic leads: overlaps merged, and remembered until a subscription changes."""
+"""A topic's route merges overlapping subscriptions, and is cached until one changes."""
 
 import pytest
 

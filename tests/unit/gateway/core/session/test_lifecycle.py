@@ -1,4 +1,4 @@
-"""How long a session lives, and what its end leaves."""
+"""Session expiry, and the cleanup when a session ends."""
 
 import pytest
 
@@ -71,7 +71,7 @@ def test_a_session_ends_at_its_deadline_also_over_a_crash() -> None:
 
 
 def test_the_end_of_a_memory_session_counts_each_message_once() -> None:
-    """Not what was received to the PUBREC already, and not what goes to another member of a group."""
+    """This excludes messages that already have a PUBREC, and those that go to another group member."""
     b = broker()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=2)
     client.subscribe("t", qos=2)

@@ -1,4 +1,4 @@
-"""A client under watch, through the router: seen, kept waiting for its acknowledgements, refused, let go."""
+"""Probing a client through the router: capture, withheld acknowledgements, refusal and release."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The operator empties a queue: all that waits goes, counted, and what comes next is delivered as ever."""
+"""Purging a queue drops and counts its messages, and later ones are delivered normally."""
 
 import pytest
 

@@ -34,7 +34,7 @@ def test_a_crash_is_a_lost_connection(delay: int) -> None:
 
 
 def test_the_will_of_a_crash_stands_behind_what_was_on_disk() -> None:
-    """What is published while the queues are being loaded must not hide what they hold."""
+    """A will that is published during start-up must not hide the stored messages."""
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False))
     fill(b, "will", 3)

@@ -128,7 +128,7 @@ def test_with_nothing_queued_only_the_last_birth_stays() -> None:
 
 
 def test_ids_go_on_behind_the_births_that_are_kept() -> None:
-    """Else a birth of before the start would stand before messages that it has nothing to do with."""
+    """Otherwise a birth from before the start would precede unrelated messages."""
     b = broker()
     connect(b, "c").subscribe("spBv1.0/#", qos=1)
     edge(b).publish(NBIRTH, nbirth(3))

@@ -1,4 +1,4 @@
-"""Live, late or here already: what the core makes of the messages of a node; and the envelope."""
+"""The core classifies a node's messages as live, late or duplicate, and adds ingest properties."""
 
 from typing import Any
 
@@ -194,7 +194,7 @@ def test_the_same_seq_and_bytes_again_are_given_to_nobody_but_acknowledged(qos: 
 
 
 def test_the_same_seq_with_other_bytes_is_another_message() -> None:
-    """A counter that has gone round, or a fault: never dropped."""
+    """It may be a wrapped counter or a fault, so it is never dropped."""
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, 5, T + 1), 1)
@@ -274,7 +274,7 @@ def test_the_answer_to_a_repetition_waits_for_the_first_one() -> None:
 
 
 def test_the_answer_to_a_repetition_waits_also_on_another_connection() -> None:
-    """There nothing stands before it: only the commit of the first one holds it back."""
+    """On a new connection, only the original's commit delays the duplicate's acknowledgement."""
     plant = Plant()
     plant.born()
     again = connect(plant.broker, "again", version=4, clean=True)
@@ -299,7 +299,7 @@ def test_the_will_is_ingested_like_any_death() -> None:
 
 
 def test_a_death_of_another_session_is_stale() -> None:
-    """The half-open connection of before: its will comes after the new birth."""
+    """The will of an earlier half-open connection arrives after the new birth."""
     plant = Plant()
     old = plant.come(0, name="old")
     plant.born(0)
@@ -415,7 +415,7 @@ def test_data_without_seq_is_counted_by_nobody() -> None:
 
 
 def test_a_disk_that_is_behind_holds_the_node_back() -> None:
-    """QoS 0 cannot be refused, so the node is read no further while the trouble is young."""
+    """QoS 0 cannot be refused, so reading from the node pauses at the start of a disk failure."""
     plant = Plant(error_hold_ms=10_000)
     plant.born()
     plant.broker.hold()

@@ -1,4 +1,4 @@
-"""What the bridge has of the core."""
+"""The core's interface for the Sparkplug bridge."""
 
 from gateway.core.model.sparkplug_nodes import BORN
 from tests.support.core.core_rig import broker, connect

@@ -1,4 +1,4 @@
-"""What the doctor is told."""
+"""The diagnostics that the core gives to doctor."""
 
 from typing import Any
 

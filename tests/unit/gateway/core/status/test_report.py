@@ -1,4 +1,4 @@
-"""What the broker says of itself."""
+"""The core's status report."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a remote refuses for good is kept before it leaves the queue."""
+"""A permanently refused message is stored as a dead letter before it leaves the queue."""
 
 import pytest
 
@@ -112,7 +112,7 @@ def test_a_session_that_ends_meanwhile_counts_once() -> None:
 
 
 def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:
-    """Delivered before durable: nothing of it is on disk when the remote refuses it."""
+    """Its write was deferred, so it is not on disk when the remote refuses it."""
     b = gateway(with_dead_letter(), commit_window_ms=20)
     peer = dial(b)
     peer.accept(maximum_packet_size=100)

@@ -1,4 +1,4 @@
-"""The handshake of a dialled connection, and what only a client does."""
+"""The handshake of an outbound connection, and the client side of the protocol."""
 
 import pytest
 
@@ -264,7 +264,7 @@ def test_the_remote_says_why_it_leaves() -> None:
 
 
 def test_closing_leaves_the_will_to_the_remote() -> None:
-    """5.0 says so; 3.1.1 has no word for it but the close."""
+    """MQTT 5.0 sends a reason code; 3.1.1 only closes the connection."""
     for version, said in ((5, [0x04]), (4, [])):
         b = gateway(uplink(ALL))
         peer = dial(b, version=version)
@@ -324,7 +324,7 @@ def test_acknowledgements_of_a_gateway_that_brings() -> None:
 
 @pytest.mark.parametrize("version", [5, 4])
 def test_what_has_too_many_levels_for_here_does_not_end_the_connection(version: int) -> None:
-    """The remote would send it again on every one."""
+    """The remote would resend it on every connection."""
     b = gateway(uplink(Rule(IN, "r/#")), max_topic_levels=4)
     peer = dial(b, version=version)
     peer.accept()

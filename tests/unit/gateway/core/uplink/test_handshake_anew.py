@@ -1,4 +1,4 @@
-"""A broker at the other end that does not know the session."""
+"""Reconnecting to a remote broker that has lost the session."""
 
 import pytest
 
@@ -15,7 +15,7 @@ SESSION = "$uplink/up"
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("elsewhere", [False, True])
 def test_what_was_in_flight_goes_again_as_new(qos: int, elsewhere: bool, crash: bool) -> None:
-    """Also where another broker takes over that knows the client id from another time."""
+    """This also holds after a failover to a broker with an older session of that client id."""
     up = uplink(Rule(OUT, "t", qos=2))
     b = gateway(up)
     peer = dial(b)

@@ -1,4 +1,4 @@
-"""Uplinks as they are configured: their sessions and what those subscribe to; and two gateways joined by them."""
+"""Uplink configuration: their sessions and subscriptions, and two gateways joined by them."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def test_limits_are_those_of_the_session() -> None:
 
 
 def test_a_crash_repeats_what_was_settled_last_and_the_window() -> None:
-    """Who drains fast must not get a second's worth once more."""
+    """A reconfiguration must not refill the rate limit."""
     up = uplink(Rule(OUT, "t"))
     b = gateway(up)
     fill(b, "t", 100)
@@ -337,7 +337,7 @@ def test_a_ring_of_gateways_does_not_turn(count: int, qos: int) -> None:
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("count", [2, 3])
 def test_a_ring_of_both_ways_uplinks_ends(count: int, qos: int) -> None:
-    """There are two ways to each, so that some get it twice: but it does not go round."""
+    """With two routes some gateways get a duplicate, but the message does not circulate."""
     gateways, joined = ring(count, Rule(BOTH, "t/#", qos=2))
     readers = [ends(b, "t/#") for b in gateways]
     connect(gateways[0], "p").put("t/1", b"x", qos)
@@ -367,7 +367,7 @@ def test_names_of_sessions() -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_what_a_3_1_1_remote_sends_above_our_limit_is_set_aside_and_told(qos: int) -> None:
-    """It cannot be told of the limit: an end of the connection would bring it again for ever."""
+    """The remote cannot learn the limit, so closing the connection would cause endless retransmission."""
     b = gateway(uplink(Rule(IN, "c/#", "l/")), max_packet_bytes=1000)
     reader = connect(b, "r")
     reader.subscribe("#", qos=2)

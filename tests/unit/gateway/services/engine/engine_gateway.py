@@ -39,7 +39,7 @@ class EngineGateway:
         self.broker.pump()
 
     async def until(self, true: Callable[[], object]) -> None:
-        """Turns, until this is true."""
+        """Run event-loop iterations until the condition holds."""
         async with asyncio.timeout(WAIT_S):
             while not true():
                 self.broker.pump()

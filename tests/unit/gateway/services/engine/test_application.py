@@ -1,4 +1,4 @@
-"""An application and its cursor: what it is given, what goes back, and what happens when it moves."""
+"""An application's cursor: deliveries, acknowledgements, and moving to another gateway."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence

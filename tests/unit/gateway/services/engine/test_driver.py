@@ -1,4 +1,4 @@
-"""The driver between the core and an engine: what is appended, when publishers hear of it, and what trouble does."""
+"""The engine driver: appends, publisher acknowledgements and failures."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -126,7 +126,7 @@ async def test_at_the_end_what_is_not_kept_stays_here(gateway: EngineGateway) ->
 async def test_nothing_is_appended_before_everybody_who_wants_it_is_known(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One subscribes, and somebody publishes to it, while the engine is still busy with another."""
+    """A client subscribes and gets a message while the engine is still busy with another."""
     await gateway.until(lambda: gateway.state == "up")
     engine, asked, go = gateway.engine, asyncio.Event(), asyncio.Event()
     open_, append = engine.open, engine.append
@@ -155,7 +155,7 @@ async def test_nothing_is_appended_before_everybody_who_wants_it_is_known(
 
 
 async def test_a_message_with_the_packet_id_of_one_that_is_gone_is_another(gateway: EngineGateway) -> None:
-    """An engine that goes by numbers must not take it for one that it has."""
+    """An engine that deduplicates by number must not take it for a stored record."""
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
     gateway.engine.go.clear()

@@ -1,4 +1,4 @@
-"""The engine of the settings, and what is said where it cannot be made."""
+"""Creating the configured engine, and the errors if that fails."""
 
 import sys
 from pathlib import Path

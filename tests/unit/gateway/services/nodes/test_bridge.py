@@ -1,4 +1,4 @@
-"""The bridge beside the core: rows, restarts, reports, and what is asked of it."""
+"""The Sparkplug bridge: stored rows, restarts, reports and requests."""
 
 import base64
 from typing import Any
@@ -16,7 +16,7 @@ REBIRTH = metric("Node Control/Rebirth", 0, datatype=11)
 
 
 class Bridged(Plant):
-    """With a bridge that is called as the gateway calls it."""
+    """A broker with a bridge that is driven as in the gateway."""
 
     def __init__(self, **limits: Any) -> None:
         super().__init__(**limits)

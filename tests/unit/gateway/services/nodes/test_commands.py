@@ -1,4 +1,4 @@
-"""A command to a node: by alias where its birth gave one, by name else, and only what it has."""
+"""A node command uses the alias from the birth or else the name, and only existing metrics."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The facts of a node: counting, bounds, and the way to JSON and back."""
+"""A node's facts: counting, limits and the JSON round trip."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""The gateway as a host that is online while its disk works: STATE as in 3.0 and 2.2, and nobody else's."""
+"""The gateway's own STATE, in the 3.0 and 2.2 forms, is online while its disk works and cannot be forged."""
 
 import json
 from typing import Any
@@ -93,7 +93,7 @@ def test_a_stale_state_of_before_a_crash_is_replaced_by_a_newer_one() -> None:
 
 
 def test_the_word_of_2_2_has_no_time_and_is_that_of_this_session_alone() -> None:
-    """Offline before the connections end, so that none is retained that an unfinished session would believe."""
+    """It goes offline before the connections close, so that no stale online STATE stays retained."""
     station = Station()
     station.tick()
     device = station.device()

@@ -1,4 +1,4 @@
-"""Names of births on data that only has aliases."""
+"""Resolving aliases by births."""
 
 import pytest
 

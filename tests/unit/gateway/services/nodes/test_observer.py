@@ -1,4 +1,4 @@
-"""Facts of nodes as their traffic shows them, over drops and restarts of the gateway."""
+"""Node facts derived from traffic, across disconnects and gateway restarts."""
 
 import json
 from typing import Any
@@ -14,7 +14,7 @@ from tests.support.sparkplug.spb_bytes import chunk, data, nbirth, ndeath, numbe
 
 
 class Watched(Plant):
-    """With an observer that is told after each step."""
+    """A broker with an observer that is updated after each step."""
 
     def __init__(self, **limits: Any) -> None:
         super().__init__(**limits)
@@ -315,7 +315,7 @@ def test_a_row_is_json() -> None:
 
 
 def test_a_new_connection_may_have_another_qos() -> None:
-    """Or a device that was set to QoS 1 would count as lossy for ever."""
+    """Otherwise a device that was switched to QoS 1 would count as lossy for ever."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1), 0)

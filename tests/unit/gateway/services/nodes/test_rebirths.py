@@ -1,4 +1,4 @@
-"""When a node is asked: after the reorder time, once, within the budget, and never for what came after all."""
+"""A rebirth is requested once, after the reorder timeout, within the rate limit, and not if the gap was filled."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ REBIRTH = metric("Node Control/Rebirth", 0, datatype=11)
 
 
 def nbirth(bd_seq: int, seq: int = 0, time: int = T) -> bytes:
-    """Of a node that can be asked for another."""
+    """Return an NBIRTH with the rebirth metric."""
     return deaf_birth(bd_seq, seq, time, REBIRTH)
 
 
@@ -107,7 +107,7 @@ def test_of_a_hole_that_is_filled_in_part_the_rest_is_recorded() -> None:
 
 
 def test_a_gap_longer_than_the_counter_is_told_by_time() -> None:
-    """seq alone is blind to multiples of 256: the window says from when to when, and the number is the least."""
+    """seq cannot show multiples of 256, so the window gives the period and the count is a minimum."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.broker.advance(60_000)
@@ -138,7 +138,7 @@ def test_data_before_a_birth_waits_a_moment_for_it() -> None:
 
 
 def test_data_without_a_birth_is_asked_for_one_with_growing_pauses() -> None:
-    """Also what a gateway sees that was started in mid-stream."""
+    """The same happens to a gateway that starts in mid-stream."""
     plant = Asked()
     plant.say("NDATA", data(1))
     for number in range(2, 50):

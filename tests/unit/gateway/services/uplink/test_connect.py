@@ -1,4 +1,4 @@
-"""From an address to an open connection, and the step that each failure is named by."""
+"""Opening a connection, and naming the step at which it fails."""
 
 import asyncio
 import ssl
@@ -25,7 +25,7 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
 
 
 class User(asyncio.Protocol):
-    """Whoever takes a held connection over."""
+    """A protocol that takes over an open connection."""
 
     def __init__(self) -> None:
         self.transport: asyncio.BaseTransport | None = None
@@ -59,7 +59,7 @@ async def failure(address: str, **keys: Any) -> DialError:
 
 
 async def exchanged(held: OpenConnection) -> None:
-    """What is written comes back."""
+    """Check that written bytes are echoed."""
     user = User()
     held.take(user)
     assert held.transport is not None

@@ -1,4 +1,4 @@
-"""A trial tells what works and stops at what does not."""
+"""The connection test reports each successful step and stops at the first failure."""
 
 import asyncio
 import base64

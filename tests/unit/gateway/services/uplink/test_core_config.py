@@ -1,4 +1,4 @@
-"""What the settings of an uplink become for the core."""
+"""Converting an uplink's settings for the core."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""A connection that was dialled, over a real socket."""
+"""An outbound connection over a real socket."""
 
 import asyncio
 

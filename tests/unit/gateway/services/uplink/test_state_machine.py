@@ -1,4 +1,4 @@
-"""Which address is dialled when."""
+"""The choice of address and the timing of connection attempts."""
 
 from itertools import pairwise
 
@@ -20,7 +20,7 @@ HOLD_OFF = 60_000
 
 
 def begun(addresses: int = 1) -> UplinkStateMachine:
-    """A course that has asked for its first dial."""
+    """Return a state machine that has requested its first connection."""
     made = UplinkStateMachine(addresses, HOLD_OFF, 0)
     assert made.tick(0) == 0
     return made
@@ -31,7 +31,7 @@ def up(made: UplinkStateMachine, now: int) -> None:
 
 
 def down(made: UplinkStateMachine, now: int, refused: bool = False) -> int:
-    """The dial fails; the pause until the next, which is asked for then."""
+    """Fail the attempt, and return the backoff until the next one."""
     made.failed("no", now, 1.0, refused)
     due = made.due
     assert made.tick(due - 1) is None

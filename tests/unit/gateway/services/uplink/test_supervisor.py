@@ -1,4 +1,4 @@
-"""An uplink at work on loopback: dials, fails over, notices a stall, renews its certificate, is paused."""
+"""An uplink on loopback: connecting, failover, stalls, certificate renewal and pausing."""
 
 import asyncio
 import io
@@ -30,7 +30,7 @@ WAIT_S = 60
 
 
 class Gateway:
-    """The part of a broker that an uplink needs; what would go to disk is on it at once."""
+    """The part of a broker that an uplink needs, with instant commits."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()

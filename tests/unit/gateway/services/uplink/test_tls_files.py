@@ -1,4 +1,4 @@
-"""Files that were replaced are seen, those that are gone for a moment are not."""
+"""Replaced TLS files are detected, and briefly missing ones are ignored."""
 
 from pathlib import Path
 

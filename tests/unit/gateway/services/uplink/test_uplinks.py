@@ -1,4 +1,4 @@
-"""All uplinks together: configured anew only where something changed, and paused over a restart."""
+"""Only changed uplinks are reconfigured, and a pause survives a restart."""
 
 from pathlib import Path
 from typing import Any
@@ -21,7 +21,7 @@ def row(remote: FakeRemote, name: str, **keys: Any) -> UplinkRow:
 
 
 class Site(Gateway):
-    """A gateway with all that the broker has of uplinks."""
+    """A gateway with the broker's uplink components."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__()

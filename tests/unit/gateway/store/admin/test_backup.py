@@ -1,4 +1,4 @@
-"""Backups: one moment of a database that others write to, and checked."""
+"""Backups are consistent while the database is written to, and can be verified."""
 
 import os
 import sqlite3

@@ -1,4 +1,4 @@
-"""What waits for one, read from the database of a gateway that serves."""
+"""Reading a session's queue from the database of a running gateway."""
 
 from pathlib import Path
 

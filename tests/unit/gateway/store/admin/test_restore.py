@@ -1,4 +1,4 @@
-"""Backups put in place: whole or not at all, whatever fails and whenever it is killed."""
+"""A restore is all or nothing, whatever fails and whenever it is killed."""
 
 import os
 import shutil
@@ -228,7 +228,7 @@ def test_one_file_that_two_paths_lead_to(data: Path, tmp_path: Path) -> None:
 
 
 def test_a_link_stays_a_link(data: Path, tmp_path: Path) -> None:
-    """As those of certbot, which renews what is behind them."""
+    """certbot uses such links, and renews the files behind them."""
     (data / "passwd").rename(tmp_path / "behind")
     (data / "passwd").symlink_to(tmp_path / "behind")
     taken(data, tmp_path / "backup")

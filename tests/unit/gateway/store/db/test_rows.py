@@ -1,4 +1,4 @@
-"""Packed rows are a sequence like any other, large ones are read again."""
+"""Packed rows behave as a sequence, and large ones are reread on demand."""
 
 import sqlite3
 

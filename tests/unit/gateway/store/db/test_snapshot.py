@@ -1,4 +1,4 @@
-"""What a start leaves out because it fails its checksum, and says so."""
+"""Start-up skips and reports rows that fail their checksum."""
 
 import sqlite3
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The walk around unreadable parts: how far it leaps and what it takes for a row."""
+"""Scanning around unreadable pages: the size of its skips, and which rows it accepts."""
 
 import sqlite3
 from pathlib import Path

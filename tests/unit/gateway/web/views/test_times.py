@@ -1,4 +1,4 @@
-"""Moments for people."""
+"""Timestamp formatting."""
 
 import re
 

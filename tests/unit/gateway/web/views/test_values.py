@@ -1,4 +1,4 @@
-"""Live values of a node, of the broker's answers."""
+"""A node's live values, from the broker's responses."""
 
 import base64
 

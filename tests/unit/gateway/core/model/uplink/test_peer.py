@@ -1,4 +1,4 @@
-"""Names of topics at the other end of an uplink."""
+"""Topic mapping at the remote end of an uplink."""
 
 from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.core.model.uplink import peer

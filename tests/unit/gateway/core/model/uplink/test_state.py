@@ -1,4 +1,4 @@
-"""What the core notes of dialled connections."""
+"""The core's records of outbound connections."""
 
 from gateway.core.base.uplink_config import BEAT, Login
 from gateway.core.model.message import Message

@@ -1,4 +1,4 @@
-"""What proves to an engine who this gateway is; that servers take it is shown in test_nats.py."""
+"""Loading the credentials for an engine."""
 
 from pathlib import Path
 

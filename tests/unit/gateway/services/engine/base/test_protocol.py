@@ -1,4 +1,4 @@
-"""What all engines share."""
+"""The definitions that all engines share."""
 
 from gateway.services.engine.base.protocol import CursorTaken, EngineDown, EngineError, EngineRefused, wanted
 

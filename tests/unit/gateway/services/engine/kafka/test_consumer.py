@@ -1,4 +1,4 @@
-"""What was read and is not committed. The cursor itself is tried against a real Kafka in tests/system/engines/test_kafka.py."""
+"""Tracking of uncommitted records. The system tests cover the cursor against a real Kafka."""
 
 from hypothesis import given
 from hypothesis import strategies as st

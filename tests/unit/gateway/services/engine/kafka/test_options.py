@@ -1,4 +1,4 @@
-"""What the clients and topics of Kafka are told."""
+"""The options of Kafka clients and topics."""
 
 import ssl
 

@@ -1,4 +1,4 @@
-"""Names as TBMQ makes them, so that who knows its topics and groups finds them."""
+"""Topic and group names match TBMQ's."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""A record of the log as Kafka has it, and back."""
+"""Encoding and decoding of Kafka records."""
 
 import pytest
 from hypothesis import given

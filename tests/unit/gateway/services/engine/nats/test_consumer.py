@@ -1,4 +1,4 @@
-"""Cursors on a real stream: where they stand, who has them, and that nothing is read out of order or twice."""
+"""Cursors on a real stream: position, ownership, order and absence of duplicates."""
 
 import asyncio
 from collections.abc import AsyncIterator

@@ -1,4 +1,4 @@
-"""NATS as the engine, against a real server: what is kept, in which order, and what is refused by name."""
+"""The NATS engine against a real server: storage, order and named refusals."""
 
 import asyncio
 import secrets

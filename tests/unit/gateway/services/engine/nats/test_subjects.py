@@ -1,4 +1,4 @@
-"""Topics as subjects and back, whatever is in them; filters as subjects that match all of it and never collide."""
+"""Any topic survives conversion to a subject and back, and filters become complete, non-overlapping subjects."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -29,7 +29,7 @@ FILTERS = st.builds(
 
 
 def heard(pattern: str, name: str) -> bool:
-    """As a NATS server matches."""
+    """Match a subject as a NATS server does."""
     wanted, tokens = pattern.split("."), name.split(".")
     for at, one in enumerate(wanted):
         if one == ">":

@@ -1,4 +1,4 @@
-"""Leaves are told by the pointer map, and read in their root's place."""
+"""Leaf pages are found through the pointer map, and read in place of their root."""
 
 import os
 import sqlite3
