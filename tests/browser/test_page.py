@@ -42,7 +42,7 @@ def see(page: Any, text: str) -> None:
 # Coming in
 
 
-def test_who_does_not_know_the_password_stays_out(stranger: Any, stand: Stand) -> None:
+def test_wrong_password_is_refused(stranger: Any, stand: Stand) -> None:
     sign_in(stranger, stand, USER, "wrong")
     see(stranger, "Wrong user name or password")
     assert stranger.title().startswith("Log in")
@@ -50,7 +50,7 @@ def test_who_does_not_know_the_password_stays_out(stranger: Any, stand: Stand) -
     assert stranger.title().startswith("Log in")
 
 
-def test_a_login_leads_to_the_page_that_was_asked_for_and_ends(stranger: Any, stand: Stand) -> None:
+def test_login_returns_to_the_requested_page_and_logout_ends_it(stranger: Any, stand: Stand) -> None:
     stranger.goto(f"{stand.address}/sessions")
     stranger.get_by_label("User").fill(USER)
     stranger.get_by_label("Password").fill(PASSWORD)
@@ -63,7 +63,7 @@ def test_a_login_leads_to_the_page_that_was_asked_for_and_ends(stranger: Any, st
 # What it shows
 
 
-def test_numbers_move_by_themselves(visitor: Any, stand: Stand) -> None:
+def test_numbers_update_live(visitor: Any, stand: Stand) -> None:
     visitor.goto(stand.address)
     visitor.wait_for_function("() => Number(document.querySelector('.in .big b').textContent) > 1")
     held = number(visitor, ".held b")
@@ -73,7 +73,7 @@ def test_numbers_move_by_themselves(visitor: Any, stand: Stand) -> None:
     assert visitor.locator(".hero svg.spark").count() == 2
 
 
-def test_a_queue_grows_before_ones_eyes_and_focus_stays_where_it_is(visitor: Any, stand: Stand) -> None:
+def test_queue_length_updates_live_and_keeps_the_focus(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sessions")
     link = visitor.get_by_role("link", name="historian-away")
     link.evaluate("link => link.closest('tr').parentNode.append(link.closest('tr'))")  # the next update moves it back
@@ -99,7 +99,7 @@ def test_values_of_a_node_come_live_and_a_rebirth_reaches_it(visitor: Any, stand
     wait_for(lambda: stand.plant.commands == commands + 1, "the node was not asked")
 
 
-def test_a_setting_is_changed_after_a_look_at_the_difference(visitor: Any, stand: Stand, width: int) -> None:
+def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, width: int) -> None:
     wanted = str(40 + width % 100)
     visitor.goto(f"{stand.address}/settings")
     see(visitor, "Nothing changed")
@@ -125,12 +125,12 @@ def test_a_setting_is_changed_after_a_look_at_the_difference(visitor: Any, stand
     assert stand.config.read_text().startswith("# The gateway of hall 3.")
 
 
-def test_the_log_tells_what_was_done_here(visitor: Any, stand: Stand) -> None:
+def test_log_page_shows_changes_made_in_the_ui(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/log")
     see(visitor, "listening on")
 
 
-def test_a_broker_that_is_gone_is_seen_and_so_is_its_return(browser: Any, tmp_path: Path) -> None:
+def test_page_shows_broker_down_and_up_again(browser: Any, tmp_path: Path) -> None:
     from tests.support.process.status_page import broker_with_page
 
     broker, page = broker_with_page(tmp_path / "data")
@@ -206,7 +206,7 @@ def test_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
 
 
 @pytest.mark.parametrize(("width", "scheme"), [(360, "dark"), (1280, "light")])
-def test_nothing_serious_is_found_by_axe(browser: Any, stand: Stand, login: Any, width: int, scheme: str) -> None:
+def test_axe_finds_no_serious_violation(browser: Any, stand: Stand, login: Any, width: int, scheme: str) -> None:
     script = chromium.axe()
     if isinstance(script, str):
         pytest.skip(script)
@@ -266,7 +266,7 @@ def weighed(browser: Any, login: Any, address: str) -> dict[str, int]:
     return sizes
 
 
-def test_many_pages_at_once_all_move(browser: Any, stand: Stand, login: Any) -> None:
+def test_many_open_pages_all_update(browser: Any, stand: Stand, login: Any) -> None:
     context = browser.new_context(storage_state=login)
     pages = [context.new_page() for _ in range(5)]
     for page in pages:

@@ -84,7 +84,7 @@ def test_a_page_publishes_and_subscribes(browser: Any, stand: Stand, site: int, 
     assert len(got) == 4
 
 
-def test_a_page_from_elsewhere_does_not_get_in(browser: Any, stand: Stand, site: int) -> None:
+def test_page_from_another_origin_is_refused(browser: Any, stand: Stand, site: int) -> None:
     """A page from another origin must not reach the broker through the user's browser."""
     context = browser.new_context()
     page = context.new_page()

@@ -8,7 +8,7 @@ BOUNDED = {"client_type": "*app=application;max_bytes=200", "store.commit_window
 
 
 @pytest.mark.settings(BOUNDED)
-def test_unread_messages_above_the_bytes_fall_off_counted(peer: Peer) -> None:
+def test_unread_messages_above_max_bytes_are_dropped_and_counted(peer: Peer) -> None:
     app = peer.connect("app", clean=False, expiry=1000)
     app.subscribe(f"{peer.topic}/#", qos=1)
     app.drop()
@@ -28,7 +28,7 @@ def test_unread_messages_above_the_bytes_fall_off_counted(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"client_type": "*app=application;drain_rate=100", "store.commit_window_ms": 0})
-def test_a_backlog_comes_at_its_rate_and_whole(peer: Peer) -> None:
+def test_backlog_drains_completely_at_its_rate_limit(peer: Peer) -> None:
     app = peer.connect("app", clean=False, expiry=1000)
     app.subscribe(f"{peer.topic}/#", qos=1)
     app.drop()
@@ -89,7 +89,7 @@ def test_a_new_application_begins_with_the_earliest(peer: Peer, crash: bool) -> 
 
 
 @pytest.mark.settings(EARLIEST)
-def test_a_crash_while_it_reads_the_time_before(peer: Peer) -> None:
+def test_crash_during_replay_from_the_earliest_message(peer: Peer) -> None:
     device = peer.connect("device", clean=False, expiry=1000)
     device.subscribe(f"{peer.topic}/#", qos=1)
     giver = peer.connect("p")

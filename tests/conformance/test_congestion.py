@@ -84,7 +84,7 @@ def test_qos_0_flows_past_a_full_window(peer: Peer, persistent: bool) -> None:
 
 
 @keeps
-def test_what_comes_while_congested_is_queued_and_goes_on_in_order(peer: Peer) -> None:
+def test_messages_queued_during_congestion_are_delivered_in_order(peer: Peer) -> None:
     """Per topic and QoS; QoS 0 is stored (mqueue_store_qos0), and nothing is lost."""
     client = stalled(peer)
     for number in range(3):
@@ -113,7 +113,7 @@ def test_qos_0_is_dropped_and_counted_where_it_is_not_stored(peer: Peer) -> None
 
 
 @pytest.mark.settings({"sys_interval": 0})
-def test_a_persistent_session_stores_no_qos_0_unless_told(peer: Peer) -> None:
+def test_persistent_session_does_not_store_qos_0_by_default(peer: Peer) -> None:
     client = stalled(peer, persistent=True)
     put(peer, "one", b"kept", 1)
     read_on(client)
@@ -123,7 +123,7 @@ def test_a_persistent_session_stores_no_qos_0_unless_told(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.mqueue_store_qos0_persistent": True, "sys_interval": 0})
-def test_a_persistent_session_stores_qos_0_on_disk_where_told(peer: Peer) -> None:
+def test_persistent_session_stores_qos_0_if_configured(peer: Peer) -> None:
     """While congested, and in order with what comes after."""
     client = stalled(peer, persistent=True)
     read_on(client)

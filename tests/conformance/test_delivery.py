@@ -279,7 +279,7 @@ def test_upgrade_qos_delivers_the_higher(peer: Peer) -> None:
     back.take(payload=b"two", qos=2)
 
 
-def test_acknowledged_means_kept(peer: Peer) -> None:
+def test_acknowledged_message_survives_a_crash(peer: Peer) -> None:
     """A message survives a crash right after its PUBACK or PUBREC [MQTT-4.3.2-4], [MQTT-4.3.3-8]."""
     subscriber(peer, qos=2).disconnect()
     publisher = peer.connect("p")
@@ -342,7 +342,7 @@ def test_a_late_acknowledgement_settles_nothing_else(peer: Peer, answer: str) ->
     assert [p for p in payloads if p.startswith(b"after")] == [b"after 0", b"after 1", b"after 2"]
 
 
-def test_ids_after_a_crash_are_not_those_of_before(peer: Peer) -> None:
+def test_packet_ids_are_not_reused_after_a_crash(peer: Peer) -> None:
     """Packet ids continue after the reserved block, so none from before the crash is reused."""
     client = subscriber(peer, receive_maximum=10)
     publisher = peer.connect("p")

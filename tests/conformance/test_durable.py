@@ -51,7 +51,7 @@ def test_the_publisher_waits_for_the_commit(
     publisher.expect(answer)
 
 
-def test_a_held_message_dies_with_the_broker(peer: Peer, broker: MemoryBroker) -> None:
+def test_uncommitted_message_is_lost_in_a_crash(peer: Peer, broker: MemoryBroker) -> None:
     """An unacknowledged message may be lost, and its packet id is then free again."""
     subscriber(peer).drop()
     publisher = peer.connect("p", expiry=1000)
@@ -79,7 +79,7 @@ def test_a_retained_message_is_durable_though_nobody_subscribes(peer: Peer, brok
         publisher.expect("PUBACK" if qos == 1 else "PUBREC")
 
 
-def test_nobody_waits_where_nothing_is_kept(peer: Peer, broker: MemoryBroker) -> None:
+def test_no_commit_wait_without_persistent_sessions(peer: Peer, broker: MemoryBroker) -> None:
     """With only non-persistent sessions, QoS 1 and 2 are acknowledged without a commit."""
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=2)
@@ -274,7 +274,7 @@ def test_a_disk_that_stays_broken_refuses_in_the_end(peer: Peer, broker: MemoryB
         publisher.expect_closed(silent=True)
 
 
-def test_a_will_and_the_end_of_its_waiting_are_one_transaction(peer: Peer, broker: MemoryBroker) -> None:
+def test_will_is_published_and_removed_in_one_transaction(peer: Peer, broker: MemoryBroker) -> None:
     """Whichever commit is the last before a crash: the will is sent exactly once [MQTT-3.1.2-10]."""
     for commits in range(4):
         subscriber(peer).drop()
@@ -351,7 +351,7 @@ def test_a_new_router_finds_all_its_segments(peer: Peer, broker: MemoryBroker) -
     subscriber(peer, qos=1).take_all()
 
 
-def test_delivered_to_all_needs_no_disk(peer: Peer, broker: MemoryBroker) -> None:
+def test_message_acknowledged_by_all_subscribers_is_not_written(peer: Peer, broker: MemoryBroker) -> None:
     """QoS 1 is acknowledged without a commit once every persistent subscriber has sent its PUBACK."""
     first = subscriber(peer, qos=1)
     second = peer.connect("t", expiry=1000)
@@ -403,7 +403,7 @@ def test_rows_only_for_the_targets_that_have_not_acknowledged(peer: Peer, broker
     peer.connect("slow", clean=False, expiry=1000).take(payload=b"x")
 
 
-def test_the_end_of_the_last_target_is_a_counted_drop_and_an_answer(peer: Peer, broker: MemoryBroker) -> None:
+def test_ending_the_last_target_counts_a_drop_and_acknowledges(peer: Peer, broker: MemoryBroker) -> None:
     """When a session ends, the publisher is acknowledged and the drop is counted."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")

@@ -182,7 +182,7 @@ def test_maximum_packet_size_holds_for_what_was_queued(peer: Peer) -> None:
     again.expect_nothing()
 
 
-def test_the_exact_packet_size_still_goes(peer: Peer) -> None:
+def test_packet_of_exactly_the_maximum_size_is_delivered(peer: Peer) -> None:
     """The limit counts the whole packet [MQTT-3.1.2.11.4]."""
     size = 2 + 2 + len(peer.topic) + 2 + 1 + 100
     fits, short = peer.connect("fits", maximum_packet_size=size), peer.connect("short", maximum_packet_size=size - 1)
@@ -231,7 +231,7 @@ def test_a_full_queue_drops_the_oldest(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3, "mqtt.mqueue_policy": "drop_newest"})
-def test_a_full_queue_drops_the_newest_where_told(peer: Peer) -> None:
+def test_full_queue_drops_the_newest_if_configured(peer: Peer) -> None:
     """mqueue_policy drop_newest: what came first stays."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
@@ -243,7 +243,7 @@ def test_a_full_queue_drops_the_newest_where_told(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3, "mqtt.mqueue_policy": "push_back"})
-def test_a_full_queue_pushes_the_publisher_back_where_told(peer: Peer) -> None:
+def test_full_queue_applies_backpressure_if_configured(peer: Peer) -> None:
     """mqueue_policy push_back: nothing is lost, the publisher waits until the subscriber has made room."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
@@ -254,7 +254,7 @@ def test_a_full_queue_pushes_the_publisher_back_where_told(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": "unlimited"})
-def test_unlimited_is_a_word(peer: Peer) -> None:
+def test_unlimited_keyword_disables_the_queue_limit(peer: Peer) -> None:
     """More than the default limit waits, and nothing is dropped."""
     queue_beyond_the_default(peer)
 
@@ -317,7 +317,7 @@ def test_silence_is_cut_at_one_and_a_half_times_keep_alive(peer: Peer, version: 
     watcher.take(payload=b"dead")
 
 
-def test_only_what_the_client_sends_counts_for_keep_alive(peer: Peer) -> None:
+def test_only_packets_from_the_client_reset_keep_alive(peer: Peer) -> None:
     """Deliveries of QoS 0 do not keep a silent client alive [MQTT-3.1.2-22]."""
     client = peer.connect("s", keep_alive=1)
     client.subscribe(peer.topic, qos=0)

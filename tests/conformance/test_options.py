@@ -41,7 +41,7 @@ def test_an_unknown_alias_is_a_protocol_error(peer: Peer) -> None:
         client.expect_closed(0x82)
 
 
-def test_aliases_are_set_used_and_set_anew(peer: Peer) -> None:
+def test_aliases_can_be_set_used_and_redefined(peer: Peer) -> None:
     """All values up to the maximum are accepted; both QoS; the subscriber sees topics [MQTT-3.3.2-12]."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/#", qos=1)
@@ -100,7 +100,7 @@ def test_no_alias_is_sent_to_a_client_that_offers_none(peer: Peer) -> None:
             client.take(topic=f"{peer.topic}/{maximum}", props={})
 
 
-def test_what_is_resent_or_queued_has_its_topic_on_a_new_connection(peer: Peer) -> None:
+def test_resent_and_queued_messages_carry_their_topic_after_a_reconnect(peer: Peer) -> None:
     """The alias state of the old connection is gone [MQTT-3.3.2-7]."""
     client = peer.connect("s", expiry=100, topic_alias_maximum=5)
     client.subscribe(peer.topic, qos=1)
@@ -194,7 +194,7 @@ def test_a_request_flag_is_0_or_1(peer: Peer, name: str) -> None:
     client.expect_refused(0x82)
 
 
-def test_connack_tells_what_is_there(peer: Peer) -> None:
+def test_connack_announces_available_features(peer: Peer) -> None:
     """All features are available, so CONNACK marks none as unavailable [MQTT-3.2.2.3]."""
     props = peer.connect("s").connack.props
     assert props.get("maximum_qos", 2) == 2

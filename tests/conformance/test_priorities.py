@@ -41,7 +41,7 @@ def runs(text: str) -> list[tuple[str, int]]:
 
 @kinds
 @pytest.mark.settings(TABLE)
-def test_the_high_one_goes_first_and_in_its_own_order(peer: Peer, persistent: bool) -> None:
+def test_high_priority_is_delivered_first_and_in_order(peer: Peer, persistent: bool) -> None:
     client, pid = blocked(peer, persistent)
     fill(peer, "none", 3)
     fill(peer, "low/a", 3)
@@ -53,7 +53,7 @@ def test_the_high_one_goes_first_and_in_its_own_order(peer: Peer, persistent: bo
 
 @kinds
 @pytest.mark.settings(TABLE)
-def test_after_its_turn_the_next_one_has_its_own(peer: Peer, persistent: bool) -> None:
+def test_lower_priority_gets_its_turn(peer: Peer, persistent: bool) -> None:
     """Each priority sends (priority + 1) * 10 messages per round: 30, 20 and 10."""
     client, pid = blocked(peer, persistent)
     for name in ("none", "low/a", "high"):
@@ -65,7 +65,7 @@ def test_after_its_turn_the_next_one_has_its_own(peer: Peer, persistent: bool) -
 
 @kinds
 @pytest.mark.settings({**TABLE, "mqtt.mqueue_default_priority": "highest"})
-def test_topics_without_one_are_the_highest_where_told(peer: Peer, persistent: bool) -> None:
+def test_unlisted_topics_can_default_to_highest_priority(peer: Peer, persistent: bool) -> None:
     client, pid = blocked(peer, persistent)
     for name in ("low/a", "high", "none"):
         fill(peer, name, 40)

@@ -266,7 +266,7 @@ def test_nothing_is_processed_after_a_refused_connect(peer: Peer) -> None:
     watcher.expect_nothing()
 
 
-def test_31_clients_are_welcome(peer: Peer) -> None:
+def test_mqtt_31_clients_are_accepted(peer: Peer) -> None:
     """MQIsdp, protocol level 3: a persistent session, both QoS handshakes, a will."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/will", qos=1)
@@ -322,7 +322,7 @@ def test_min_session_expiry_gives_a_collector_a_session(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"min_session_expiry": "*-collector-?=600"})
-def test_min_session_expiry_leaves_others_alone(peer: Peer) -> None:
+def test_min_session_expiry_does_not_affect_other_clients(peer: Peer) -> None:
     """Another id, a clean start, and a client that asks for more keep what they asked for."""
     other = peer.connect("other", clean=False, expiry=None)
     assert "session_expiry_interval" not in other.connack.props

@@ -82,7 +82,7 @@ def test_messages_are_kept_while_all_members_are_away(peer: Peer, restart: bool)
     assert payloads(member(peer, "a")) == []
 
 
-def test_nothing_is_kept_when_only_memory_members_went_away(peer: Peer) -> None:
+def test_nothing_is_queued_for_a_group_of_non_persistent_members(peer: Peer) -> None:
     """The shared subscription ends with the last member's session."""
     member(peer, "a", expiry=None).disconnect()
     peer.connect("p").put(peer.topic, b"x")

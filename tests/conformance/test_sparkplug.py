@@ -68,7 +68,7 @@ def test_qos_0_of_a_node_comes_at_qos_1_births_first_and_untouched(peer: Peer, v
     assert all(int(envelope(one)["forebay-received"]) > 0 for one in got)
 
 
-def test_what_is_ingested_outlives_kill_9_with_ids_that_never_come_again(peer: Peer) -> None:
+def test_ingested_messages_survive_kill_9_and_ids_are_not_reused(peer: Peer) -> None:
     collector(peer).drop()
     ids: list[int] = []
     for turn in range(3):
@@ -118,7 +118,7 @@ def test_a_shared_group_of_persistent_sessions_gets_it_at_qos_1(peer: Peer) -> N
 
 
 @pytest.mark.settings({"bridge.enabled": False})
-def test_switched_off_it_is_a_plain_broker(peer: Peer) -> None:
+def test_disabled_bridge_behaves_as_a_plain_broker(peer: Peer) -> None:
     client = collector(peer)
     edge = node(peer)
     edge.publish(topic(peer, "NDATA"), data(1))
@@ -156,7 +156,7 @@ def test_the_latest_births_are_retained_as_certificates(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"bridge.command_expiry": "1s"})
-def test_commands_that_waited_too_long_are_not_given(peer: Peer) -> None:
+def test_expired_commands_are_not_delivered(peer: Peer) -> None:
     edge = peer.connect("edge", clean=False, expiry=1000)
     edge.subscribe(topic(peer, "NCMD"), qos=1)
     edge.drop()

@@ -20,7 +20,7 @@ def test_a_leading_wildcard_does_not_match_dollar_topics(peer: Peer, filter: str
     assert [packet for packet in got if packet.payload == b"seen"]
 
 
-def test_sys_is_there_for_those_who_ask(peer: Peer) -> None:
+def test_sys_topics_match_an_explicit_filter(peer: Peer) -> None:
     """$SYS/broker/... is retained and matched by a filter that names it [MQTT-4.7.2-1]."""
     client = peer.connect("s")
     client.subscribe("$SYS/broker/version")
@@ -397,7 +397,7 @@ def test_message_expiry_of_zero_is_never_queued(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.message_expiry_interval": 1})
-def test_messages_without_an_expiry_get_the_broker_s(peer: Peer) -> None:
+def test_messages_without_expiry_get_the_default(peer: Peer) -> None:
     """mqtt.message_expiry_interval applies unless the message has its own expiry."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1)

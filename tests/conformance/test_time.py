@@ -113,7 +113,7 @@ def sessions(peer: Peer) -> list[dict[str, object]]:
 
 
 @pytest.mark.parametrize("jump", JUMPS)
-def test_a_wall_clock_that_jumps_while_it_serves(peer: Peer, machine: Machine, jump: int) -> None:
+def test_wall_clock_jump_at_run_time(peer: Peer, machine: Machine, jump: int) -> None:
     queue(peer, machine, 100)
     machine.wall += jump
     machine.save_stamp()
@@ -148,7 +148,7 @@ def test_time_goes_on_over_many_restarts(peer: Peer, machine: Machine, restarts:
 
 
 @pytest.mark.parametrize("away", [100, 3500, 3700, 20 * 86_400])
-def test_a_machine_with_true_clocks_counts_the_time_it_was_off(peer: Peer, machine: Machine, away: int) -> None:
+def test_downtime_counts_with_synchronised_clocks(peer: Peer, machine: Machine, away: int) -> None:
     queue(peer, machine, 3600)
     machine.restart(away * SECOND, machine=True)
     machine.pass_time(500)
@@ -157,7 +157,7 @@ def test_a_machine_with_true_clocks_counts_the_time_it_was_off(peer: Peer, machi
 
 @pytest.mark.parametrize("jump", [0, *JUMPS])
 @pytest.mark.parametrize("before", [False, True])
-def test_an_unsure_clock_never_shortens(peer: Peer, machine: Machine, jump: int, before: bool) -> None:
+def test_unsynchronised_clock_never_shortens_expiry(peer: Peer, machine: Machine, jump: int, before: bool) -> None:
     """If the clock was unsynchronised before or after, the downtime does not count and messages are kept."""
     machine.synced = not before
     queue(peer, machine, 3600)
@@ -178,7 +178,7 @@ def test_a_clock_that_went_back_counts_nothing(peer: Peer, machine: Machine) -> 
     check(peer, 3000)
 
 
-def test_what_passed_since_the_last_stamp_is_all_that_a_dead_machine_forgets(peer: Peer, machine: Machine) -> None:
+def test_power_cut_loses_only_the_time_since_the_last_stamp(peer: Peer, machine: Machine) -> None:
     queue(peer, machine, 3600)
     machine.synced = False
     machine.pass_time(1000 * SECOND)
@@ -189,7 +189,7 @@ def test_what_passed_since_the_last_stamp_is_all_that_a_dead_machine_forgets(pee
 
 
 @pytest.mark.parametrize("kind", ["process", "machine"])
-def test_a_session_that_was_connected_has_all_of_its_expiry_before_it(peer: Peer, machine: Machine, kind: str) -> None:
+def test_connected_session_gets_its_full_expiry_after_a_crash(peer: Peer, machine: Machine, kind: str) -> None:
     """The time of the disconnect is unknown, so the expiry counts from the restart."""
     peer.connect("online", expiry=100)
     machine.pass_time(1000 * SECOND)

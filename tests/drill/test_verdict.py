@@ -135,7 +135,7 @@ def test_each_fault_is_found(change: Callable[[Told], Told], line: str) -> None:
     assert any(line in what for what in broken(change(told()))), broken(change(told()))
 
 
-def test_what_a_node_objected_to_is_told() -> None:
+def test_node_errors_are_reported() -> None:
     one = told()
     one.sent[0].faults.append("why")
     assert broken(one) == ["the nodes had nothing to object to"]

@@ -117,7 +117,7 @@ def box(built: Built, isolated: None, tmp_path_factory: pytest.TempPathFactory) 
         found.stop()
 
 
-def test_each_of_these_heals_by_itself(box: Box) -> None:
+def test_gateway_recovers_from_each_fault(box: Box) -> None:
     """systemctl restart, kill -9, SIGSTOP, a full data partition, a data partition that is made read-only."""
     assert box.ok("systemctl list-units --state=failed --plain --no-legend") == ""
     timers = box.ok("systemctl list-units --type=timer --state=active --plain --no-legend")
@@ -175,7 +175,7 @@ def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> 
             assert HOUR_S - (time.monotonic() - begun) - 5 <= left_s <= HOUR_S
 
 
-def test_a_damaged_file_system_takes_nothing_and_loses_nothing(box: Box) -> None:
+def test_damaged_file_system_refuses_writes_and_loses_nothing(box: Box) -> None:
     """The kernel finds ext4 damaged and shuts it down. The gateway serves what it can, and then reboots by itself.
 
     Its alarm arrives first, although the webhook's URL is in a file on that partition.
@@ -203,7 +203,7 @@ def keeps_nothing(box: Box, user: str = USER, password: str = PASSWORD) -> None:
         assert answer["code"] == QUOTA_EXCEEDED
 
 
-def test_the_next_start_repairs_it(box: Box) -> None:
+def test_next_boot_repairs_the_file_system(box: Box) -> None:
     box.stop()
     shown = box.start()
     assert "data partition: the file system was repaired" in shown
@@ -214,7 +214,7 @@ def test_the_next_start_repairs_it(box: Box) -> None:
     box.acknowledged = ["before it was damaged for good"]
 
 
-def test_what_cannot_be_repaired_is_read_and_not_changed(box: Box) -> None:
+def test_unrepairable_file_system_is_mounted_read_only(box: Box) -> None:
     """If e2fsck -p fails, the partition stays read-only under a RAM overlay, which must not be treated as durable."""
     box.stop(gently=True)
     damage = "set_inode_field lost+found mode 0100644\nset_super_value state 2\n"
@@ -228,7 +228,7 @@ def test_what_cannot_be_repaired_is_read_and_not_changed(box: Box) -> None:
     keeps_nothing(box)
 
 
-def test_nothing_of_it_is_lost_when_somebody_repairs_it(box: Box) -> None:
+def test_no_data_is_lost_after_a_manual_repair(box: Box) -> None:
     box.stop()
     done = subprocess.run(["/sbin/e2fsck", "-fy", box.data()], capture_output=True, text=True)
     assert done.returncode == 1, done.stdout
@@ -236,7 +236,7 @@ def test_nothing_of_it_is_lost_when_somebody_repairs_it(box: Box) -> None:
     box.ok(FAULTS + f"check --expect '{json.dumps(box.acknowledged)}'")
 
 
-def test_emergency_mode_says_what_is_wrong_and_asks_nobody_for_a_password(box: Box) -> None:
+def test_emergency_mode_shows_the_cause_without_a_password_prompt(box: Box) -> None:
     box.stop(gently=True)
     entry = box.vm.read("loader/entries/a.conf", "boot").decode()
     box.vm.write(

@@ -66,11 +66,11 @@ def shut_down(gateway: Machine, since: int) -> None:
     gateway.wait()
 
 
-def test_it_is_small_enough_to_be_sent(built: Built) -> None:
+def test_image_size_is_within_the_limit(built: Built) -> None:
     assert max(built.image.stat().st_size, built.image.with_suffix(".xz").stat().st_size) <= 250_000_000
 
 
-def test_the_first_start_puts_the_card_in_force(gateway: Machine) -> None:
+def test_first_boot_applies_the_card(gateway: Machine) -> None:
     allow_ssh(gateway)
     gateway.write("forebay.toml", f"{CARD}# an earlier version\n".encode() * 20)
     gateway.write("forebay.toml", CARD.encode())
@@ -93,7 +93,7 @@ def test_the_first_start_puts_the_card_in_force(gateway: Machine) -> None:
     assert DISK_BYTES - (start + size) * 512 < 2 * MIB
 
 
-def test_the_card_has_no_password_any_more_and_tells_what_was_wrong(gateway: Machine) -> None:
+def test_card_passwords_are_wiped_and_errors_reported(gateway: Machine) -> None:
     left = gateway.read("forebay.toml").decode()
     assert left == CARD.replace(PASSWORD, "").replace("battery staple", "")
     errors = gateway.read("forebay-errors.txt").decode()
@@ -110,7 +110,7 @@ def test_ssh_is_on_with_a_key_on_the_card(gateway: Machine) -> None:
     assert ssh(gateway, "hostname") == "line-4\n"
 
 
-def test_nothing_acknowledged_is_lost_when_the_plug_is_pulled(gateway: Machine) -> None:
+def test_power_cut_loses_no_acknowledged_message(gateway: Machine) -> None:
     acknowledged: list[int] = []
     publisher = connect(gateway, "machine")
 
@@ -150,12 +150,12 @@ def test_nothing_acknowledged_is_lost_when_the_plug_is_pulled(gateway: Machine) 
         assert got >= set(range(kept + 200))
 
 
-def test_the_second_start_was_the_same_machine(gateway: Machine) -> None:
+def test_second_boot_keeps_the_machine_identity(gateway: Machine) -> None:
     assert "line-4" in gateway.said()[-3000:]
     shut_down(gateway, 0)
 
 
-def test_a_factory_reset_leaves_nothing_and_takes_the_card_anew(gateway: Machine) -> None:
+def test_factory_reset_erases_data_and_reapplies_the_card(gateway: Machine) -> None:
     gateway.write("factory-reset.txt", b"")
     since = len(gateway.said())
     shown = boot(gateway)
@@ -182,7 +182,7 @@ def test_a_factory_reset_leaves_nothing_and_takes_the_card_anew(gateway: Machine
     shut_down(gateway, since)
 
 
-def test_on_a_data_partition_that_is_lost_the_gateway_starts_and_keeps_nothing(gateway: Machine) -> None:
+def test_gateway_starts_without_storing_if_the_data_partition_is_lost(gateway: Machine) -> None:
     """The inode table is overwritten, so nothing mounts and the temporary data is gone after the next boot."""
     offset = gateway.offset("data")
     with open(gateway.disk, "r+b") as disk:

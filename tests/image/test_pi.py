@@ -75,16 +75,16 @@ def pi(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Pi:
     )
 
 
-def test_the_disk_is_one_that_each_model_reads(pi: Pi) -> None:
+def test_partition_table_is_readable_by_each_model(pi: Pi) -> None:
     assert mbr_faults(pi.head) == []
 
 
 @pytest.mark.parametrize("model", MODELS, ids=lambda model: str(model.tree))
-def test_the_firmware_finds_what_it_reads(pi: Pi, model: Model) -> None:
+def test_firmware_finds_its_boot_files(pi: Pi, model: Model) -> None:
     assert faults(pi.boot, model) == []
 
 
-def test_nothing_else_is_there(pi: Pi) -> None:
+def test_boot_partition_has_no_extra_files(pi: Pi) -> None:
     """The partition has no files of an unbuilt slot, and none that the firmware would prefer."""
     found = {str(path.relative_to(pi.boot)) for path in pi.boot.rglob("*") if path.is_file()}
     read = {"config.txt", *(name for model in MODELS for name in STAGES[model.chip])}
@@ -96,7 +96,7 @@ def test_nothing_else_is_there(pi: Pi) -> None:
 
 @pytest.mark.parametrize("model", MODELS, ids=lambda model: str(model.tree))
 @pytest.mark.parametrize("devices", [CARD, USB], ids=["card", "usb"])
-def test_the_initrd_drives_all_that_the_disk_hangs_on(pi: Pi, model: Model, devices: dict[str, str]) -> None:
+def test_initrd_has_all_drivers_for_the_disk(pi: Pi, model: Model, devices: dict[str, str]) -> None:
     """The initrd has no udev, so it must load every driver by name."""
     tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
     used = [node for node in tree.all() if devices[model.chip] in node.compatible and node.is_used]
@@ -105,7 +105,7 @@ def test_the_initrd_drives_all_that_the_disk_hangs_on(pi: Pi, model: Model, devi
 
 
 @pytest.mark.parametrize("model", [model for model in MODELS if model.chip != "bcm2837"], ids=lambda m: str(m.tree))
-def test_the_root_drives_the_network_and_the_power_button(pi: Pi, model: Model) -> None:
+def test_root_has_the_network_and_power_button_drivers(pi: Pi, model: Model) -> None:
     tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
     used = [node for node in tree.all() if set(LATER) & set(node.compatible) and node.is_used]
     assert any(node.name.startswith("ethernet") for node in used)
@@ -138,7 +138,7 @@ def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path
     assert nodes(merged) == nodes(slot / "bcm2712-d-rpi-5-b.dtb")
 
 
-def test_the_initrd_can_start_the_board_again(pi: Pi) -> None:
+def test_initrd_can_reboot_the_board(pi: Pi) -> None:
     """The watchdog has no device tree node; its driver is built in."""
     assert "bcm2835_wdt" in pi.early
     assert pi.drives("brcm,bcm2712-pm" if IMAGE == "rpi5" else "brcm,bcm2835-pm")

@@ -76,7 +76,7 @@ def digest(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def test_a_good_one_stays_and_goes_on_request(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
+def test_good_update_is_kept_and_can_be_rolled_back(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
     """Refused bundles write nothing. Then update from a stick, roll back, and update from a web server.
 
     Data stored by the new version is still there in the old one.
@@ -129,7 +129,9 @@ def from_the_web(box: Appliance) -> None:
     ("bundle", "version", "said"),
     [("unhealthy", "98.0.0", "cannot write to /var/lib/forebay"), ("dead", "95.0.0", "every boot attempt failed")],
 )
-def test_the_way_back(tmp_path: Path, bundles: Bundles, stick: Path, bundle: str, version: str, said: str) -> None:
+def test_automatic_rollback(
+    tmp_path: Path, bundles: Bundles, stick: Path, bundle: str, version: str, said: str
+) -> None:
     """The rollback is automatic, reports its reason and keeps the queue."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
@@ -150,7 +152,7 @@ def comes_back(box: Appliance, bundle: str, version: str, said: str) -> None:
     assert f"{version}: rolled back: {last['reason']}" in box.ok("forebay update status")
 
 
-def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
+def test_rollback_after_boot_failures(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
     """The failures: broker or system does not start, kernel panic, unloadable program, invalid kernel."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
@@ -174,7 +176,7 @@ def test_the_way_back_from_other_troubles(tmp_path: Path, bundles: Bundles, stic
         box.drain()
 
 
-def test_the_power_goes_while_it_is_written(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
+def test_power_cut_during_installation(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
     """After a power cut at any point of an installation, the previous system boots with its queue."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()

@@ -149,7 +149,7 @@ class Walk:
 
 
 @pytest.mark.parametrize("number", range(WALKS))
-def test_none_is_lost_none_comes_twice_and_none_before_its_time(number: int) -> None:
+def test_delayed_messages_arrive_once_and_never_early(number: int) -> None:
     seed = SEED + number
     walk = Walk(seed)
     try:

@@ -182,7 +182,7 @@ def verdicts(plant: Plant, status: dict[str, Any]) -> dict[Flow, dict[str, Any]]
 
 
 @pytest.mark.parametrize("first", range(0, PLANTS, 100))
-def test_what_is_lost_is_what_the_doctor_has_predicted(status: dict[str, Any], first: int) -> None:
+def test_losses_match_the_doctors_prediction(status: dict[str, Any], first: int) -> None:
     wrong, outcomes = [], set()
     for seed in range(first, first + 100):
         plant = Plant(seed)

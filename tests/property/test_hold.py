@@ -235,7 +235,7 @@ class Walk:
 
 
 @pytest.mark.parametrize("part", range(4))
-def test_delivery_before_the_disk(part: int) -> None:
+def test_deferred_writes_lose_no_acknowledged_message(part: int) -> None:
     held = 0
     for number in range(part, WALKS, 4):
         walk = Walk(SEED + number)

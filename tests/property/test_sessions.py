@@ -65,7 +65,7 @@ def test_nothing_acknowledged_is_lost(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["plain", "failures", "expiry", "groups", "gathering"])
-def test_messages_need_no_collector_to_die(kind: str) -> None:
+def test_messages_are_freed_without_the_garbage_collector(kind: str) -> None:
     """The garbage collector does not track compiled objects, so cycles must be broken. Runs interpreted only."""
     gc.disable()
     try:

@@ -14,7 +14,7 @@ HOST, STATE, BUDGET = (f"unit/sparkplug/test_{name}.py" for name in ("host", "st
 
 RULES: dict[str, list[tuple[str, str]]] = {
     "data before the birth waits for it, in its own session": [
-        (INGEST, "the_same_before_the_birth_as_mqtt_js_sends_it"),
+        (INGEST, "old_seq_before_the_birth_as_mqtt_js_sends_it"),
         (REBIRTHS, "data_before_a_birth_waits_a_moment_for_it"),
         (REBIRTHS, "data_without_a_birth_is_asked_for_one_with_growing_pauses"),
         (SYSTEM, "alias_only_data_after_a_kill"),
@@ -23,20 +23,20 @@ RULES: dict[str, list[tuple[str, str]]] = {
     ],
     "an old seq after NBIRTH is no gap but late": [
         (INGEST, "an_old_seq_after_a_new_birth_is_late_and_no_gap"),
-        (VIEW, "a_replay_of_before_the_birth_is_history_with_the_names_of_then"),
-        (SEQUENCE, "replays_of_before_the_birth_are_late_and_open_no_hole"),
+        (VIEW, "data_from_before_the_birth_is_history_with_its_old_names"),
+        (SEQUENCE, "messages_from_before_the_birth_are_late_and_open_no_gap"),
     ],
     "the same seq and bytes at QoS 1 is dropped": [
-        (INGEST, "the_same_seq_and_bytes_again_are_given_to_nobody_but_acknowledged"),
-        (INGEST, "a_repetition_over_a_reconnect_although_its_seq_is_the_next"),
-        (INGEST, "the_answer_to_a_repetition_waits_for_the_first_one"),
-        (VIEW, "a_repetition_is_dropped_and_other_bytes_are_not"),
-        (SEQUENCE, "a_repetition_is_dropped_wherever_its_first_is"),
+        (INGEST, "duplicate_is_acknowledged_but_not_delivered"),
+        (INGEST, "duplicate_across_a_reconnect_with_the_next_seq"),
+        (INGEST, "duplicate_is_acknowledged_after_the_original"),
+        (VIEW, "duplicate_is_dropped_and_other_bytes_are_not"),
+        (SEQUENCE, "duplicate_is_dropped_wherever_its_original_is"),
     ],
     "the same seq with other bytes is a message of its own": [
         (INGEST, "the_same_seq_with_other_bytes_is_another_message"),
-        (INGEST, "the_same_bytes_in_order_are_no_repetition"),
-        (SEQUENCE, "the_same_seq_with_other_bytes_is_no_repetition"),
+        (INGEST, "same_bytes_in_order_are_not_a_duplicate"),
+        (SEQUENCE, "same_seq_with_other_bytes_is_not_a_duplicate"),
     ],
     "a gap of more than 256 is told by time": [
         (REBIRTHS, "a_gap_longer_than_the_counter_is_told_by_time"),
@@ -60,23 +60,23 @@ RULES: dict[str, list[tuple[str, str]]] = {
         (HOST, "a_retained_birth_is_not_believed"),
     ],
     "commands expire and are not replayed": [
-        ("conformance/test_sparkplug.py", "commands_that_waited_too_long_are_not_given"),
+        ("conformance/test_sparkplug.py", "expired_commands_are_not_delivered"),
         (NODE, "commands_of_another_time_or_for_others_are_not_carried_out"),
     ],
     "a stale STATE is told by its time, and contradicted by its host": [
-        (HOST_STATE, "a_stale_state_of_before_a_crash_is_replaced_by_a_newer_one"),
-        (HOST_STATE, "nobody_else_says_it"),
-        (HOST, "somebody_who_says_that_the_host_is_offline_is_contradicted"),
-        (STATE, "a_state_follows_what_is_not_newer"),
+        (HOST_STATE, "stale_state_from_before_a_crash_is_replaced"),
+        (HOST_STATE, "clients_cannot_publish_the_state"),
+        (HOST, "false_offline_state_is_corrected"),
+        (STATE, "state_follows_one_that_is_not_newer"),
         (NODE, "a_valid_offline_of_the_primary_host_ends_the_session"),
     ],
     "a STATE of 2.2 has no time and counts in its session alone": [
-        (HOST_STATE, "the_word_of_2_2_has_no_time_and_is_that_of_this_session_alone"),
+        (HOST_STATE, "legacy_state_has_no_timestamp"),
         (NODE, "a_legacy_state_counts_in_the_session_in_which_it_comes"),
     ],
     "rebirths have a pause for each node and a budget for all": [
         (REBIRTHS, "the_budget_of_all_nodes_bounds_a_storm"),
-        (REBIRTHS, "a_node_whose_holes_never_end_is_left_in_peace"),
+        (REBIRTHS, "node_with_endless_gaps_is_backed_off"),
         (BUDGET, "a_node_is_asked_at_once_and_then_with_growing_pauses"),
         (BUDGET, "all_together_stay_within_the_budget_and_nobody_is_passed_over"),
         (BUDGET, "no_order_of_events_exceeds_budget_or_pause"),

@@ -174,7 +174,7 @@ Links.TestCase.settings = settings(
 TestLinks = Links.TestCase
 
 
-def test_without_trouble_nothing_is_asked_missed_or_late() -> None:
+def test_faultless_run_has_no_rebirths_gaps_or_late_data() -> None:
     net = Net()
     server = Server(net, "a")
     host = Host("h")

@@ -149,7 +149,7 @@ def test_every_datatype_is_drawn() -> None:
 
 
 @given(PAYLOADS)
-def test_what_is_said_comes_back(payload: Payload) -> None:
+def test_payload_round_trip(payload: Payload) -> None:
     raw = encode(payload)
     again = decode(raw)
     assert again == payload

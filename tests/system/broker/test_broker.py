@@ -72,7 +72,7 @@ def impatient(tmp_path: Path) -> Iterator[Broker]:
 # Starting
 
 
-def test_the_ready_line_says_where_and_how(broker: Broker) -> None:
+def test_ready_line_names_listeners_and_build(broker: Broker) -> None:
     line = broker.log().splitlines()[0]
     wanted = rf"INFO forebay [\d.]+ listening on 127\.0\.0\.1:{broker.port} \((compiled|interpreted)\), data in .*data"
     assert re.fullmatch(wanted, line)
@@ -86,7 +86,7 @@ def test_every_listener_is_open_once_one_has_answered(tmp_path: Path) -> None:
             wire.ping()
 
 
-def test_what_only_payloads_need_is_loaded_with_the_first_of_them(broker: Broker) -> None:
+def test_protobuf_is_imported_with_the_first_sparkplug_payload(broker: Broker) -> None:
     """It costs megabytes that a gateway without Sparkplug nodes never needs."""
     maps = Path(f"/proc/{broker.pid}/maps")
     assert "google/_upb" not in maps.read_text()
@@ -99,27 +99,27 @@ def test_what_only_payloads_need_is_loaded_with_the_first_of_them(broker: Broker
             time.sleep(0.05)
 
 
-def test_a_port_in_use_is_one_line(broker: Broker, tmp_path: Path) -> None:
+def test_port_in_use_gives_a_one_line_error(broker: Broker, tmp_path: Path) -> None:
     line = refusal(Broker(tmp_path / "data", port=broker.port), tmp_path / "log")
     assert line == f"ERROR cannot listen on 127.0.0.1:{broker.port}: Address already in use"
 
 
-def test_a_data_directory_in_use_is_one_line(broker: Broker, tmp_path: Path) -> None:
+def test_data_directory_in_use_gives_a_one_line_error(broker: Broker, tmp_path: Path) -> None:
     line = refusal(Broker(broker.data_dir, port=free_port()), tmp_path / "log")
     assert f"pid {broker.pid}" in line
 
 
-def test_a_data_directory_that_cannot_be_is_one_line(tmp_path: Path) -> None:
+def test_invalid_data_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     assert str(tmp_path / "file") in refusal(Broker(tmp_path / "file" / "data"), tmp_path / "log")
 
 
-def test_an_address_of_another_machine_is_one_line(tmp_path: Path) -> None:
+def test_foreign_address_gives_a_one_line_error(tmp_path: Path) -> None:
     line = refusal(Broker(tmp_path / "data", arguments=["--listen", "192.0.2.1:1883"]), tmp_path / "log")
     assert "192.0.2.1:1883" in line
 
 
-def test_without_uvloop_it_serves_all_the_same(tmp_path: Path) -> None:
+def test_broker_runs_without_uvloop(tmp_path: Path) -> None:
     env = running_first(tmp_path, "import sys; sys.modules['uvloop'] = None")
     with Broker(tmp_path / "data", env=env) as broker:
         assert "/uvloop/" not in Path(f"/proc/{broker.pid}/maps").read_text()
@@ -148,7 +148,7 @@ def stuffed(broker: Broker) -> Wire:
     return deaf
 
 
-def test_garbage_is_closed_and_others_go_on(broker: Broker) -> None:
+def test_garbage_closes_only_its_own_connection(broker: Broker) -> None:
     with Wire.connect(broker.port, "steady") as steady:
         for garbage in (b"GET / HTTP/1.1\r\n\r\n", b"\0" * 100, os.urandom(1000), b"\x10\xff\xff\xff\xff\x7f"):
             with Wire.open(broker.port) as bad:
@@ -168,7 +168,7 @@ def test_half_a_packet_and_silence_ends_with_the_connect_timeout(impatient: Brok
         assert time.monotonic() - started > 1.0
 
 
-def test_a_flood_of_bad_packets_is_told_as_a_number(tmp_path: Path) -> None:
+def test_flood_of_bad_packets_is_logged_as_a_count(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         for _ in range(200):
             with Wire.open(broker.port) as bad:
@@ -207,7 +207,7 @@ def test_silent_connections_disturb_nobody(impatient: Broker) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def test_a_huge_packet_is_refused_with_its_reason_while_it_still_comes(broker: Broker) -> None:
+def test_oversized_packet_is_refused_before_it_is_complete(broker: Broker) -> None:
     with Wire.connect(broker.port, "huge", version=5) as wire:
         wire.send(b"\x30" + mqtt.varint(256 * 1024 * 1024 - 10) + b"\0\4some")
         with contextlib.suppress(OSError):
@@ -217,7 +217,7 @@ def test_a_huge_packet_is_refused_with_its_reason_while_it_still_comes(broker: B
         wire.expect_closed()
 
 
-def test_out_of_descriptors_it_rests_and_comes_back(tmp_path: Path) -> None:
+def test_listener_pauses_and_recovers_when_out_of_descriptors(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, contextlib.ExitStack() as sockets:
         resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (60, 60))
         for _ in range(80):
@@ -240,7 +240,7 @@ def sockets_of(broker: Broker) -> int:
     return sum(1 for line in lines if line.split()[1] == here and line.split()[3] in ("01", "08"))
 
 
-def test_a_peer_that_stays_after_its_last_word_is_closed(tmp_path: Path) -> None:
+def test_peer_that_stays_open_after_disconnect_is_closed(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "same", version=5) as stays:
         wait_until(lambda: sockets_of(broker) == 1, "the harness' own look is not over")
         with Wire.connect(broker.port, "same", version=5):
@@ -260,7 +260,7 @@ def test_a_peer_that_does_not_read_is_cut_off(tmp_path: Path) -> None:
 # Signals
 
 
-def test_sigterm_says_goodbye_and_ends_well(tmp_path: Path) -> None:
+def test_sigterm_disconnects_clients_and_exits_with_0(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         with Wire.connect(broker.port, "five", version=5) as five, Wire.connect(broker.port, "four") as four:
             assert broker.process is not None
@@ -273,7 +273,7 @@ def test_sigterm_says_goodbye_and_ends_well(tmp_path: Path) -> None:
         assert not (broker.data_dir / "control.sock").exists()
 
 
-def test_sigterm_waits_for_no_deaf_peer(tmp_path: Path) -> None:
+def test_sigterm_does_not_wait_for_a_peer_that_does_not_read(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, stuffed(broker):
         assert broker.sigterm(30) == 0
 
@@ -304,7 +304,7 @@ def test_a_second_signal_quits_at_once(tmp_path: Path) -> None:
         assert "connections open" not in broker.log()  # as at the end of its patience
 
 
-def test_sighup_takes_good_settings_and_keeps_the_old_for_bad_ones(tmp_path: Path) -> None:
+def test_sighup_applies_valid_settings_and_ignores_invalid_ones(tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("[mqtt]\nmax_topic_levels = 2\n")
     with Broker(tmp_path / "data", arguments=["--config", str(config)]) as broker:
@@ -423,7 +423,7 @@ def test_the_control_socket_shows_and_removes_sessions(broker: Broker) -> None:
         ask(path, {"cmd": "explode"})
 
 
-def test_the_command_line_asks_it(broker: Broker) -> None:
+def test_cli_reaches_the_control_socket(broker: Broker) -> None:
     shown = subprocess.run(
         [broker.python, "-m", "gateway", "status", "--data-dir", str(broker.data_dir)],
         env=broker.environment(), capture_output=True, text=True, check=True, timeout=60,

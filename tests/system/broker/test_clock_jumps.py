@@ -201,7 +201,7 @@ def wait_until(port: int, trust: ssl.SSLContext, *, let_in: bool) -> None:
         time.sleep(0.2)
 
 
-def test_certificates_go_by_the_wall_clock_and_standing_connections_do_not_notice(tmp_path: Path) -> None:
+def test_certificates_follow_the_wall_clock_and_open_connections_stay(tmp_path: Path) -> None:
     """Ten years ahead a client's certificate has expired; with the right time it is let in again."""
     authority, port = trustme.CA(), free_port()
     in_a_year = datetime.datetime.fromtimestamp(time.clock_gettime(time.CLOCK_REALTIME) + 31_536_000, datetime.UTC)

@@ -59,7 +59,7 @@ def publish_until_killed(broker: Broker, chance: random.Random, first: int) -> t
     return number, acknowledged
 
 
-def test_what_was_acknowledged_comes_once_whenever_it_is_killed(tmp_path: Path) -> None:
+def test_acknowledged_delayed_message_arrives_once_despite_kills(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     number, acknowledged = 0, set[int]()
     with Broker(tmp_path / "data") as broker:
@@ -85,7 +85,7 @@ def test_what_was_acknowledged_comes_once_whenever_it_is_killed(tmp_path: Path) 
         assert len(came) == len(set(came)), f"twice, seed {SEED}"
 
 
-def test_status_shows_what_waits(tmp_path: Path) -> None:
+def test_status_shows_delayed_messages(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         with Wire.connect(broker.port, "p", 5) as publisher:
             publisher.publish_done("$delayed/600/t", b"x")
@@ -96,7 +96,7 @@ def test_status_shows_what_waits(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not any(Path(path).exists() for path in FAKETIME_LIBRARIES), reason="libfaketime is not installed")
-def test_a_wall_clock_that_jumps_moves_nothing(tmp_path: Path) -> None:
+def test_wall_clock_jump_does_not_move_due_times(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", faketime="+0") as broker:
         with Wire.connect(broker.port, "s", 5) as client:
             client.subscribe("t", qos=1)

@@ -93,7 +93,7 @@ def test_nothing_is_acknowledged_into_a_file_that_is_gone(tmp_path: Path, what: 
     assert "database gone" in broker.log()
 
 
-def test_one_segment_is_a_whole_life(broker: Broker) -> None:
+def test_whole_session_in_one_tcp_segment(broker: Broker) -> None:
     with Wire.connect(broker.port, "sink", clean=False) as sink:
         sink.subscribe("whole", qos=2)
         want = []

@@ -139,7 +139,7 @@ def test_counters_agree_with_the_ledger_after_a_chaotic_run(tmp_path: Path) -> N
         agrees(page, broker, before)
 
 
-def test_a_broken_line_is_no_metric(tmp_path: Path) -> None:
+def test_client_ids_cannot_break_the_metrics_format(tmp_path: Path) -> None:
     """Client ids with any characters are escaped correctly."""
     broker, page = broker_with_page(tmp_path / "data")
     name = 'odd "name" {x="y"} # \\'

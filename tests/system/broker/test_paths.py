@@ -131,7 +131,7 @@ levels = pytest.mark.parametrize("qos", [0, 1])
 
 @pytest.mark.parametrize("path", ALL)
 @levels
-def test_write_and_flush_sends_each_message_with_its_turn(tmp_path: Path, path: str, qos: int) -> None:
+def test_write_and_flush_sends_each_message_immediately(tmp_path: Path, path: str, qos: int) -> None:
     """Two paths flush at once by default. The third batches, and flushes at the end of each batch."""
     with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
         taker, giver = Taker(started, path, qos), Giver(started)
@@ -154,7 +154,7 @@ def test_only_the_count_flushes_and_one_read_brings_all(broker: Broker, path: st
 
 @paths
 @levels
-def test_the_count_is_each_connection_s_own(broker: Broker, path: str, qos: int) -> None:
+def test_flush_count_is_per_connection(broker: Broker, path: str, qos: int) -> None:
     giver = Giver(broker)
     one, other = Taker(broker, path, qos), Taker(broker, path, qos)
     for number in range(4):
@@ -167,7 +167,7 @@ def test_the_count_is_each_connection_s_own(broker: Broker, path: str, qos: int)
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_a_count_of_0_or_1_lets_nothing_wait(tmp_path: Path, count: int) -> None:
+def test_count_of_0_or_1_disables_buffering(tmp_path: Path, count: int) -> None:
     counts = ("mqtt.buffered-msg-count", "mqtt.persistent-session.device.persisted-messages.buffered-msg-count")
     with Broker(tmp_path / "data", {**GATHER, **dict.fromkeys(counts, count)}) as started:
         giver = Giver(started)
@@ -178,7 +178,7 @@ def test_a_count_of_0_or_1_lets_nothing_wait(tmp_path: Path, count: int) -> None
 
 
 @pytest.mark.parametrize("flush", [True, False])
-def test_what_one_turn_brings_shares_a_write(tmp_path: Path, flush: bool) -> None:
+def test_messages_of_one_iteration_share_a_write(tmp_path: Path, flush: bool) -> None:
     """No message waits for a later iteration. ``flush`` disables batching on the third path."""
     settings = {
         "client_type": "app-*=application",
@@ -204,7 +204,7 @@ def test_idle_time_flushes_once_it_has_passed(restless: Broker, path: str, qos: 
 
 @paths
 @levels
-def test_every_other_packet_flushes_at_once_and_takes_along_what_waits(broker: Broker, path: str, qos: int) -> None:
+def test_other_packets_flush_buffered_messages(broker: Broker, path: str, qos: int) -> None:
     taker, giver = Taker(broker, path, qos), Giver(broker)
     giver.give(taker, 0, 1)
     taker.wire.send(b"\xc0\x00")
@@ -225,7 +225,7 @@ OTHERS = {
 
 @paths
 @pytest.mark.parametrize("kind", OTHERS)
-def test_each_kind_of_other_packet_takes_along_what_waits(broker: Broker, path: str, kind: str) -> None:
+def test_each_packet_type_flushes_buffered_messages(broker: Broker, path: str, kind: str) -> None:
     taker, giver = Taker(broker, path, 0), Giver(broker)
     giver.give(taker, 0, 1)
     sent, answer = OTHERS[kind]
@@ -238,7 +238,7 @@ def test_each_kind_of_other_packet_takes_along_what_waits(broker: Broker, path: 
 
 
 @paths
-def test_a_pubrel_flushes_at_once_and_takes_along_what_waits(broker: Broker, path: str) -> None:
+def test_pubrel_flushes_buffered_messages(broker: Broker, path: str) -> None:
     taker, giver = Taker(broker, path, 2), Giver(broker)
     giver.give(taker, 0, qos=2)
     first = taker.published()
@@ -276,7 +276,7 @@ def test_a_full_window_flushes(tmp_path: Path, path: str) -> None:
 
 @paths
 @levels
-def test_eviction_by_size_flushes_the_least_recent_with_a_line(tmp_path: Path, path: str, qos: int) -> None:
+def test_eviction_by_size_flushes_the_least_recent_and_logs_it(tmp_path: Path, path: str, qos: int) -> None:
     size = {"mqtt.buffered-delivery.session-cache-max-size": 2}
     with Broker(tmp_path / "data", {**GATHER, **size}) as started:
         giver = Giver(started)
@@ -303,7 +303,7 @@ def test_eviction_by_expiry_flushes(tmp_path: Path, path: str, qos: int) -> None
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_shutdown_flushes_all_of_it(tmp_path: Path, version: int) -> None:
+def test_shutdown_flushes_all_buffers(tmp_path: Path, version: int) -> None:
     with Broker(tmp_path / "data", GATHER) as started:
         giver = Giver(started)
         takers = [Taker(started, path, qos, version) for path in GATHERING for qos in (0, 1)]
@@ -320,7 +320,7 @@ def test_shutdown_flushes_all_of_it(tmp_path: Path, version: int) -> None:
 
 
 @paths
-def test_a_connection_that_ends_leaves_nothing_that_would_be_flushed_to_the_next(broker: Broker, path: str) -> None:
+def test_buffered_messages_do_not_leak_to_the_next_connection(broker: Broker, path: str) -> None:
     """QoS 1 of a persistent session comes again on the next connection, as a new message there; QoS 0 was sent."""
     taker, giver = Taker(broker, path, 1), Giver(broker)
     giver.give(taker, 0)
@@ -348,7 +348,7 @@ def test_the_end_of_a_batch_flushes_whatever_the_count(broker: Broker) -> None:
     assert numbers(came) == list(range(25))
 
 
-def test_more_than_a_batch_follows_behind_it(tmp_path: Path) -> None:
+def test_backlog_beyond_one_batch_follows_at_once(tmp_path: Path) -> None:
     """500 messages are sent in three batches, without waiting for acknowledgements or more traffic."""
     with Broker(tmp_path / "data", {"client_type": "app-*=application", "mqtt.max_inflight": 1000}) as started:
         taker, giver = Taker(started, APPLICATION, 1), Giver(started)
@@ -376,7 +376,7 @@ def test_the_publishes_and_pubrels_of_a_batch_come_in_one_read(broker: Broker) -
     assert kinds(taker.read(SOON_S)) == [mqtt.CONNACK, mqtt.PUBREL, mqtt.PUBLISH, mqtt.PUBLISH]
 
 
-def test_another_type_keeps_what_is_queued(tmp_path: Path) -> None:
+def test_changing_client_type_keeps_the_queue(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
         taker, giver = Taker(started, APPLICATION, 1), Giver(started)
         taker.wire.disconnect()
@@ -388,7 +388,7 @@ def test_another_type_keeps_what_is_queued(tmp_path: Path) -> None:
         assert [int(packet["payload"]) for packet in taker.wire.take(10)] == list(range(10))
 
 
-def test_what_waits_is_bytes_that_the_broker_holds_not_the_kernel(broker: Broker) -> None:
+def test_buffered_messages_are_not_yet_written_to_the_socket(broker: Broker) -> None:
     """A message that waits was not written: the socket of the subscriber has nothing to read."""
     taker, giver = Taker(broker, DIRECT, 0), Giver(broker)
     giver.give(taker, 0)

@@ -133,7 +133,7 @@ def answered(qos: int) -> list[str]:
 
 
 DIFFERENCES: Final = {
-    # test_retry_under_a_cap_is_a_copy_now, test_retry_after_is_a_copy_after_d and test_at_the_cap... see the order
+    # test_retry_with_max_attempts_publishes_a_copy_at_once, test_retry_after_publishes_a_delayed_copy and test_at_the_cap... see the order
     "a copy is published": "before the original is acknowledged, and the broker has acknowledged it",
     # test_a_copy_that_waits_outlives_the_consumer
     "a copy waits for its delay": (
@@ -147,7 +147,7 @@ DIFFERENCES: Final = {
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("outcome", [ack(), drop(), None], ids=["ack", "drop", "nothing"])
-async def test_ack_and_drop_acknowledge_and_it_is_finished(
+async def test_ack_and_drop_both_acknowledge(
     case: Case, qos: int, outcome: Outcome | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos)
@@ -166,7 +166,7 @@ async def test_ack_and_drop_acknowledge_and_it_is_finished(
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_retry_with_nothing_declared_sends_nothing_and_it_comes_back_on_resume(
+async def test_undeclared_retry_is_redelivered_on_resume(
     case: Case, qos: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos)
@@ -185,7 +185,7 @@ async def test_retry_with_nothing_declared_sends_nothing_and_it_comes_back_on_re
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_retry_under_a_cap_is_a_copy_now(case: Case, qos: int) -> None:
+async def test_retry_with_max_attempts_publishes_a_copy_at_once(case: Case, qos: int) -> None:
     case.subscribe(qos=qos, max_attempts=3)
     case.says = [retry()]
     async with case.running():
@@ -202,7 +202,7 @@ async def test_retry_under_a_cap_is_a_copy_now(case: Case, qos: int) -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_retry_after_is_a_copy_after_d(case: Case, qos: int) -> None:
+async def test_retry_after_publishes_a_delayed_copy(case: Case, qos: int) -> None:
     """The copy is at the broker or in the journal before the original is acknowledged."""
     case.subscribe(qos=qos)
     case.says = [retry_after(1)]
@@ -342,7 +342,7 @@ def forwarded(case: Case, name: str) -> list[tuple[int, Any]]:
     return sorted((pair for pair in case.recorder.packets[name].props if pair[0] not in mine), key=lambda pair: pair[0])
 
 
-async def test_below_the_cap_a_topic_is_its_own_address(case: Case) -> None:
+async def test_retry_copy_goes_to_the_original_topic(case: Case) -> None:
     case.subscribe(max_attempts=5)
     case.says = [retry(), retry_after(1)]
     async with case.running():
@@ -354,7 +354,7 @@ async def test_below_the_cap_a_topic_is_its_own_address(case: Case) -> None:
         assert forwarded(case, "d3") == [*FULL, (mqtt.USER_PROPERTY, (RETRY_COUNT, "2"))]
 
 
-async def test_a_shared_topic_too(case: Case) -> None:
+async def test_retry_copy_of_a_shared_topic_goes_to_the_original_topic(case: Case) -> None:
     case.subscribe(shared="workers", max_attempts=3)
     case.says = [retry()]
     async with case.running():
@@ -373,7 +373,7 @@ async def test_a_filter_names_the_topic_of_its_copies(case: Case) -> None:
         assert [message.attempt for message in case.got] == [1, 2, 3]
 
 
-async def test_or_makes_it_for_each_delivery(case: Case) -> None:
+async def test_retry_topic_can_be_computed_per_delivery(case: Case) -> None:
     case.subscribe(
         MqttFilter(f"{case.name}/#", retry_to=lambda message: f"{case.name}/again/{message.payload.decode()}"),
         max_attempts=3,
@@ -387,7 +387,7 @@ async def test_or_makes_it_for_each_delivery(case: Case) -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("outcome", [retry(), retry_after(60)], ids=["retry", "retry_after"])
-async def test_at_the_cap_it_goes_to_the_dead_letter_topic_unchanged(case: Case, qos: int, outcome: Outcome) -> None:
+async def test_last_attempt_is_dead_lettered_unchanged(case: Case, qos: int, outcome: Outcome) -> None:
     dead = f"{case.name}-dead"
     case.subscribe(qos=qos, max_attempts=3, dead_letter=dead)
     case.says = [outcome]
@@ -406,7 +406,7 @@ async def test_at_the_cap_it_goes_to_the_dead_letter_topic_unchanged(case: Case,
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_at_the_cap_without_a_dead_letter_it_is_acknowledged_and_let_go(
+async def test_last_attempt_without_dead_letter_topic_is_acknowledged(
     case: Case, qos: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos, max_attempts=2)
@@ -419,7 +419,7 @@ async def test_at_the_cap_without_a_dead_letter_it_is_acknowledged_and_let_go(
         assert any("had its last attempt" in record.getMessage() for record in caplog.records)
 
 
-async def test_a_dead_letter_alone_takes_every_failure_at_once(case: Case) -> None:
+async def test_dead_letter_topic_alone_takes_the_first_failure(case: Case) -> None:
     dead = f"{case.name}-dead"
     case.subscribe(dead_letter=dead)
     case.says = [retry(), retry_after(60)]
@@ -461,7 +461,7 @@ async def started(case: Case, source: Source, declared: dict[str, Any]) -> None:
     await case.app.run()
 
 
-async def test_what_does_not_start(case: Case) -> None:
+async def test_invalid_declarations_prevent_the_start(case: Case) -> None:
     name = case.name
     wrong: list[tuple[dict[str, Any], Source, dict[str, Any], str]] = [
         ({}, MqttFilter(f"{name}/#"), {"max_attempts": 3}, "retries need a topic"),
@@ -499,7 +499,7 @@ async def test_overlapping_filters_are_told_apart_by_their_identifiers(case: Cas
         await until(lambda: case.app.stats.slots == 0)
 
 
-async def test_on_3_1_1_they_do_not_start(case: Case) -> None:
+async def test_overlapping_filters_are_refused_on_311(case: Case) -> None:
     case.consumer(version="3.1.1")
     case.subscribe()
     case.app.subscribe(MqttFilter(f"{case.name}/#"))(print)
@@ -507,7 +507,7 @@ async def test_on_3_1_1_they_do_not_start(case: Case) -> None:
         await asyncio.wait_for(case.app.run(), TIMEOUT_S)
 
 
-async def test_3_1_1(broker: Server, tmp_path: Path) -> None:
+async def test_settlement_on_mqtt_311(broker: Server, tmp_path: Path) -> None:
     """Without user properties nothing is counted; retry_after and a dead letter alone need no count."""
     async with Recorder(broker.port, 4) as recorder:
         case = Case(broker, recorder, tmp_path, "old")

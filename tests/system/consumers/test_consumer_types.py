@@ -13,7 +13,7 @@ from tests.system.drivers import NODE, install_npm
 
 
 @pytest.mark.timeout(180)
-def test_all_that_the_sdk_shows_has_a_type(tmp_path: Path) -> None:
+def test_public_sdk_is_fully_typed(tmp_path: Path) -> None:
     reason = install_npm("pyright")
     if reason:
         pytest.skip(reason)

@@ -145,7 +145,7 @@ def told(capsys: pytest.CaptureFixture[str], **figures: object) -> None:
 
 
 @pytest.mark.timeout(600 + 10 * SECONDS)
-def test_away_no_more_than_four_times_the_payload(
+def test_offline_collector_costs_at_most_four_times_the_payload(
     disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before, commits = disk.written(), store(broker)["commits"]
@@ -172,7 +172,9 @@ def test_away_no_more_than_four_times_the_payload(
 
 
 @pytest.mark.timeout(600 + 10 * SECONDS)
-def test_online_hardly_anything(disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]) -> None:
+def test_online_collector_causes_almost_no_writes(
+    disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]
+) -> None:
     collector = Collector(broker.port)
     publisher = Publisher(broker.port)
     publisher.run(8)  # blocks of packet ids become as long as the rate asks for

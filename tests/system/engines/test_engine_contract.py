@@ -103,7 +103,7 @@ def outside(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
         yield made
 
 
-def test_what_is_acknowledged_is_there_after_a_crash_in_its_order(site: Site) -> None:
+def test_acknowledged_messages_survive_a_crash_in_order(site: Site) -> None:
     site.application().close()
     site.publish(0, 200)
     site.gateway.restart()
@@ -111,7 +111,7 @@ def test_what_is_acknowledged_is_there_after_a_crash_in_its_order(site: Site) ->
         assert numbers(wire.take(200, WAIT_S)) == list(range(200))
 
 
-def test_a_reader_goes_on_where_it_stood(site: Site) -> None:
+def test_reader_resumes_at_its_position(site: Site) -> None:
     wire = site.application()
     site.publish(0, 10)
     assert numbers(wire.take(10, WAIT_S)) == list(range(10))
@@ -121,7 +121,7 @@ def test_a_reader_goes_on_where_it_stood(site: Site) -> None:
         assert numbers(wire.take(20, WAIT_S)) == list(range(10, 30))
 
 
-def test_what_is_not_settled_comes_again_and_nothing_before_it(site: Site) -> None:
+def test_only_unacknowledged_messages_are_redelivered(site: Site) -> None:
     wire = site.application()
     site.publish(0, 10)
     came = [wire.expect(mqtt.PUBLISH, WAIT_S) for _ in range(10)]
@@ -135,7 +135,7 @@ def test_what_is_not_settled_comes_again_and_nothing_before_it(site: Site) -> No
         assert numbers(wire.take(len(rest), WAIT_S)) == rest
 
 
-def test_one_that_is_never_settled_holds_nobody_up(site: Site) -> None:
+def test_unacknowledged_message_does_not_block_others(site: Site) -> None:
     with site.application("app-slow") as slow, site.application("app-1") as quick:
         site.publish(0, 50)
         first = slow.expect(mqtt.PUBLISH, WAIT_S)
@@ -169,7 +169,7 @@ def test_an_expired_message_does_not_come(site: Site) -> None:
         assert numbers(wire.take(1, WAIT_S)) == [2]
 
 
-def test_a_filter_that_ends_brings_nothing_more_and_a_new_one_does(site: Site) -> None:
+def test_subscription_changes_apply_to_new_messages(site: Site) -> None:
     with site.application(filter="plant/a") as wire:
         site.publish(0, 1)
         assert numbers(wire.take(1, WAIT_S)) == [0]
@@ -180,7 +180,7 @@ def test_a_filter_that_ends_brings_nothing_more_and_a_new_one_does(site: Site) -
         assert numbers(wire.take(1, WAIT_S)) == [2]
 
 
-def test_a_fresh_start_has_nothing_of_before(site: Site) -> None:
+def test_clean_start_discards_the_backlog(site: Site) -> None:
     site.application().close()
     site.publish(0, 5)
     with Wire.connect(
@@ -191,7 +191,7 @@ def test_a_fresh_start_has_nothing_of_before(site: Site) -> None:
         assert numbers(wire.take(1, WAIT_S)) == [5]
 
 
-def test_what_everybody_has_is_deleted(site: Site) -> None:
+def test_messages_acknowledged_by_all_are_deleted(site: Site) -> None:
     if not site.rig.trims:
         pytest.skip(f"{site.kind} deletes by age and size alone")
     with site.application() as wire:
@@ -200,7 +200,7 @@ def test_what_everybody_has_is_deleted(site: Site) -> None:
         site.until(lambda: site.stored() == 0)
 
 
-def test_while_the_engine_is_down_all_waits_here_and_then_comes_in_order(outside: Site) -> None:
+def test_messages_queue_locally_while_the_engine_is_down(outside: Site) -> None:
     with outside.application() as wire:
         outside.publish(0, 20)
         assert numbers(wire.take(20, WAIT_S)) == list(range(20))
@@ -213,7 +213,7 @@ def test_while_the_engine_is_down_all_waits_here_and_then_comes_in_order(outside
         assert [n for n in numbers(wire.take(40, WAIT_S)) if n >= 20] == list(range(20, 60))
 
 
-def test_a_gateway_that_starts_without_its_engine_serves_all_the_same(outside: Site) -> None:
+def test_gateway_starts_without_its_engine(outside: Site) -> None:
     outside.application().close()
     outside.rig.kill9()
     outside.gateway.restart()

@@ -67,7 +67,7 @@ async def read(cursor: Cursor, count: int, settle: bool = True, most: int = 1000
     return got
 
 
-async def test_what_is_appended_is_read_in_order_and_settled_once(engine: KafkaEngine) -> None:
+async def test_appended_records_are_read_once_and_in_order(engine: KafkaEngine) -> None:
     cursor = await engine.open("app", ["line/#"], False, False)
     assert await append(engine, 1, records(0, 3000)) == 3000
     assert await read(cursor, 2500) == list(range(2500))
@@ -80,7 +80,7 @@ async def test_what_is_appended_is_read_in_order_and_settled_once(engine: KafkaE
     await cursor.close()
 
 
-async def test_everything_of_a_record_comes_back(engine: KafkaEngine) -> None:
+async def test_record_round_trip(engine: KafkaEngine) -> None:
     sent = [
         Record("a/ä", b"", 0, True, b"\x26\0\x01k\0\x01v", 0),
         Record("a/b", bytes(range(256)), 1, False, b"", 1_800_000_000_123),
@@ -112,7 +112,7 @@ async def test_no_more_than_a_pack_is_read_and_not_committed(engine: KafkaEngine
     await again.close()
 
 
-async def test_each_application_gets_what_it_asked_for_when_it_was_appended(engine: KafkaEngine) -> None:
+async def test_filters_apply_at_append_time(engine: KafkaEngine) -> None:
     one = await engine.open("one", ["line/1", "line/+/x"], False, False)
     await engine.declare("two", ["line/#"], False)
     await append(engine, 1, records(0, 5, "line/1"))
@@ -127,7 +127,7 @@ async def test_each_application_gets_what_it_asked_for_when_it_was_appended(engi
     await two.close()
 
 
-async def test_one_that_begins_anew_gets_nothing_of_before(engine: KafkaEngine) -> None:
+async def test_fresh_cursor_skips_earlier_records(engine: KafkaEngine) -> None:
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 50))
     await cursor.close()
@@ -142,7 +142,7 @@ async def test_one_that_begins_anew_gets_nothing_of_before(engine: KafkaEngine) 
     await cursor.close()
 
 
-async def test_a_record_that_is_given_again_is_kept_once(engine: KafkaEngine) -> None:
+async def test_retried_record_is_stored_once(engine: KafkaEngine) -> None:
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 10))
     await append(engine, 6, records(5, 10))
@@ -151,7 +151,7 @@ async def test_a_record_that_is_given_again_is_kept_once(engine: KafkaEngine) ->
     await cursor.close()
 
 
-async def test_what_no_gateway_wrote_is_passed_over(engine: KafkaEngine, kafka: Kafka) -> None:
+async def test_foreign_records_are_skipped(engine: KafkaEngine, kafka: Kafka) -> None:
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 1))
     async with AIOKafkaProducer(bootstrap_servers=kafka.address) as other:
@@ -163,7 +163,7 @@ async def test_what_no_gateway_wrote_is_passed_over(engine: KafkaEngine, kafka: 
     await cursor.close()
 
 
-async def test_an_application_that_ends_while_kafka_is_away_stops_nobody(engine: KafkaEngine, kafka: Kafka) -> None:
+async def test_session_end_during_a_kafka_outage_blocks_nobody(engine: KafkaEngine, kafka: Kafka) -> None:
     """Its topic is deleted while something is on its way there."""
     await engine.declare("gone", ["#"], False)
     await engine.declare("stays", ["#"], False)
@@ -185,7 +185,7 @@ async def test_an_application_that_ends_while_kafka_is_away_stops_nobody(engine:
     await cursor.close()
 
 
-async def test_what_fell_off_unread_is_counted(
+async def test_records_deleted_unread_are_counted(
     engine: KafkaEngine, kafka: Kafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     cursor = await engine.open("app", ["#"], False, False)
@@ -236,7 +236,7 @@ async def test_an_absent_application_keeps_its_offset_fresh_after_a_restart(
     await after.close()
 
 
-async def test_a_topic_that_somebody_deletes_is_made_anew(engine: KafkaEngine, kafka: Kafka) -> None:
+async def test_deleted_topic_is_recreated(engine: KafkaEngine, kafka: Kafka) -> None:
     await engine.declare("app", ["#"], False)
     await append(engine, 1, records(0, 1))
     admin = AIOKafkaAdminClient(bootstrap_servers=kafka.address)
@@ -255,7 +255,7 @@ async def test_a_topic_that_somebody_deletes_is_made_anew(engine: KafkaEngine, k
     await cursor.close()
 
 
-async def test_a_record_that_no_topic_takes_is_told(kafka: Kafka) -> None:
+async def test_record_rejected_by_its_topic_is_reported(kafka: Kafka) -> None:
     engine = KafkaEngine(KafkaOptions(servers=[kafka.address], prefix="small.", packet_bytes=1, timeout_s=3))
     await engine.connect()
     await engine.declare("app", ["#"], False)

@@ -90,7 +90,7 @@ def machine(
         yield booted
 
 
-def test_it_installs_and_serves(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
+def test_package_installs_and_serves(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
     machine.run("dpkg", "-i", f"/root/{packages[0].name}", env=QUIET)
     assert machine.asks("systemctl", "is-active", "forebay.service") == "active"
     Wire.connect(port).close()
@@ -119,7 +119,7 @@ def test_the_sandbox_holds_broker_and_page(machine: Machine, port: int, page: in
     assert served.stdout == "200\n", served.stderr
 
 
-def test_users_are_known_and_the_boot_is_too(machine: Machine, port: int) -> None:
+def test_users_and_boot_id_work_in_the_sandbox(machine: Machine, port: int) -> None:
     """Hashing by cffi, the control socket and files that root wrote, all through the sandbox."""
     machine.run("forebay", "user", "add", "ana", env={"FOREBAY_PASSWORD": "secret"})
     assert machine.asks("stat", "-c", "%U %a", "/var/lib/forebay/passwd") == "forebay 600"
@@ -157,7 +157,7 @@ def test_an_upgrade_keeps_sessions_and_refuses_nobody(machine: Machine, packages
     assert machine.asks("dpkg-query", "-W", "-f", "${Version}", "forebay") == "1.0.1"
 
 
-def test_the_machine_does_its_worst(machine: Machine, port: int, disk: str) -> None:
+def test_service_recovers_from_system_faults(machine: Machine, port: int, disk: str) -> None:
     """kill -9, a frozen process, a full disk, then a file system that finds itself damaged."""
     machine.run("mkdir", "-p", "/etc/systemd/system/forebay.service.d")
     drop_in = machine.root / "etc/systemd/system/forebay.service.d/soon.conf"

@@ -44,7 +44,7 @@ def test_store_and_forward_as_written(tmp_path: Path) -> None:
     assert any(re.match(r"\s*collector +(away|offline) +1000\b", line) for line in lines[:-1000])
 
 
-def test_the_two_commands_are_targets() -> None:
+def test_readme_commands_are_make_targets() -> None:
     readme, makefile = (REPO / "README.md").read_text(), (REPO / "Makefile").read_text()
     for target in re.findall(r"make ([a-z]+)", readme):
         assert re.search(rf"^{target}:", makefile, re.MULTILINE), target

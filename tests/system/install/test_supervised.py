@@ -61,7 +61,7 @@ class Queue:
             assert [packet["payload"] for packet in wire.take(len(self._kept))] == self._kept
 
 
-def test_it_says_ready_when_it_serves_and_stopping_when_it_goes(tmp_path: Path, port: int) -> None:
+def test_notifies_ready_and_stopping(tmp_path: Path, port: int) -> None:
     with supervised(tmp_path, port) as unit:
         Wire.connect(port).close()
         assert unit.messages == ["READY=1", f"STATUS=listening on 127.0.0.1:{port}"]
@@ -86,7 +86,7 @@ def test_a_reload_is_announced_and_ends_with_ready(tmp_path: Path, port: int) ->
         Wire.connect(port).close()
 
 
-def test_the_status_page_answers_for_nobody(tmp_path: Path, port: int) -> None:
+def test_status_page_does_not_notify_systemd(tmp_path: Path, port: int) -> None:
     page = free_port()
     with supervised(tmp_path, port, "--set", f"http.listen=127.0.0.1:{page}", watchdog_s=WATCHDOG_S) as unit:
         unit.wait_for(lambda: served(page), "no status page")
@@ -100,7 +100,7 @@ def served(port: int) -> bool:
     return False
 
 
-def test_a_frozen_process_is_put_down_and_nothing_acknowledged_is_lost(tmp_path: Path, port: int, queue: Queue) -> None:
+def test_watchdog_kills_a_frozen_process_without_loss(tmp_path: Path, port: int, queue: Queue) -> None:
     with supervised(tmp_path, port, watchdog_s=WATCHDOG_S) as unit:
         queue.open()
         queue.publish(b"before")
@@ -112,7 +112,7 @@ def test_a_frozen_process_is_put_down_and_nothing_acknowledged_is_lost(tmp_path:
         assert unit.endings == [-signal.SIGKILL]  # a stopped process does not take the SIGABRT
 
 
-def test_a_busy_event_loop_is_put_down(tmp_path: Path, port: int) -> None:
+def test_watchdog_kills_a_hung_event_loop(tmp_path: Path, port: int) -> None:
     """The store's thread still responds, but the event loop hangs."""
     (tmp_path / "spin").mkdir()
     (tmp_path / "spin" / "sitecustomize.py").write_text(SPIN)
@@ -141,7 +141,7 @@ gateway.settings.table.Settings.reload = spin
 """
 
 
-def test_a_disk_that_hangs_is_no_life(tmp_path: Path, port: int, queue: Queue) -> None:
+def test_watchdog_kills_a_broker_with_a_hung_disk(tmp_path: Path, port: int, queue: Queue) -> None:
     """The event loop goes on, the thread that commits does not."""
     library = build_c(REPO / "tests/system/hang.c", tmp_path / "hang.so", "-shared", "-fPIC")
     flag = tmp_path / "hangs"
@@ -217,7 +217,7 @@ def test_no_restart_and_no_crash_refuses_a_connection(tmp_path: Path, port: int,
         queue.check()
 
 
-def test_sockets_go_by_address_and_by_name(tmp_path: Path, port: int) -> None:
+def test_inherited_sockets_match_by_address_and_name(tmp_path: Path, port: int) -> None:
     by_name, nobodys = free_port(), free_port()
     line = [sys.executable, "-m", "gateway", "run", "--listen", f"127.0.0.1:{port}", "--data-dir", str(tmp_path / "d")]
     handed = [(name, ("127.0.0.1", at)) for name, at in (("x", port), ("tcp", by_name), ("y", nobodys))]

@@ -137,7 +137,7 @@ def path_of(line: str, known: set[str]) -> str:
     return " ".join(words[:2]) if " ".join(words[:2]) in known else words[0]
 
 
-def test_each_command_is_walked_or_local(forebay: Forebay) -> None:
+def test_each_command_is_tested_remotely_or_listed_as_local(forebay: Forebay) -> None:
     every = {path.removeprefix("forebay ") for path, _ in commands(get_command(app))}
     local = {path for path in every if path in LOCAL_BY_NATURE or path.split()[0] in LOCAL_BY_NATURE}
     assert set(LOCAL) == LOCAL_BY_NATURE
@@ -149,7 +149,7 @@ def test_each_command_is_walked_or_local(forebay: Forebay) -> None:
 
 @needs_rauc
 @pytest.mark.timeout(900)
-def test_the_walk(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
+def test_all_commands_work_remotely(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "password").write_text(PASSWORD)
     (tmp_path / "cut.backup").write_bytes(b"x" * 1000)
     for folder in ("renewed", "again"):
@@ -201,7 +201,7 @@ def test_the_support_bundle_and_the_audit_log_hold_no_secret(
         assert secret not in text
 
 
-def test_the_client_needs_nothing_of_linux(gateway: Managed, tmp_path: Path) -> None:
+def test_client_commands_work_without_linux(gateway: Managed, tmp_path: Path) -> None:
     (tmp_path / "password").write_text(PASSWORD)
     (tmp_path / "card.toml").write_text('hostname = "line-4"\n')
     for line in (

@@ -74,7 +74,7 @@ def test_a_login_has_the_current_role_of_its_user(gateway: Managed, forebay: For
     assert forebay("--gateway", "plc", "status").code == 1
 
 
-def test_a_fleet(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
+def test_commands_on_several_gateways(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
     with managed(with_root_service=False) as other:
         assert forebay(*other.login("two", "--setup-code", other.code), stdin=SECRET).code == 0
         add = ["user", "add", "plc", "--password-file", "-"]

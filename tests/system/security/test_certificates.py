@@ -113,9 +113,7 @@ def plant(tmp_path: Path) -> Iterator[Plant]:
         assert broker.sigterm() == 0
 
 
-def test_an_authority_is_replaced_while_everything_runs(
-    plant: Plant, record_property: Callable[[str, object], None]
-) -> None:
+def test_ca_is_replaced_without_a_restart(plant: Plant, record_property: Callable[[str, object], None]) -> None:
     old, new = plant.old, plant.new
     link = Link(plant)
     link.start()
@@ -159,7 +157,7 @@ def test_an_authority_is_replaced_while_everything_runs(
     assert plant.broker.log().count("takes over") == 0, "it was one connection all the time"
 
 
-def test_files_are_looked_at_often_enough() -> None:
+def test_certificate_files_are_polled_often_enough() -> None:
     """New files take effect within 5 s: one poll sees the change, and the next loads it."""
     assert 2 * POLL_MS <= 4000
     assert CERTIFICATE_S <= 4

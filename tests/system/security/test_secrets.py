@@ -131,7 +131,7 @@ def failures(planted: Planted) -> None:
         wire.publish_done("out/1", b"x", qos=1)
 
 
-def test_nothing_that_it_says_of_itself_holds_a_secret(planted: Planted, tmp_path: Path) -> None:
+def test_no_output_contains_a_secret(planted: Planted, tmp_path: Path) -> None:
     broker, page, config = planted.broker, planted.page, planted.config
     failures(planted)
     local = ("--data-dir", str(broker.data_dir))
@@ -224,7 +224,7 @@ def test_no_process_has_a_secret_among_its_arguments(planted: Planted) -> None:
         clean(planted, "ps", line.decode())
 
 
-def test_what_holds_secrets_is_for_its_owner_only(planted: Planted, tmp_path: Path) -> None:
+def test_secret_files_are_readable_only_by_the_owner(planted: Planted, tmp_path: Path) -> None:
     forebay("backup", str(tmp_path / "copy"), "-c", str(planted.config), "--data-dir", str(planted.broker.data_dir))
     data = planted.broker.data_dir
     keys = [*planted.config.parent.rglob("*.key")]

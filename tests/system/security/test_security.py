@@ -148,7 +148,7 @@ def closing(plant: Plant) -> Iterator[None]:
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("listener", LISTENERS)
-def test_each_role_by_each_way_in(plant: Plant, reader: Wire, listener: str, version: int, role: str) -> None:
+def test_each_role_on_each_listener(plant: Plant, reader: Wire, listener: str, version: int, role: str) -> None:
     user = f"the-{role}"
     wire, code = plant.connect(listener, user, version)
     assert code == 0
@@ -168,7 +168,7 @@ def test_each_role_by_each_way_in(plant: Plant, reader: Wire, listener: str, ver
     wire.disconnect()
 
 
-def test_wrong_names_and_foreign_certificates_stay_outside(plant: Plant, tmp_path: Path) -> None:
+def test_wrong_names_and_foreign_certificates_are_refused(plant: Plant, tmp_path: Path) -> None:
     for listener in ("tcp", "tls", "ws", "wss", "unix"):
         wire = Wire(plant.socket(listener, ""), 5, WAIT_S)
         wire.send(mqtt.connect("stranger", 5, username="the-operator", password="wrong"))
@@ -211,7 +211,7 @@ def shown(context: ssl.SSLContext, port: int) -> bytes:
             return secured.getpeercert(binary_form=True) or b""
 
 
-def test_renewed_certificates_and_lists_count_for_the_next_and_links_stay(plant: Plant) -> None:
+def test_renewed_certificates_apply_to_new_connections_only(plant: Plant) -> None:
     """The server certificate is replaced, then the revocation list, then the client CA."""
     authority, ports = plant.authority, plant.ports
     authority.issue("leaving")
@@ -259,7 +259,7 @@ def test_rules_that_change_while_serving(plant: Plant, reader: Wire) -> None:
     assert plant.connect("tcp", "the-device", 5)[1] == 0
 
 
-def test_a_ban_finds_who_waits_for_its_password_to_be_checked(plant: Plant, reader: Wire) -> None:
+def test_ban_applies_to_a_login_in_progress(plant: Plant, reader: Wire) -> None:
     forebay(plant, "user", "ban", "--client-id", "somebody-else")  # passwords are hashed anew from here on
     assert plant.connect("tcp", "the-application", 5)[1] == 0
     tasks = Path(f"/proc/{plant.broker.pid}/task").glob("*/children")
@@ -278,7 +278,7 @@ def test_a_ban_finds_who_waits_for_its_password_to_be_checked(plant: Plant, read
     assert wire.expect(mqtt.CONNACK)["code"] == 0x8A
 
 
-def test_no_secret_is_told(plant: Plant, capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_secret_is_disclosed(plant: Plant, capsys: pytest.CaptureFixture[str]) -> None:
     """No passwords, hashes or keys appear in the output that operators see."""
     wire = Wire(plant.socket("tcp", ""), 5, WAIT_S)
     wire.send(mqtt.connect("leaky", 5, username="the-operator", password="another secret"))

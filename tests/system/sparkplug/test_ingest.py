@@ -119,7 +119,7 @@ def sessions(messages: list[tuple[int, str, bytes]]) -> dict[str, list[list[int]
 
 
 @pytest.mark.timeout(400)
-def test_everything_ingested_comes_to_all_in_order_births_first(broker: Broker) -> None:
+def test_ingested_messages_reach_all_collectors_in_order_births_first(broker: Broker) -> None:
     print("seed", SEED)
     chance = random.Random(SEED)
     away, there = Collector("away", broker.port), Collector("there", broker.port)

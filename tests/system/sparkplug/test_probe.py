@@ -176,7 +176,7 @@ def test_each_kind_of_device_gets_its_verdict(results: dict[str, tuple[dict[str,
 
 
 @pytest.mark.timeout(200)
-def test_how_each_of_them_does_it(results: dict[str, tuple[dict[str, Any], Profile]]) -> None:
+def test_probe_reports_each_devices_behaviour(results: dict[str, tuple[dict[str, Any], Profile]]) -> None:
     findings = {kind: result["findings"] for kind, (result, _) in results.items()}
     paho = findings["paho1"]
     assert (paho["resent"], paho["resent_dup"], paho["replay_order"]) == (paho["unacked"], True, "after_birth")

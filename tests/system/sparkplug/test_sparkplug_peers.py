@@ -96,7 +96,7 @@ async def collected(port: int, peer: peers.Peer, plan: dict[str, Any]) -> dict[s
 
 
 @pytest.mark.parametrize("peer", peers.PEERS, ids=[peer.node for peer in peers.PEERS])
-async def test_what_it_sends_is_what_it_says(peer: peers.Peer, broker: Broker) -> None:
+async def test_third_party_payloads_decode_correctly(peer: peers.Peer, broker: Broker) -> None:
     if why := peers.missing(peer):
         pytest.skip(why)
     plan = {"birth": BIRTH | (ARRAYS if peer.node == "pysparkplug" else {}), "data": DATA}

@@ -204,7 +204,7 @@ async def test_retained_and_delayed_commands_are_dropped(site: Site) -> None:
     assert Pb.FromString(site.wire.expect(wire_format.PUBLISH)["payload"]).metrics[0].long_value == 3
 
 
-async def test_what_cannot_be_forwarded_is_dead_lettered_and_reported(site: Site) -> None:
+async def test_unforwardable_data_is_dead_lettered_and_reported(site: Site) -> None:
     site.configure(uplink='max_payload = "5000B"')
     host = await site.live()
     publish, source = site.source.publish, site.source
@@ -338,7 +338,7 @@ async def test_the_next_address_is_used_over_tls_and_websocket(site: Site, tmp_p
         await until(lambda: not host.online)
 
 
-async def test_it_goes_on_after_its_queue_is_dropped_or_its_session_removed(site: Site) -> None:
+async def test_replay_continues_after_its_queue_is_dropped_or_session_removed(site: Site) -> None:
     site.configure()
     host = await site.live()
     for command in ("discard", "remove"):
@@ -354,7 +354,7 @@ async def test_it_goes_on_after_its_queue_is_dropped_or_its_session_removed(site
         await host.has(site.source)
 
 
-async def test_the_web_ui_and_the_metrics_show_it(site: Site) -> None:
+async def test_web_ui_and_metrics_show_the_replay(site: Site) -> None:
     page = Page(free_port())
     site.gateway.settings["http.listen"] = f"127.0.0.1:{page.port}"
     site.configure()

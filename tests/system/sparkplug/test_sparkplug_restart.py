@@ -131,7 +131,7 @@ def test_alias_only_data_after_a_kill(broker: Broker, tmp_path: Path, born_again
         ], lambda: str(watch.rows()[-3:]))  # fmt: skip
 
 
-def test_without_a_birth_on_disk_one_is_asked_for(broker: Broker, tmp_path: Path) -> None:
+def test_rebirth_is_requested_without_a_stored_birth(broker: Broker, tmp_path: Path) -> None:
     """A new gateway cannot name a running node's data until the node answers the rebirth request."""
     with edge(broker, 3) as link, closing(Watch(broker, tmp_path)) as watch:
         until(lambda: watching(broker), broker.log)

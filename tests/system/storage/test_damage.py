@@ -135,7 +135,7 @@ def refused(broker: Broker, log: Path) -> str:
     return lines[0]
 
 
-def test_a_database_of_a_newer_schema_is_one_line_and_left_alone(tmp_path: Path) -> None:
+def test_newer_schema_is_refused_and_left_unchanged(tmp_path: Path) -> None:
     broker = filled(tmp_path / "data", True)
     database = tmp_path / "data" / "forebay.db"
     connection = sqlite3.connect(database)
@@ -158,7 +158,7 @@ def test_a_newer_schema_that_this_version_may_read_serves(tmp_path: Path) -> Non
         assert [number_of(one) for one in drain(broker, wire)] == list(range(COUNT))
 
 
-def test_a_data_directory_in_use_is_one_line_and_the_other_goes_on(tmp_path: Path) -> None:
+def test_locked_data_directory_is_refused_and_its_owner_continues(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as first:
         line = refused(Broker(tmp_path / "data"), tmp_path / "log")
         assert "in use by another broker" in line and str(first.pid) in line
@@ -167,7 +167,7 @@ def test_a_data_directory_in_use_is_one_line_and_the_other_goes_on(tmp_path: Pat
 
 
 @pytest.mark.parametrize("what", ["a file", "below a file"])
-def test_a_data_directory_that_is_none_is_one_line(tmp_path: Path, what: str) -> None:
+def test_invalid_data_directory_gives_a_one_line_error(tmp_path: Path, what: str) -> None:
     data = tmp_path / "data"
     data.write_bytes(b"")
     if what == "below a file":

@@ -81,7 +81,7 @@ def test_publishers_wait_for_room_and_everything_else_goes_on(
         assert "Traceback" not in broker.log()
 
 
-def test_what_a_forced_read_only_disk_takes_is_not_kept(disk: Path, tmp_path: Path) -> None:
+def test_writes_to_a_forced_read_only_disk_are_not_acknowledged(disk: Path, tmp_path: Path) -> None:
     """After SysRq+u, fsync on open files succeeds without writing. A read-only bind mount simulates that."""
     with serving(disk, tmp_path / "log") as broker:
         leave_behind(broker)
@@ -139,7 +139,7 @@ def test_after_the_hold_v5_is_refused_and_311_closed(disk: Path, tmp_path: Path)
             assert [number_of(one) for one in drain(broker, wire)] == expected
 
 
-def test_what_is_drained_makes_room_by_itself(disk: Path, tmp_path: Path) -> None:
+def test_draining_frees_disk_space(disk: Path, tmp_path: Path) -> None:
     """The queue has filled the disk, so draining it must still work."""
     with serving(disk, tmp_path / "log") as broker:
         leave_behind(broker)
@@ -153,7 +153,7 @@ def test_what_is_drained_makes_room_by_itself(disk: Path, tmp_path: Path) -> Non
         until(lambda: status(broker)["store"]["error"] is None, "the error is over")
 
 
-def test_it_starts_on_a_full_disk_and_keeps_what_is_stored(disk: Path, tmp_path: Path) -> None:
+def test_starts_on_a_full_disk_and_keeps_stored_data(disk: Path, tmp_path: Path) -> None:
     with serving(disk, tmp_path / "log") as broker:
         leave_behind(broker)
         with Wire.connect(broker.port, "p", 5) as publisher:
@@ -173,7 +173,7 @@ def test_it_starts_on_a_full_disk_and_keeps_what_is_stored(disk: Path, tmp_path:
         assert seen[stuck:] in ([], [stuck])
 
 
-def test_the_space_for_others_is_left_to_them(disk: Path, tmp_path: Path) -> None:
+def test_min_free_bytes_is_left_for_other_programs(disk: Path, tmp_path: Path) -> None:
     kept = 3 * MIB
     with serving(disk, tmp_path / "log", store_min_free_bytes=kept) as broker:
         leave_behind(broker)

@@ -17,7 +17,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_store(shim: Path, tmp_path: Path, name: str) -> None:
+def test_store_survives_read_faults(shim: Path, tmp_path: Path, name: str) -> None:
     env = {**beside_env(), "LD_PRELOAD": str(shim), "READ_FAULTS": str(tmp_path / "faults")}
     line = [sys.executable, "-P", "-m", "tests.system.storage.read_faults", name, str(tmp_path / "data" / "forebay.db")]
     done = subprocess.run(line, env=env, capture_output=True, text=True, check=False)

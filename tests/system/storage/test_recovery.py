@@ -70,7 +70,7 @@ def state_of(broker: Broker) -> str:
     return state
 
 
-def test_crashes_lead_to_safe_mode_and_a_command_out_of_it(tmp_path: Path) -> None:
+def test_crashes_enter_safe_mode_and_a_command_leaves_it(tmp_path: Path) -> None:
     with Broker(tmp_path / "remote") as remote:
         broker = uplinked(tmp_path, remote)
         crash(broker, 3)
@@ -97,7 +97,7 @@ def test_crashes_lead_to_safe_mode_and_a_command_out_of_it(tmp_path: Path) -> No
             assert safe(broker) is None, "what was before it is over"
 
 
-def test_a_run_that_lasts_or_ends_as_it_should_is_no_crash(tmp_path: Path) -> None:
+def test_stable_run_or_clean_stop_is_not_a_crash(tmp_path: Path) -> None:
     broker = Broker(tmp_path / "data", {"safe_mode.crashes": 2, "safe_mode.within": "10m"})
     crash(broker, 1)
     broker.start()
@@ -119,7 +119,7 @@ def test_safe_mode_ends_by_itself(tmp_path: Path) -> None:
             until(lambda: state_of(broker) != "paused", "the uplink is dialled", LONG_S)
 
 
-def test_settings_that_crash_are_put_aside_for_the_last_good_ones(tmp_path: Path) -> None:
+def test_crashing_settings_fall_back_to_the_last_good_ones(tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("mqtt.max_inflight = 7\n")
     line = ["--config", str(config)]
@@ -179,7 +179,7 @@ def passes_qos0_and_keeps_nothing(broker: Broker) -> None:
         assert (answer["pid"], answer["code"]) == (pid, QUOTA_EXCEEDED)
 
 
-def test_it_starts_on_a_disk_that_cannot_be_written(disk: Path, tmp_path: Path) -> None:
+def test_starts_on_a_read_only_disk(disk: Path, tmp_path: Path) -> None:
     broker = on(disk, tmp_path / "log")
     with broker.start():
         leave_behind(broker)
@@ -235,7 +235,7 @@ def on_an_image(folder: Path) -> tuple[Broker, Path]:
     return broker, own_run / PATH.name
 
 
-def test_of_a_database_that_is_lost_nothing_is_taken_for_known(tmp_path: Path) -> None:
+def test_lost_database_is_not_treated_as_empty(tmp_path: Path) -> None:
     """If the data partition cannot be mounted, the missing sessions must not be taken for no subscribers."""
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("absent", "it cannot be mounted"))
@@ -244,7 +244,7 @@ def test_of_a_database_that_is_lost_nothing_is_taken_for_known(tmp_path: Path) -
         passes_qos0_and_keeps_nothing(broker)
 
 
-def test_it_keeps_nothing_on_an_image_whose_data_are_in_ram(tmp_path: Path) -> None:
+def test_image_with_volatile_data_acknowledges_nothing(tmp_path: Path) -> None:
     """The folder is writable but volatile, as the initrd reports in /run."""
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("ok", ""))
@@ -274,7 +274,7 @@ def writable(broker: Broker) -> bool:
         return False
 
 
-def test_what_cannot_be_read_may_want_everything(disk: Path, tmp_path: Path) -> None:
+def test_unreadable_sessions_are_assumed_to_subscribe_to_everything(disk: Path, tmp_path: Path) -> None:
     broker = on(disk, tmp_path / "log")
     with broker.start():
         leave_behind(broker)

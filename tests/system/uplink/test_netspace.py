@@ -26,7 +26,7 @@ def echo(listening: socket.socket) -> None:
 
 
 @pytest.mark.parametrize("answers_only", [False, True])
-def test_what_is_sent_into_a_blackhole_comes_through_when_it_ends(space: Namespace, answers_only: bool) -> None:
+def test_blackholed_data_arrives_after_recovery(space: Namespace, answers_only: bool) -> None:
     with space.inside():
         listening = socket.create_server((space.host, 0))
     with listening:

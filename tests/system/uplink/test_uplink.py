@@ -75,7 +75,7 @@ def publish(wire: Wire, topic: str, qos: int, props: list[tuple[int, Any]]) -> N
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-def test_what_goes_out(far: Server, near: Make, version: str) -> None:
+def test_outbound_messages_are_forwarded(far: Server, near: Make, version: str) -> None:
     rule = {"direction": "out", "filter": "line/#", "local_prefix": "here/", "remote_prefix": "site/", "qos": 2}
     gateway = near(far, rule, version=version)
     linked(gateway)
@@ -107,7 +107,7 @@ def test_what_goes_out(far: Server, near: Make, version: str) -> None:
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-def test_what_comes_in(far: Server, near: Make, version: str) -> None:
+def test_inbound_messages_are_forwarded(far: Server, near: Make, version: str) -> None:
     with Wire.connect(far.port, "before", 4) as publisher:
         publisher.publish_done("up/cmd/state", b"retained there", 1, retain=True)
     rule = {"direction": "in", "filter": "cmd/#", "local_prefix": "here/", "remote_prefix": "up/", "qos": 2}
@@ -126,7 +126,7 @@ def test_what_comes_in(far: Server, near: Make, version: str) -> None:
         assert users(got[2])["k"] == "v"
 
 
-def test_what_was_to_come_in_waits_there_while_nobody_is_here(stack: ExitStack, tmp_path: Path, near: Make) -> None:
+def test_inbound_messages_wait_at_the_remote_during_an_outage(stack: ExitStack, tmp_path: Path, near: Make) -> None:
     far = stack.enter_context(Mosquitto(tmp_path / "far"))
     gateway = near(far, {"direction": "in", "filter": "cmd/#"})
     with Wire.connect(gateway.port, "reader", 4, clean=False) as reader:
@@ -141,7 +141,7 @@ def test_what_was_to_come_in_waits_there_while_nobody_is_here(stack: ExitStack, 
         assert [packet["payload"] for packet in reader.take(5, PATIENCE_S)] == [b"%d" % number for number in range(5)]
 
 
-def test_qos_2_comes_once_whatever_is_killed(stack: ExitStack, tmp_path: Path, near: Make) -> None:
+def test_qos_2_arrives_once_despite_kills(stack: ExitStack, tmp_path: Path, near: Make) -> None:
     far = stack.enter_context(Broker(tmp_path / "far"))
     with Wire.connect(far.port, "reader", 4, clean=False) as reader:
         reader.subscribe("line/#", qos=2)
@@ -165,7 +165,7 @@ def test_qos_2_comes_once_whatever_is_killed(stack: ExitStack, tmp_path: Path, n
     assert got == list(range(sent))
 
 
-def test_what_the_other_refuses_is_kept_in_the_dead_letter(stack: ExitStack, tmp_path: Path, near: Make) -> None:
+def test_refused_messages_are_dead_lettered(stack: ExitStack, tmp_path: Path, near: Make) -> None:
     """A gateway lets nobody publish below $SYS."""
     far = stack.enter_context(Broker(tmp_path / "far"))
     rule = {"direction": "out", "filter": "line/#", "remote_prefix": "$SYS/"}

@@ -84,19 +84,19 @@ def _count(wire: Wire, packet: Packet, found: Counter[bytes]) -> None:
         wire.ack(mqtt.PUBACK, packet["pid"])
 
 
-def test_both_ways(stack: ExitStack, tmp_path: Path) -> None:
+def test_two_way_uplink_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
     made = gateways(stack, tmp_path, {"a": "b"}, "both")
     everything = Counter(f"{name}{number}".encode() for name in "ab" for number in range(COUNT))
     assert arrivals(made) == {"a": everything, "b": everything}
 
 
-def test_a_ring_of_three(stack: ExitStack, tmp_path: Path) -> None:
+def test_ring_of_three_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
     made = gateways(stack, tmp_path, {"a": "b", "b": "c", "c": "a"}, "out")
     everything = Counter(f"{name}{number}".encode() for name in "abc" for number in range(COUNT))
     assert arrivals(made) == {"a": everything, "b": everything, "c": everything}
 
 
-def test_a_ring_of_three_both_ways_comes_to_rest(stack: ExitStack, tmp_path: Path) -> None:
+def test_two_way_ring_of_three_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
     """Each gateway has two routes, so a message arrives at least once and at most twice."""
     made = gateways(stack, tmp_path, {"a": "b", "b": "c", "c": "a"}, "both")
     everything = {f"{name}{number}".encode() for name in "abc" for number in range(COUNT)}

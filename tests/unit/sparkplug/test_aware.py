@@ -54,7 +54,7 @@ def test_other_messages_stay_as_they_are(other: str) -> None:
 @pytest.mark.parametrize(
     "payload", [b"\xff", b"\x0a\x05ab", b"\x0b\x0c", b"\x09\x01", b"\x08", b"\x00\x00", b"\xff" * 12]
 )
-def test_what_is_no_payload_stays_as_it_is(payload: bytes) -> None:
+def test_invalid_payload_is_unchanged(payload: bytes) -> None:
     assert stamp_death(topic("NDEATH"), payload, T0) == payload
 
 

@@ -100,7 +100,7 @@ def test_floats_are_read_in_both_widths() -> None:
     assert read_scalar("double_value", 4.2e-69, DataType.Double) == 4.2e-69
 
 
-def test_what_is_no_utf8_is_refused() -> None:
+def test_invalid_utf8_is_refused() -> None:
     for datatype in (DataType.String, DataType.Text, DataType.UUID):
         assert read_scalar("string_value", "x", datatype) == "x"
         with pytest.raises(PayloadError, match="not valid UTF-8"):
@@ -161,6 +161,6 @@ def test_every_datatype_is_written_in_one_form(datatype: DataType, value: Any, w
         (DataType.Unknown, 1, "Unknown is not allowed here"),
     ],
 )
-def test_what_is_no_value_of_a_datatype_is_not_written(datatype: DataType, value: Any, reason: str) -> None:
+def test_invalid_values_are_not_written(datatype: DataType, value: Any, reason: str) -> None:
     with pytest.raises(PayloadError, match=reason):
         write_scalar(value, datatype)

@@ -62,7 +62,7 @@ def test_times_of_state_never_go_back() -> None:
     assert state.decode(one.connect(T0 - 5000).will.payload) == State(False, T0)
 
 
-def test_somebody_who_says_that_the_host_is_offline_is_contradicted() -> None:
+def test_false_offline_state_is_corrected() -> None:
     one = host()
     true = Publish(STATE, state.encode(State(True, T0)), 1, True)
     assert one.message(STATE, state.encode(State(False, T0 - 9)), T0 + 50) == [true]
@@ -98,7 +98,7 @@ def test_a_rebirth_is_asked_for_with_the_next_tick_and_again_until_it_comes() ->
     assert asked(one.tick(T0 + 100_000)) == []
 
 
-def test_a_hole_takes_a_rebirth_when_the_timer_is_over() -> None:
+def test_gap_triggers_a_rebirth_after_the_timeout() -> None:
     one = host(reorder_ms=700)
     get(one, nbirth(), data(T0 + 2, 2, 5))
     assert one.tick(T0 + 699) == []
@@ -123,7 +123,7 @@ def test_a_node_that_died_is_not_asked_any_more() -> None:
     assert asked(one.tick(T0 + 100)) == []
 
 
-def test_with_the_connection_all_nodes_are_unknown_and_asked_when_it_is_back() -> None:
+def test_nodes_are_unknown_after_a_disconnect_and_asked_on_reconnect() -> None:
     one = host()
     dead = NodeId("g", "dead")
     get(one, nbirth(), nbirth(id=dead), ndeath(id=dead))
@@ -173,13 +173,13 @@ def test_more_nodes_than_allowed_are_refused() -> None:
 
 
 @pytest.mark.parametrize("bad", [("x/y", b""), (topic("NBIRTH"), b"\xff"), (topic("DDATA"), b""), (STATE, b"{")])
-def test_what_cannot_be_read_is_refused(bad: Message) -> None:
+def test_undecodable_messages_are_refused(bad: Message) -> None:
     (refused,) = get(host(), bad)
     assert isinstance(refused, Refused)
     assert refused.topic == bad[0]
 
 
-def test_commands_of_other_hosts_are_none_of_its_business() -> None:
+def test_commands_of_other_hosts_are_ignored() -> None:
     assert get(host(), (topic("NCMD"), b""), (topic("DCMD", "d"), b"")) == []
 
 

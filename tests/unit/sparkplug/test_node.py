@@ -135,7 +135,7 @@ def test_a_rebirth_repeats_all_births_with_the_same_bd_seq() -> None:
         [],
     ],
 )
-def test_what_is_no_request_for_a_rebirth_causes_none(metrics: list[Metric]) -> None:
+def test_other_commands_cause_no_rebirth(metrics: list[Metric]) -> None:
     assert types(born().message("spBv1.0/g/NCMD/e", encode(Payload(T0, metrics)), T0)) == []
 
 
@@ -241,7 +241,7 @@ def test_properties_stand_in_births_alone() -> None:
     assert payload(again).metrics[2].properties == properties
 
 
-def test_what_nobody_hears_is_sent_later_as_history() -> None:
+def test_offline_values_are_sent_later_as_history() -> None:
     node = born()
     node.disconnected(T0 + 1)
     for value in range(250):
@@ -259,7 +259,7 @@ def test_what_nobody_hears_is_sent_later_as_history() -> None:
     assert [(batch.seq, batch.timestamp) for batch in batches] == [(3, T0 + 1003), (4, T0 + 1003), (5, T0 + 1003)]
 
 
-def test_the_backlog_has_an_end_and_counts_what_it_drops() -> None:
+def test_backlog_is_bounded_and_counts_drops() -> None:
     node = edge(history_max=3)
     for value in range(5):
         node.write("d", {"temp": value}, T0 + value)
@@ -285,7 +285,7 @@ def test_a_value_older_than_the_latest_is_history() -> None:
     assert node.write(None, {"speed": 5}, T0 + 21) == []
 
 
-def test_leaving_says_so_first() -> None:
+def test_leaving_publishes_the_death_first() -> None:
     node = born()
     death, disconnect = node.leave(T0 + 9)
     assert isinstance(death, Publish)
@@ -368,7 +368,7 @@ def test_a_legacy_state_counts_in_the_session_in_which_it_comes() -> None:
     assert types(node.connected(T0)) == []
 
 
-def test_what_is_reported_goes_out_as_it_is_and_history_leaves_the_live_value() -> None:
+def test_reported_values_are_sent_unchanged_and_history_keeps_the_live_value() -> None:
     node = born()
     same = [Metric("temp", timestamp=T0 + 1, value=7)]
     for _ in range(2):
@@ -379,7 +379,7 @@ def test_what_is_reported_goes_out_as_it_is_and_history_leaves_the_live_value() 
     assert node.devices["d"].metrics["temp"].value == 7
 
 
-def test_a_report_that_cannot_be_said_takes_no_seq() -> None:
+def test_invalid_report_takes_no_seq() -> None:
     node = born()
     with pytest.raises(PayloadError):
         node.report("d", [Metric("temp", value="x")], T0)
@@ -391,7 +391,7 @@ def test_a_report_that_cannot_be_said_takes_no_seq() -> None:
     assert edge().report(None, [Metric("speed", value=2)], T0) == []
 
 
-def test_what_is_learnt_stands_in_the_next_birth_unless_it_is_older() -> None:
+def test_learned_values_enter_the_next_birth_unless_older() -> None:
     node = born()
     node.learn("d", [Metric("temp", timestamp=T0 + 5, value=7)], T0 + 9)
     node.learn("d", [Metric("temp", timestamp=T0 + 4, value=6)], T0 + 9)
@@ -400,7 +400,7 @@ def test_what_is_learnt_stands_in_the_next_birth_unless_it_is_older() -> None:
     assert [(one.value, one.timestamp) for one in payload(birth).metrics] == [(7, T0 + 5)]
 
 
-def test_other_metrics_are_born_anew_and_names_that_stay_keep_their_alias() -> None:
+def test_redefined_metrics_get_a_new_birth_and_kept_names_their_alias() -> None:
     node = born()
     (birth,) = node.redefine("d", [metric("new"), metric("temp", 4)], T0)
     assert [(one.name, one.alias, one.value) for one in payload(birth).metrics] == [("new", 4, 1), ("temp", 3, 4)]

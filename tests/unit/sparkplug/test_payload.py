@@ -16,12 +16,12 @@ ALL = pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
 
 
 @ALL
-def test_the_reference_decodes_to_what_it_means(case: Case) -> None:
+def test_reference_payload_decodes_correctly(case: Case) -> None:
     assert plain(decode(case.reference)) == case.expected
 
 
 @ALL
-def test_it_is_encoded_as_the_reference(case: Case) -> None:
+def test_encoding_matches_the_reference(case: Case) -> None:
     assert encode(decode(case.reference)) == case.reference
 
 
@@ -44,7 +44,7 @@ def meant_otherwise(case: Case, encoder: str) -> dict[str, Any]:
     ("case", "encoder"),
     [pytest.param(case, encoder, id=f"{case.name}-{encoder}") for case in CASES for encoder in case.others],
 )
-def test_other_bytes_decode_to_what_they_say(case: Case, encoder: str) -> None:
+def test_other_encoders_payloads_decode_correctly(case: Case, encoder: str) -> None:
     """Masked integers and UInt32 in long_value mean the same; what aiospb rounds and drops is gone in its bytes."""
     payload = decode(case.others[encoder])
     assert plain(payload) == meant_otherwise(case, encoder)
@@ -135,7 +135,7 @@ def test_edge_case_is_refused(name: str) -> None:
     assert str(error.value) == REFUSED[name]
 
 
-def test_what_comes_twice_is_there_twice() -> None:
+def test_repeated_metric_is_kept_twice() -> None:
     for name in ("duplicate_alias", "duplicate_name_birth"):
         assert [metric.value for metric in decode(EDGE[name]).metrics] == [1, 2]
 
@@ -150,7 +150,7 @@ def test_no_bytes_are_an_empty_payload() -> None:
     assert encode(Payload()) == b""
 
 
-def test_flags_of_what_came_are_kept() -> None:
+def test_received_flags_are_kept() -> None:
     assert decode(EDGE["seq256"]).seq == 256
     assert decode(EDGE["no_seq"]).seq is None
     assert decode(EDGE["no_timestamp"]).timestamp is None

@@ -15,7 +15,7 @@ def test_a_node_is_asked_at_once_and_then_with_growing_pauses() -> None:
     assert times == [0, 5_000, 15_000, 35_000, 75_000, 155_000, 315_000]
 
 
-def test_the_pause_has_an_end() -> None:
+def test_backoff_is_capped() -> None:
     rebirths: Rebirths[str] = Rebirths()
     rebirths.want("a")
     times = [now for now in range(T0, T0 + 3_600_000, 1000) if list(rebirths.grant(now))]

@@ -83,7 +83,7 @@ def test_a_source_that_is_live_is_a_device_that_is_live() -> None:
     assert rig.settled() == [1, 2, 3, 4, 5, 6]
 
 
-def test_what_comes_before_the_destination_is_there_is_born_first_and_history_after() -> None:
+def test_early_data_follows_the_births_as_history() -> None:
     rig = Rig(born=False)
     for message in (nbirth(), data(T0 + 1, 1, 11), data(T0 + 2, 2, 12)):
         assert rig.take(message) == []
@@ -196,7 +196,7 @@ def test_a_death_with_another_bd_seq_and_late_ones_change_nothing() -> None:
     assert rig.take(ndeath(3)) == [("DDEATH/g:e", {}, False)]
 
 
-def test_what_was_not_confirmed_goes_out_again_as_history() -> None:
+def test_unconfirmed_data_is_resent_as_history() -> None:
     rig = Rig()
     rig.take(nbirth())
     rig.take(data(T0 + 1, 1, 11))
@@ -237,14 +237,14 @@ def test_commands_are_passed_on_by_the_source_s_own_alias() -> None:
     assert refused(Rig().machine.message("spBv1.0/G/DCMD/E/g:e", command, T0)) != []
 
 
-def test_without_being_asked_to_commands_are_not_passed_on() -> None:
+def test_commands_are_not_forwarded_by_default() -> None:
     rig = Rig()
     rig.take(nbirth())
     command = encode(Payload(T0, [Metric("speed", None, T0, DataType.Int32, 5)]))
     assert refused(rig.machine.message("spBv1.0/G/DCMD/E/g:e", command, T0)) == ["command forwarding is disabled"]
 
 
-def test_a_rebirth_is_answered_with_what_is_known() -> None:
+def test_rebirth_is_answered_from_the_cache() -> None:
     rig = Rig()
     rig.take(nbirth())
     rig.take(data(T0 + 1, 1, 11))
@@ -253,7 +253,7 @@ def test_a_rebirth_is_answered_with_what_is_known() -> None:
     assert said == [("NBIRTH", {}, False), ("DBIRTH/g:e", {"speed": 11}, False)]
 
 
-def test_nothing_is_said_before_the_primary_host_is_there() -> None:
+def test_nothing_is_sent_before_the_primary_host_is_online() -> None:
     rig = Rig(born=False, primary_host="h")
     rig.take(nbirth())
     assert rig.connect() == []
@@ -273,7 +273,7 @@ def test_without_a_birth_data_are_refused_and_the_source_is_asked_once() -> None
     assert rig.settled() == [1, 2]
 
 
-def test_a_certificate_names_what_comes_without_a_birth() -> None:
+def test_certificate_names_data_without_a_birth() -> None:
     rig = Rig()
     kept = nbirth()
     assert rig.take(("$sparkplug/certificates/" + kept[0], kept[1])) == []
@@ -309,7 +309,7 @@ def test_births_outlive_a_restart() -> None:
 
 
 @pytest.mark.parametrize("message", [("spBv1.0/g/NBIRTH/e", b"\xff"), ("spBv1.0/g/XX/e", b""), ("x", b"")])
-def test_what_cannot_be_read_is_refused_and_settled(message: Message) -> None:
+def test_undecodable_message_is_refused_and_settled(message: Message) -> None:
     rig = Rig()
     assert len(refused(rig.machine.take(1, *message, T0))) == 1
     assert rig.settled() == [1]

@@ -19,7 +19,7 @@ def test_seq_timestamp_and_the_number_of_metrics() -> None:
     assert (found.timestamp, found.seq, found.metrics, found.historical) == (1_700_000_000_123, 7, 30, False)
 
 
-def test_what_is_absent_is_minus_one() -> None:
+def test_absent_fields_are_minus_one() -> None:
     found = scanned(b"")
     assert (found.timestamp, found.seq, found.bd_seq) == (-1, -1, -1)
 
@@ -36,7 +36,7 @@ def test_of_a_field_that_comes_twice_the_last_counts() -> None:
     assert (found.seq, found.timestamp) == (2, 6)
 
 
-def test_unknown_fields_are_leapt_over_whatever_their_kind() -> None:
+def test_unknown_fields_of_any_type_are_skipped() -> None:
     unknown = number(900, 3) + chunk(77, b"abc") + b"\x51" + bytes(8) + b"\x55" + bytes(4)
     group = b"\x83\x01" + number(3, 200) + b"\x84\x01"  # its inside is not the payload's
     found = scanned(unknown + number(3, 4) + group)
@@ -94,7 +94,7 @@ def test_bd_seq_in_the_other_field_and_before_its_name() -> None:
         b"not a payload",
     ],
 )
-def test_bad_bytes_are_said_to_be_bad(bad: bytes) -> None:
+def test_invalid_bytes_are_reported(bad: bytes) -> None:
     assert not Scan().read(bad, True)
 
 

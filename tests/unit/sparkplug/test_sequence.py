@@ -36,7 +36,7 @@ def test_messages_in_order_pass_and_wrap() -> None:
     assert feed.order.lost == 0
 
 
-def test_a_hole_that_is_filled_in_time_stops_the_timer() -> None:
+def test_gap_filled_in_time_stops_the_timer() -> None:
     feed = Feed()
     assert feed.push(2, T0 + 10) is Verdict.HELD
     assert feed.push(3, T0 + 20) is Verdict.HELD
@@ -47,7 +47,7 @@ def test_a_hole_that_is_filled_in_time_stops_the_timer() -> None:
     assert not feed.order.expired(T0 + 99999)
 
 
-def test_the_timer_of_a_second_hole_starts_when_it_was_seen() -> None:
+def test_timer_of_a_second_gap_starts_when_it_was_seen() -> None:
     feed = Feed()
     feed.push(2, T0 + 10)
     feed.push(4, T0 + 50)
@@ -56,7 +56,7 @@ def test_the_timer_of_a_second_hole_starts_when_it_was_seen() -> None:
     assert feed.order.since == T0 + 50
 
 
-def test_a_hole_that_stays_open_is_given_up_and_counted() -> None:
+def test_open_gap_is_skipped_and_counted() -> None:
     feed = Feed()
     feed.push(4, T0)
     feed.push(7, T0 + 1)
@@ -72,7 +72,7 @@ def test_a_hole_that_stays_open_is_given_up_and_counted() -> None:
     assert feed.push(8) is Verdict.NOW
 
 
-def test_what_was_given_up_is_late_when_it_comes_after_all() -> None:
+def test_skipped_message_is_late_when_it_arrives() -> None:
     feed = Feed()
     feed.push(2, T0)
     feed.order.give_up()
@@ -81,7 +81,7 @@ def test_what_was_given_up_is_late_when_it_comes_after_all() -> None:
     assert feed.push(3) is Verdict.NOW
 
 
-def test_a_repetition_is_dropped_wherever_its_first_is() -> None:
+def test_duplicate_is_dropped_wherever_its_original_is() -> None:
     feed = Feed()
     feed.push(1)
     assert feed.push(1) is Verdict.DUPLICATE
@@ -93,7 +93,7 @@ def test_a_repetition_is_dropped_wherever_its_first_is() -> None:
     assert feed.out == [1, 2, 3]
 
 
-def test_the_same_seq_with_other_bytes_is_no_repetition() -> None:
+def test_same_seq_with_other_bytes_is_not_a_duplicate() -> None:
     feed = Feed()
     feed.push(3)
     assert feed.push(3 + 256) is Verdict.FULL
@@ -102,7 +102,7 @@ def test_the_same_seq_with_other_bytes_is_no_repetition() -> None:
     assert feed.push(3 + 256) is Verdict.HELD
 
 
-def test_replays_of_before_the_birth_are_late_and_open_no_hole() -> None:
+def test_messages_from_before_the_birth_are_late_and_open_no_gap() -> None:
     feed = Feed()
     assert feed.push(40, stamp=T0 - 1) is Verdict.LATE
     assert feed.push(200, stamp=T0 - 1) is Verdict.LATE
@@ -148,7 +148,7 @@ def test_a_long_gap_is_believed_when_time_says_so() -> None:
     assert feed.push(201) is Verdict.HELD
 
 
-def test_a_birth_starts_anew_and_gives_back_what_waited() -> None:
+def test_birth_resets_the_sequence_and_returns_buffered_messages() -> None:
     feed = Feed()
     for number in (5, 3, 4):
         feed.push(number)

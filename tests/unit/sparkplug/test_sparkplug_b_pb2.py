@@ -12,7 +12,7 @@ from sparkplug.sparkplug_b_pb2 import Payload
 ROOT = Path(__file__).parents[3]
 
 
-def test_it_is_up_to_date(tmp_path: Path) -> None:
+def test_generated_module_is_up_to_date(tmp_path: Path) -> None:
     pytest.importorskip("grpc_tools", reason="the compiler comes with grpcio-tools")
     environment = {**os.environ, "PYTHON": sys.executable}
     subprocess.run([str(ROOT / "tools" / "proto"), str(tmp_path)], check=True, env=environment)

@@ -16,7 +16,7 @@ def test_the_forms_that_are_written() -> None:
 
 
 @given(st.booleans(), st.integers(0, 2**64 - 1))
-def test_what_is_written_is_read(online: bool, timestamp: int) -> None:
+def test_state_round_trip(online: bool, timestamp: int) -> None:
     assert decode(encode(State(online, timestamp))) == State(online, timestamp)
 
 
@@ -61,7 +61,7 @@ def test_a_cleared_state_says_nothing() -> None:
         b'{"online":true,"timestamp":1,"x":"' + b"x" * 5000 + b'"}',
     ],
 )
-def test_what_is_no_state_is_refused(payload: bytes) -> None:
+def test_invalid_state_is_refused(payload: bytes) -> None:
     with pytest.raises(StateError):
         decode(payload)
 
@@ -78,7 +78,7 @@ def test_what_is_no_state_is_refused(payload: bytes) -> None:
         ("spBv1.0/group/STATE/eon", b"ONLINE", TopicError),  # the private form of one wrapper library
     ],
 )
-def test_what_hosts_in_the_field_send(topic: str, payload: bytes, said: object) -> None:
+def test_states_from_real_hosts(topic: str, payload: bytes, said: object) -> None:
     def read() -> object:
         found = parse(topic)
         assert isinstance(found, StateTopic)
@@ -105,7 +105,7 @@ def test_nothing_but_the_error_is_raised(payload: bytes) -> None:
             pass
 
 
-def test_a_state_follows_what_is_not_newer() -> None:
+def test_state_follows_one_that_is_not_newer() -> None:
     assert State(False, 5).follows(None)
     assert State(False, 5).follows(State(True, 5))
     assert State(False, 6).follows(State(True, 5))

@@ -22,7 +22,7 @@ def test_a_topic_has_a_device_exactly_for_the_types_of_devices(type: MessageType
 
 
 @given(ids, ids, ids)
-def test_what_is_built_is_parsed(group: str, node: str, device: str) -> None:
+def test_topic_round_trip(group: str, node: str, device: str) -> None:
     topic = build(MessageType.DDATA, NodeId(group, node), device)
     assert parse(topic) == Topic(MessageType.DDATA, NodeId(group, node), device)
 
@@ -55,7 +55,7 @@ def test_state_topics_of_both_forms() -> None:
         ("spBv1.0/STATE/a\0", "host id"),
     ],
 )
-def test_what_is_no_topic_is_refused_with_the_reason(topic: str, reason: str) -> None:
+def test_invalid_topic_is_refused_with_the_reason(topic: str, reason: str) -> None:
     with pytest.raises(TopicError, match=reason):
         parse(topic)
 
@@ -65,7 +65,7 @@ def test_a_group_may_be_named_like_the_state_level() -> None:
 
 
 @pytest.mark.parametrize("value", ["", "a/b", "a+", "#", "a\0", "\ud800", "ä" * 32768])
-def test_ids_that_no_topic_takes(value: str) -> None:
+def test_invalid_ids(value: str) -> None:
     with pytest.raises(TopicError, match=r"^node id"):
         check_id("node id", value)
 

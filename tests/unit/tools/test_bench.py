@@ -69,7 +69,7 @@ def test_every_kind_of_load_runs_against_the_broker(bench: Bench, name: str) -> 
     assert ("puback_us" in found) == (name == "W6/kept")
 
 
-def test_a_dressed_broker_has_rules_that_let_the_load_through(bench: Bench) -> None:
+def test_acl_of_the_featured_broker_admits_the_load(bench: Bench) -> None:
     (row,) = selected("W4/20")
     found = dressed.measure(bench, row, 1, 150)
     assert found["plain"] > 0 and found["dressed"] > 0
@@ -120,7 +120,7 @@ def test_applications_read_one_stream_and_drain_it(bench: Bench) -> None:
     assert applications.harm({**paced, "rate": paced["pace"] / 2}) == float("inf")
 
 
-def test_queued_messages_have_a_price_by_group() -> None:
+def test_queued_message_cost_by_group_size() -> None:
     assert commits.queue(2000, 10)["rss"] > 1_000_000
 
 
@@ -129,7 +129,7 @@ def test_every_hot_function_has_a_time() -> None:
     assert len(names) == len(set(names)) == 10
 
 
-def test_the_sweep_measures_what_gathers(bench: Bench) -> None:
+def test_sweep_measures_write_batching(bench: Bench) -> None:
     found = sweep.measure(bench, 200, (50,), (1000,))
     assert list(found) == [f"{path}/50/1000" for path in sweep.PATHS]
     for name in ("direct/50/1000", "device/50/1000"):

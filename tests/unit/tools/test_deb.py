@@ -25,7 +25,7 @@ def own_architecture() -> str:
 
 
 @needs_dpkg
-def test_this_machine_compiles_for_itself_as_it_is() -> None:
+def test_native_build_needs_no_cross_settings() -> None:
     assert script()._target(own_architecture(), sys.executable) == (own_architecture(), {}, ())
 
 
@@ -44,7 +44,7 @@ def test_a_compiler_that_is_missing_is_named_before_anything_is_fetched(tmp_path
 
 
 @needs_dpkg
-def test_another_machine_is_told_to_compiler_and_pip(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cross_build_configures_compiler_and_pip(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     module = script()
     other = next(name for name in module.MACHINES if name != own_architecture())
     machine = module.MACHINES[other]

@@ -37,7 +37,7 @@ def shown(node: Node) -> list[tuple[str, dict[str, bytes]]]:
     return [(one.name, one.values) for one in node.all()]
 
 
-def test_written_and_read() -> None:
+def test_device_tree_round_trip() -> None:
     tree = a_tree()
     found = read(write(tree))
     assert shown(found) == shown(tree)
@@ -46,12 +46,12 @@ def test_written_and_read() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"no tree" * 10, write(a_tree())[:-1], bytes(100)])
-def test_what_is_none(data: bytes) -> None:
+def test_invalid_device_tree(data: bytes) -> None:
     with pytest.raises(ValueError, match="no device tree"):
         read(data)
 
 
-def test_all_that_a_device_waits_for() -> None:
+def test_device_dependencies() -> None:
     tree = read(write(a_tree()))
     card = next(node for node in tree.all() if node.name == "mmc@1")
     found = {node.name for node in waits_for(tree, card)}

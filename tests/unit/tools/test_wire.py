@@ -21,7 +21,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_a_message_goes_round(port: int, version: int, qos: int) -> None:
+def test_message_round_trip(port: int, version: int, qos: int) -> None:
     with Wire.connect(port, "sub", version, present=0) as sub, Wire.connect(port, "pub", version) as pub:
         assert sub.subscribe("a/+", qos=qos) == [qos]
         if qos:
@@ -60,7 +60,7 @@ def test_a_will_and_a_takeover(port: int) -> None:
         watch.expect(mqtt.PUBLISH, topic="will", payload=b"gone", props=[(mqtt.CONTENT_TYPE, "t")])
 
 
-def test_failures_say_what_came_instead(port: int) -> None:
+def test_failures_show_the_packet_received_instead(port: int) -> None:
     with Wire.connect(port, "fail") as wire:
         wire.subscribe("f")
         wire.publish("f", b"\xfe")

@@ -19,7 +19,7 @@ def test_files(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-def test_a_folder_takes_the_place_of_another(tmp_path: Path) -> None:
+def test_folder_is_replaced(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "b"
     (source / "overlays").mkdir(parents=True)
     (source / "vmlinuz").write_bytes(b"kernel")
@@ -41,13 +41,13 @@ def test_a_folder_takes_the_place_of_another(tmp_path: Path) -> None:
     assert not (tmp_path / "b.new").exists()
 
 
-def test_without_a_source_nothing_points_to_half_of_it(tmp_path: Path) -> None:
+def test_missing_source_leaves_no_partial_folder(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="none"):
         put_folder(tmp_path / "none", tmp_path / "b", "b")
     assert not (tmp_path / "b").exists()
 
 
-def test_a_kernel_is_known_by_its_head(tmp_path: Path) -> None:
+def test_kernel_is_recognized_by_its_header(tmp_path: Path) -> None:
     file = tmp_path / "vmlinuz"
     machine = os.uname().machine
     file.write_bytes(kernel(""))

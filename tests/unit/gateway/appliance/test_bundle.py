@@ -24,13 +24,13 @@ def refused(path: Path, keys: Path) -> str:
 
 
 @needs_rauc
-def test_what_is_in_it(keys: Path, tmp_path: Path) -> None:
+def test_manifest_is_read(keys: Path, tmp_path: Path) -> None:
     path = bundle(tmp_path / "a.raucb", keys, NEW, root=os.urandom(700_000))
     assert read_bundle(path, (f"--keyring={keys}/ca.crt",)) == Bundle(path, "forebay-test", NEW)
 
 
 @needs_rauc
-def test_signed_by_somebody_else(keys: Path, tmp_path: Path) -> None:
+def test_foreign_signature_is_refused(keys: Path, tmp_path: Path) -> None:
     path = bundle(tmp_path / "a.raucb", authority(tmp_path / "theirs"), NEW)
     assert "signature verification failed" in refused(path, keys)
 

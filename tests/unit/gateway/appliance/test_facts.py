@@ -25,7 +25,7 @@ def test_the_initrd_file_is_read() -> None:
 @pytest.mark.parametrize(
     ("state", "writable"), [("ok", True), ("repaired", True), ("read-only", False), ("absent", False)]
 )
-def test_what_outlives_this_start(state: str, writable: bool) -> None:
+def test_writable_data_partition_is_detected(state: str, writable: bool) -> None:
     assert parse(TEXT.replace("read-only", state)).is_writable is writable
 
 
@@ -38,29 +38,29 @@ def test_what_outlives_this_start(state: str, writable: bool) -> None:
         ("half a file", ""),
     ],
 )
-def test_nothing_is_taken_for_kept_on_a_data_partition_in_ram(tmp_path: Path, text: str, why: str) -> None:
+def test_data_partition_in_ram_is_reported_as_volatile(tmp_path: Path, text: str, why: str) -> None:
     (tmp_path / "boot.env").write_text(text)
     assert volatile_reason(tmp_path / "boot.env") == why
     assert volatile_reason(tmp_path / "another") == ""
 
 
-def test_what_is_missing_is_named() -> None:
+def test_missing_keys_are_named() -> None:
     with pytest.raises(ValueError, match="SLOT, DATA_STATE: missing"):
         parse(TEXT.replace("SLOT=a\n", "").replace("DATA_STATE=read-only\n", ""))
 
 
-def test_another_machine_has_none(tmp_path: Path) -> None:
+def test_no_facts_on_a_non_appliance(tmp_path: Path) -> None:
     assert read(tmp_path / "none") is None
 
 
-def test_the_initrd_writes_each_of_them() -> None:
+def test_initrd_writes_every_fact() -> None:
     script = (Path(__file__).parents[4] / "images/initramfs/init").read_text()
     written = script[script.index("cat >/run/forebay-boot.env") :]
     for line in TEXT.splitlines():
         assert f"\n{line.partition('=')[0]}=" in written
 
 
-def test_which_image(tmp_path: Path) -> None:
+def test_image_metadata(tmp_path: Path) -> None:
     assert about() == {} or "board" in about()
     path = tmp_path / "image.json"
     for text in (b"", b"[]", b"\xff", b"{"):

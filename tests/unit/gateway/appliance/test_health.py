@@ -33,7 +33,7 @@ def test_a_healthy_gateway(tmp_path: Path) -> None:
         assert ask(control(data), {"cmd": "status"})["store"]["commits"] > 0
 
 
-def test_rules_and_users_do_not_keep_it_out(tmp_path: Path) -> None:
+def test_acl_and_users_do_not_block_the_check(tmp_path: Path) -> None:
     """The check needs no user, because access to the control socket grants full control."""
     data = tmp_path / "data"
     settings = {"allow_anonymous": "false", "acl": "allow write a/#"}
@@ -41,13 +41,13 @@ def test_rules_and_users_do_not_keep_it_out(tmp_path: Path) -> None:
         assert wait_for_health(control(data), 0) == ""
 
 
-def test_nobody_there(tmp_path: Path) -> None:
+def test_no_broker_is_unhealthy(tmp_path: Path) -> None:
     with pytest.raises(UnhealthyError, match="the broker is not running"):
         round_trip(control(tmp_path))
     assert "is not running" in wait_for_health(control(tmp_path), 0.01)
 
 
-def test_it_may_still_come(tmp_path: Path) -> None:
+def test_check_waits_for_a_starting_broker(tmp_path: Path) -> None:
     broker = Broker(tmp_path / "data")
     broker.start(wait=False)
     try:
@@ -66,7 +66,7 @@ def test_a_frozen_gateway(tmp_path: Path) -> None:
             os.kill(broker.pid, signal.SIGCONT)
 
 
-def test_a_disk_that_takes_no_more(tmp_path: Path) -> None:
+def test_full_disk_is_unhealthy(tmp_path: Path) -> None:
     with small_disk(tmp_path / "data", 16 * MIB) as data, Broker(data, {"store.min_free_bytes": "1MiB"}):
         assert wait_for_health(control(data), 0) == ""
         (data / "forebay.db.spare").unlink(missing_ok=True)

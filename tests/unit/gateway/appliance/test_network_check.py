@@ -27,7 +27,7 @@ VLAN = UP._replace(name="eth0.5")
         (None, [], "no port was found"),
     ],
 )
-def test_problem(before: list[Link] | None, now: list[Link], said: str) -> None:
+def test_network_problem_is_described(before: list[Link] | None, now: list[Link], said: str) -> None:
     found = problem(before, now, Configured(), {link.ip for link in now})
     assert said in found and bool(found) == bool(said)
 
@@ -66,7 +66,7 @@ def test_the_trial_compares_stored_and_current_addresses(tmp_path: Path, monkeyp
     assert network_check.wait_for_network(tmp_path, tmp_path, "boot", 0) == ""
 
 
-def test_it_reads_what_provisioning_writes(tmp_path: Path) -> None:
+def test_reads_the_files_that_provisioning_writes(tmp_path: Path) -> None:
     assert configured(tmp_path) == Configured()
     entries = [
         {"interface": "eth0", "address": "192.0.2.5/255.255.255.0"},

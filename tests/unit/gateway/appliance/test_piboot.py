@@ -43,7 +43,7 @@ def starts(boot: Path) -> str:
     return slot
 
 
-def test_an_update_that_comes_up(boot: Path) -> None:
+def test_successful_update_is_kept(boot: Path) -> None:
     loader = PiBoot(boot, "a")
     assert (loader.primary(), loader.is_good("b"), starts(boot)) == ("a", False, "a")
     loader.install("b", boot / "bundle")
@@ -62,7 +62,7 @@ def test_an_update_that_comes_up(boot: Path) -> None:
     assert (starts(boot), starts(boot)) == ("b", "b")
 
 
-def test_any_reset_leaves_one_that_does_not_come_up(boot: Path) -> None:
+def test_any_reset_ends_a_failed_trial(boot: Path) -> None:
     PiBoot(boot, "a").install("b", boot / "bundle")
     assert (starts(boot), starts(boot), starts(boot)) == ("b", "a", "a")
     loader = PiBoot(boot, "a")
@@ -72,7 +72,7 @@ def test_any_reset_leaves_one_that_does_not_come_up(boot: Path) -> None:
     assert not loader.is_there("b")
 
 
-def test_one_that_is_unhealthy(boot: Path) -> None:
+def test_unhealthy_update_is_rolled_back(boot: Path) -> None:
     PiBoot(boot, "a").install("b", boot / "bundle")
     assert starts(boot) == "b"
     loader = PiBoot(boot, "b")
@@ -81,7 +81,7 @@ def test_one_that_is_unhealthy(boot: Path) -> None:
     assert (starts(boot), loader.primary(), (boot / TRIAL).exists()) == ("a", "a", False)
 
 
-def test_one_that_is_taken_back_before_it_was_tried(boot: Path) -> None:
+def test_update_is_cancelled_before_its_trial(boot: Path) -> None:
     loader = PiBoot(boot, "a")
     loader.install("b", boot / "bundle")
     loader.set_primary("a")
@@ -90,7 +90,7 @@ def test_one_that_is_taken_back_before_it_was_tried(boot: Path) -> None:
     assert (starts(boot), starts(boot)) == ("b", "a")
 
 
-def test_back_and_forth(boot: Path) -> None:
+def test_repeated_updates_and_rollbacks(boot: Path) -> None:
     PiBoot(boot, "a").install("b", boot / "bundle")
     assert starts(boot) == "b"
     loader = PiBoot(boot, "b")
@@ -102,7 +102,7 @@ def test_back_and_forth(boot: Path) -> None:
 
 
 @pytest.mark.parametrize("last", [TRIAL, BEFORE])
-def test_the_power_goes_before_config_txt_is_changed(boot: Path, last: str) -> None:
+def test_power_cut_before_config_txt_is_changed(boot: Path, last: str) -> None:
     loader = PiBoot(boot, "a")
     loader.install("b", boot / "bundle")
     if last == TRIAL:
@@ -114,7 +114,7 @@ def test_the_power_goes_before_config_txt_is_changed(boot: Path, last: str) -> N
     assert sorted(path.name for path in boot.iterdir()) == ["a", "bundle", CONFIG]
 
 
-def test_what_cannot_be(boot: Path) -> None:
+def test_invalid_loader_operations_are_refused(boot: Path) -> None:
     loader = PiBoot(boot, "a")
     with pytest.raises(LoaderError, match="slot b is empty"):
         loader.set_primary("b")

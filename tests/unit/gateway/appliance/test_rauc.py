@@ -29,7 +29,7 @@ def rauc(folder: Path, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("PATH", f"{folder}:/usr/bin:/bin")
 
 
-def test_its_progress_and_its_reason(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_installation_reports_progress_and_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     steps: list[tuple[int, str]] = []
     rauc(tmp_path, monkeypatch, 'echo "installing"; echo "  0% Installing"; echo " 40% Copying image to root.1"')
     install(tmp_path / "u.raucb", tmp_path / "conf", lambda *step: steps.append(step))

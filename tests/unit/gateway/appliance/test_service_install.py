@@ -76,21 +76,21 @@ def test_a_bare_root_gets_units_user_and_folders(station: Station) -> None:
     assert wanted == {SERVICE, "forebay.socket", "forebay-root.socket", "forebay-trim.timer", "forebay-smart.timer"}
 
 
-def test_what_stands_is_left_alone(station: Station) -> None:
+def test_existing_files_are_left_unchanged(station: Station) -> None:
     station.install()
     station.machine.at(CONFIG).write_text('data_dir = "/var/lib/forebay"\nlog.level = "debug"\n')
     assert station.install() == []
     assert "debug" in station.text(CONFIG)
 
 
-def test_what_was_damaged_is_put_right(station: Station) -> None:
+def test_damaged_files_are_repaired(station: Station) -> None:
     station.install()
     station.machine.at(OWN / SERVICE).write_text("[Unit]\n")
     assert [str(step) for step in station.install()] == [f"write {station.machine.at(OWN / SERVICE)}"]
     assert "Type=notify" in station.text(OWN / SERVICE)
 
 
-def test_the_socket_unit_says_what_the_settings_say(station: Station) -> None:
+def test_socket_unit_matches_the_settings(station: Station) -> None:
     station.install()
     assert station.text(LISTENERS) == "[Socket]\nListenStream=\nListenStream=127.0.0.1:1883\n"
     station.machine.at(CONFIG).write_text('data_dir = "/var/lib/forebay"\nlisten = ["0.0.0.0:1883", "[::1]:1884"]\n')
@@ -139,7 +139,7 @@ def test_a_package_keeps_its_units(station: Station) -> None:
         ("/root/forebay.toml", "", "/root/forebay.toml: expected a place outside /home"),
     ],
 )
-def test_what_the_service_could_not_see_is_refused(station: Station, config: str, text: str, says: str) -> None:
+def test_paths_hidden_by_the_sandbox_are_refused(station: Station, config: str, text: str, says: str) -> None:
     station.machine.at(config).parent.mkdir(parents=True, exist_ok=True)
     if text:
         station.machine.at(config).write_text(text)
@@ -155,7 +155,7 @@ def test_an_environment_without_forebay_is_refused(station: Station) -> None:
         station.install()
 
 
-def test_a_command_that_fails_is_one_line(station: Station) -> None:
+def test_failed_command_gives_a_one_line_error(station: Station) -> None:
     with pytest.raises(ServiceError) as told:
         do(station.machine.systemctl("enable", "no-such.service"))
     assert str(told.value).startswith(f"systemctl --root={station.root} enable no-such.service: ")
@@ -177,7 +177,7 @@ PLACES = [
 
 
 @pytest.mark.parametrize(("prefix", "base", "data_dir", "config"), PLACES)
-def test_the_sandbox_is_tight_wherever_it_is(
+def test_sandbox_is_strict_for_every_prefix(
     tmp_path: Path, prefix: Path, base: Path, data_dir: Path, config: Path
 ) -> None:
     text = unit(SERVICE, prefix, base, config, data_dir)
@@ -186,7 +186,7 @@ def test_the_sandbox_is_tight_wherever_it_is(
     assert exposure(tmp_path, text.replace("NoNewPrivileges=yes\n", "")) > 1.2  # it is measured at all
 
 
-def test_an_environment_in_a_home_is_all_that_is_seen_of_it() -> None:
+def test_sandbox_exposes_only_the_environment_in_a_home() -> None:
     text = unit(SERVICE, Path("/home/pi/env"), Path("/home/pi/python"), Path(CONFIG), Path("/srv/data"))
     assert "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/pi/env /home/pi/python\n" in text
     assert "ReadWritePaths=/srv/data\n" in text

@@ -8,7 +8,7 @@ from tests.support.appliance.loop_devices import loop_device
 from tests.support.appliance.machine_root import machine_root
 
 
-def test_what_the_initramfs_told(tmp_path: Path) -> None:
+def test_slots_come_from_the_initramfs_facts(tmp_path: Path) -> None:
     where = appliance(machine_root(tmp_path, "b"))
     assert (where.slot, where.disk, other(where.slot)) == ("b", Path("/dev/sdx"), "a")
     assert where.devices == {"a": tmp_path / "dev/sdx2", "b": tmp_path / "dev/sdx3"}
@@ -61,7 +61,7 @@ def test_data_that_cannot_be_written(tmp_path: Path) -> None:
         require_data(appliance(root))
 
 
-def test_the_boot_partition_is_read_only_but_for_the_moment(tmp_path: Path) -> None:
+def test_boot_partition_is_writable_only_within_the_block(tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(bytes(8 << 20))
     boot = tmp_path / "boot"
     boot.mkdir()

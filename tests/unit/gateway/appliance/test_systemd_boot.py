@@ -33,7 +33,7 @@ def firmware_boots(boot: Path) -> str:
     return entry.slot
 
 
-def test_an_update_that_comes_up(boot: Path) -> None:
+def test_successful_update_is_kept(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     assert (loader.primary(), loader.is_good("a"), loader.is_good("b")) == ("a", True, False)
     loader.install("b", boot / "bundle")
@@ -51,7 +51,7 @@ def test_an_update_that_comes_up(boot: Path) -> None:
     assert [firmware_boots(boot) for _ in range(5)] == ["b"] * 5
 
 
-def test_one_that_does_not_come_up_is_tried_three_times(boot: Path) -> None:
+def test_failing_update_is_tried_three_times(boot: Path) -> None:
     SystemdBoot(boot, "a").install("b", boot / "bundle")
     assert [firmware_boots(boot) for _ in range(6)] == ["b", "b", "b", "a", "a", "a"]
     assert names(boot) == ["a.conf", "b+0-3.conf"]
@@ -61,7 +61,7 @@ def test_one_that_does_not_come_up_is_tried_three_times(boot: Path) -> None:
     assert names(boot) == ["a.conf"]
 
 
-def test_one_that_is_unhealthy_is_left_at_once(boot: Path) -> None:
+def test_unhealthy_update_is_rolled_back_at_once(boot: Path) -> None:
     SystemdBoot(boot, "a").install("b", boot / "bundle")
     firmware_boots(boot)
     SystemdBoot(boot, "b").set_bad("b")
@@ -69,7 +69,7 @@ def test_one_that_is_unhealthy_is_left_at_once(boot: Path) -> None:
     assert firmware_boots(boot) == "a"
 
 
-def test_back_and_forth(boot: Path) -> None:
+def test_repeated_updates_and_rollbacks(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     loader.install("b", boot / "bundle")
     firmware_boots(boot)
@@ -86,7 +86,7 @@ def test_back_and_forth(boot: Path) -> None:
     assert firmware_boots(boot) == "b"
 
 
-def test_one_that_was_tried_out_may_be_tried_again(boot: Path) -> None:
+def test_exhausted_slot_can_be_tried_again(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     loader.install("b", boot / "bundle")
     for _ in range(4):
@@ -105,7 +105,7 @@ def test_ten_comes_after_nine(boot: Path) -> None:
         assert loader.primary() == "a", count
 
 
-def test_while_it_is_overwritten_nothing_points_to_it(boot: Path) -> None:
+def test_slot_has_no_entry_while_it_is_overwritten(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     loader.install("b", boot / "bundle")
     (boot / "bundle" / "entry.conf").unlink()
@@ -115,7 +115,7 @@ def test_while_it_is_overwritten_nothing_points_to_it(boot: Path) -> None:
     assert loader.primary() == "a"
 
 
-def test_what_cannot_be(boot: Path) -> None:
+def test_invalid_loader_operations_are_refused(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     for act in (loader.set_primary, loader.set_good):
         with pytest.raises(LoaderError, match="slot b is empty"):
@@ -126,7 +126,7 @@ def test_what_cannot_be(boot: Path) -> None:
         loader.primary()
 
 
-def test_what_a_power_cut_left(boot: Path) -> None:
+def test_leftovers_of_a_power_cut_are_removed(boot: Path) -> None:
     (boot / FOLDER / "b+3.conf.new").write_text("tit")
     assert SystemdBoot(boot, "a").primary() == "a"
     tidy(boot)

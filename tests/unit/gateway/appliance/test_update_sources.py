@@ -62,7 +62,7 @@ def server(tmp_path: Path) -> Iterator[str]:
         thread.join()
 
 
-def test_what_a_server_has(server: str, tmp_path: Path) -> None:
+def test_newest_bundle_on_a_server(server: str, tmp_path: Path) -> None:
     told = newest(server, "forebay-test")
     assert (told["version"], told["bytes"]) == ("1.3.0", len(DATA))
     assert told["bundle"] == f"{server}/forebay-1.3.0-test.raucb"
@@ -74,7 +74,7 @@ def test_what_a_server_has(server: str, tmp_path: Path) -> None:
     assert is_web(server) and not is_web("/media/stick")
 
 
-def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
+def test_missing_bundle_on_a_server(server: str, tmp_path: Path) -> None:
     def refused(url: str) -> str:
         with pytest.raises(SourceError) as error:
             download(url, tmp_path / "file", lambda *_: None, Room(tmp_path))
@@ -106,7 +106,7 @@ def test_what_it_does_not_have(server: str, tmp_path: Path) -> None:
         newest(server, "forebay-chunks")
 
 
-def test_where_it_cannot_be_kept(server: str, tmp_path: Path) -> None:
+def test_download_to_an_unwritable_place(server: str, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SourceError, match=f"{tmp_path}/file: (File exists|Not a directory)"):
         download(f"{server}/forebay-1.3.0-test.raucb", tmp_path / "file" / "x", lambda *_: None, Room(tmp_path))

@@ -75,7 +75,7 @@ def test_nothing_to_confirm(root: Path) -> None:
     assert updates(root).journal.pending is not None
 
 
-def test_a_healthy_one_stays(root: Path) -> None:
+def test_healthy_update_is_kept(root: Path) -> None:
     installed(root)
     assert boot_next(root, "second") == "b"
     with pytest.raises(NoApplianceError, match="on trial"):
@@ -91,7 +91,7 @@ def test_a_healthy_one_stays(root: Path) -> None:
     assert updates(root).confirm(never).result == NOTHING
 
 
-def test_an_unhealthy_one_is_left_with_the_reason(root: Path) -> None:
+def test_unhealthy_update_is_rolled_back_with_the_reason(root: Path) -> None:
     installed(root)
     boot_next(root, "second")
     found = updates(root).confirm(lambda: "the broker does not answer")
@@ -104,7 +104,7 @@ def test_an_unhealthy_one_is_left_with_the_reason(root: Path) -> None:
     back.require_ready()
 
 
-def test_one_that_never_came_up(root: Path) -> None:
+def test_update_that_never_booted_is_recorded(root: Path) -> None:
     installed(root)
     assert [boot_next(root, str(number)) for number in range(4)] == ["b", "b", "b", "a"]
     assert updates(root).confirm(never).result == DONE
@@ -116,7 +116,7 @@ def test_one_that_never_came_up(root: Path) -> None:
     assert updates(root).confirm(never).result == NOTHING
 
 
-def test_one_whose_program_does_not_run_is_left_by_its_unit(root: Path) -> None:
+def test_unit_rolls_back_a_program_that_does_not_run(root: Path) -> None:
     """The failed boot leaves its reason in a file."""
     installed(root)
     assert [boot_next(root, str(number)) for number in range(4)] == ["b", "b", "b", "a"]
@@ -133,7 +133,7 @@ def test_one_whose_program_does_not_run_is_left_by_its_unit(root: Path) -> None:
     assert f": >/{TRIAL}\n" in (Path(__file__).parents[4] / "images/initramfs/init").read_text()
 
 
-def test_what_no_firmware_starts_is_not_made_bootable(root: Path) -> None:
+def test_invalid_kernel_is_not_made_bootable(root: Path) -> None:
     bundle = root / "run/rauc/bundle/boot"
     bundle.mkdir(parents=True)
     (bundle / "vmlinuz").write_bytes(b"\x7fELF")
@@ -157,7 +157,7 @@ def test_an_installation_that_was_cut_short(root: Path) -> None:
     assert "b" not in updates(root).journal.slots
 
 
-def test_what_is_overwritten_boots_no_more(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_overwritten_slot_is_not_bootable(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a start after a power cut does not take it for the new one."""
     installed(root)
     boot_next(root, "second")
@@ -174,7 +174,7 @@ def test_what_is_overwritten_boots_no_more(root: Path, monkeypatch: pytest.Monke
     assert (last.version, last.outcome) == ("1.3.0", FAILED)
 
 
-def test_without_a_way_back_it_stays_unhealthy(root: Path) -> None:
+def test_unhealthy_update_stays_without_a_rollback_slot(root: Path) -> None:
     installed(root, no_rollback=True)
     boot_next(root, "second")
     assert updates(root).confirm(lambda: "why").result == UNHEALTHY
@@ -183,7 +183,7 @@ def test_without_a_way_back_it_stays_unhealthy(root: Path) -> None:
     assert boot_next(root, "third") == "b"
 
 
-def test_with_nothing_to_go_back_to_it_stays(root: Path) -> None:
+def test_no_rollback_without_another_slot(root: Path) -> None:
     installed(root)
     boot_next(root, "second")
     (root / "boot" / FOLDER / "a.conf").unlink()
@@ -192,7 +192,7 @@ def test_with_nothing_to_go_back_to_it_stays(root: Path) -> None:
     assert entries(root) == ["b+2-1.conf"]
 
 
-def test_back_on_request(root: Path) -> None:
+def test_manual_rollback(root: Path) -> None:
     installed(root)
     boot_next(root, "second")
     updates(root).confirm(healthy)
@@ -220,12 +220,12 @@ def test_a_confirmed_version_is_left_only_for_one_that_reads_the_data(
     assert updates(root).loader.primary() == primary
 
 
-def test_back_to_nothing(root: Path) -> None:
+def test_rollback_to_an_empty_slot_is_refused(root: Path) -> None:
     with pytest.raises(LoaderError, match="no version to roll back to"):
         updates(root).roll_back(0)
 
 
-def test_the_system_itself_says_that_it_cannot_serve(root: Path) -> None:
+def test_system_failure_rolls_back(root: Path) -> None:
     assert updates(root).fail("emergency mode").result == NOTHING  # not on trial
     installed(root)
     boot_next(root, "second")
@@ -233,7 +233,7 @@ def test_the_system_itself_says_that_it_cannot_serve(root: Path) -> None:
     assert updates(root).journal.ended[-1].reason == "emergency mode"
 
 
-def test_which_boot_loader(root: Path) -> None:
+def test_boot_loader_is_detected(root: Path) -> None:
     assert type(loader_of(appliance(root))).__name__ == "SystemdBoot"
     (root / "boot/loader/entries/a.conf").unlink()
     (root / "boot/loader/entries").rmdir()
@@ -243,7 +243,7 @@ def test_which_boot_loader(root: Path) -> None:
     assert type(loader_of(appliance(root))).__name__ == "PiBoot"
 
 
-def test_a_download_goes(root: Path) -> None:
+def test_download_is_deleted(root: Path) -> None:
     where = appliance(root)
     forget_download(where)
     where.state_dir.mkdir(parents=True)

@@ -24,7 +24,7 @@ def test_two_levels_by_hand(tmp_path: Path) -> None:
     assert root_hash(tmp_path / "file", len(data), SALT) == digest(top)
 
 
-def test_each_byte_counts(tmp_path: Path) -> None:
+def test_every_byte_affects_the_root_hash(tmp_path: Path) -> None:
     data = bytearray(os.urandom(3 * BLOCK))
     (tmp_path / "file").write_bytes(data)
     good = root_hash(tmp_path / "file", len(data), SALT)

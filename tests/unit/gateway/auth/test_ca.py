@@ -78,13 +78,13 @@ def test_a_client_is_no_server_and_a_server_no_client(authority: Authority) -> N
             shown(authority, one, other)
 
 
-def test_keys_are_their_owners_alone(authority: Authority) -> None:
+def test_keys_are_readable_only_by_the_owner(authority: Authority) -> None:
     files = [authority.folder / "ca.key", authority.issue("plc-1")[1], authority.folder / "index.json"]
     assert {stat.S_IMODE(path.stat().st_mode) for path in files} == {0o600}
     assert stat.S_IMODE(authority.certificate.stat().st_mode) == 0o644
 
 
-def test_no_certificate_outlives_the_authority(tmp_path: Path) -> None:
+def test_no_certificate_outlives_the_ca(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca", NOW_MS)
     authority.create("Plant", days=10)
     authority.issue("plc-1", days=1000)
@@ -95,13 +95,13 @@ def test_no_certificate_outlives_the_authority(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "-x", "x" * 65, "ünï", "a b"])
-def test_names_that_are_none(authority: Authority, name: str) -> None:
+def test_invalid_names_are_refused(authority: Authority, name: str) -> None:
     with pytest.raises(CertificateError, match="expected a name"):
         authority.issue(name)
     assert authority.issued() == []
 
 
-def test_what_cannot_be_done_is_one_line(authority: Authority, tmp_path: Path) -> None:
+def test_failures_give_a_one_line_error(authority: Authority, tmp_path: Path) -> None:
     with pytest.raises(CertificateError, match="already contains a certificate authority"):
         authority.create("Other")
     with pytest.raises(CertificateError, match="was never issued"):
@@ -125,7 +125,7 @@ def test_what_cannot_be_done_is_one_line(authority: Authority, tmp_path: Path) -
         authority.issued()
 
 
-def test_a_missing_package_is_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_package_gives_a_one_line_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     real = builtins.__import__
 
     def without(name: str, *rest: Any, **more: Any) -> Any:

@@ -29,7 +29,7 @@ def pids(made: HashWorkers) -> list[int]:
     return [process.pid for process in made._free]
 
 
-def test_beside_a_thousand_connections() -> None:
+def test_works_with_a_thousand_open_connections() -> None:
     code = f"""
 import os
 from gateway.auth import hash_worker
@@ -41,7 +41,7 @@ assert hash_worker.HashWorkers().verify({RIGHT!r}, b"right")
     subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
 
 
-def test_right_and_wrong_in_one_process_that_gives_way(made: HashWorkers) -> None:
+def test_verifies_in_one_low_priority_process(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (pid,) = pids(made)
     for password in (b"wrong", b"", b"right\n", b"\xff\x00", bytes(60_000)):
@@ -54,7 +54,7 @@ def test_right_and_wrong_in_one_process_that_gives_way(made: HashWorkers) -> Non
     assert b"right" not in Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
-def test_each_thread_has_one_while_it_needs_it(made: HashWorkers) -> None:
+def test_each_thread_gets_its_own_worker(made: HashWorkers) -> None:
     together, found = threading.Barrier(3), []
 
     def verify() -> None:
@@ -70,7 +70,7 @@ def test_each_thread_has_one_while_it_needs_it(made: HashWorkers) -> None:
     assert 1 <= len(pids(made)) <= 3
 
 
-def test_one_that_has_ended_is_replaced(made: HashWorkers) -> None:
+def test_exited_worker_is_replaced(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (process,) = made._free
     process.kill()
@@ -79,14 +79,14 @@ def test_one_that_has_ended_is_replaced(made: HashWorkers) -> None:
     assert pids(made) != [process.pid]
 
 
-def test_where_no_process_is_to_be_had_it_is_done_here(made: HashWorkers, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_falls_back_to_hashing_in_process(made: HashWorkers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "executable", "/nothing")
     assert made.verify(RIGHT, b"right")
     assert not made.verify(RIGHT, b"wrong")
     assert pids(made) == []
 
 
-def test_after_the_end_none_is_left(made: HashWorkers) -> None:
+def test_close_ends_all_workers(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (process,) = made._free
     made.close()
@@ -102,21 +102,21 @@ def ended(given: bytes) -> tuple[int, bytes]:
     return done.returncode, done.stdout
 
 
-def test_it_ends_with_its_input() -> None:
+def test_worker_exits_at_end_of_input() -> None:
     line = f"{RIGHT} {b'right'.hex()}\n".encode()
     assert ended(b"") == (0, b"")
     assert ended(line + line + f"{RIGHT} {b'wrong'.hex()}\n{RIGHT} \n".encode()) == (0, b"1\n1\n0\n0\n")
     assert ended(line + line[:-1]) == (0, b"1\n"), "half a line is no question"
 
 
-def test_it_ends_when_nobody_asks() -> None:
+def test_worker_exits_when_idle() -> None:
     reading, writing = os.pipe()
     with open(reading, "rb") as questions:
         hash_worker.main(questions, 0.01)
     os.close(writing)
 
 
-def test_the_comparison_itself() -> None:
+def test_hash_comparison() -> None:
     assert matches(RIGHT, b"right")
     assert not matches(RIGHT, b"wrong")
     assert not matches("", b"")

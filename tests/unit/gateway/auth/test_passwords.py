@@ -16,7 +16,7 @@ def passwords(tmp_path: Path) -> Passwords:
     return Passwords(tmp_path / "passwd")
 
 
-def test_only_the_right_password_gets_in(passwords: Passwords) -> None:
+def test_only_the_right_password_is_accepted(passwords: Passwords) -> None:
     assert passwords.add("anna", b"secret") is True
     assert passwords.verify("anna", b"secret")
     for name, password in (("anna", b"Secret"), ("anna", b""), ("berta", b"secret"), ("", b""), ("anna ", b"secret")):
@@ -24,7 +24,7 @@ def test_only_the_right_password_gets_in(passwords: Passwords) -> None:
     assert Passwords(passwords.path).verify("anna", b"secret")
 
 
-def test_the_empty_file_lets_nobody_in(passwords: Passwords) -> None:
+def test_empty_file_accepts_nobody(passwords: Passwords) -> None:
     assert not passwords.path.exists()
     assert not passwords.verify("anna", b"")
 
@@ -107,7 +107,7 @@ def test_a_second_line_for_a_user_does_not_count(passwords: Passwords) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "a:b", "a\nb", "#a", "x" * 1025, "a\0"])
-def test_names_that_cannot_be_a_line(passwords: Passwords, name: str) -> None:
+def test_invalid_user_names_are_refused(passwords: Passwords, name: str) -> None:
     with pytest.raises(AuthError, match="expected a user name"):
         passwords.add(name, b"x")
     with pytest.raises(AuthError, match="not empty"):
@@ -115,7 +115,7 @@ def test_names_that_cannot_be_a_line(passwords: Passwords, name: str) -> None:
     assert not passwords.path.exists()
 
 
-def test_the_file_is_the_owners_alone_and_nothing_is_left_over(passwords: Passwords) -> None:
+def test_file_is_private_and_no_temporary_file_remains(passwords: Passwords) -> None:
     passwords.add("anna", b"one")
     passwords.path.chmod(0o644)
     passwords.add("berta", b"two")
@@ -133,7 +133,7 @@ def test_two_writers_lose_nobody(tmp_path: Path) -> None:
     assert sorted(Passwords(path).names()) == [f"user{i}" for i in range(6)]
 
 
-def test_trouble_with_the_file_is_one_line(tmp_path: Path) -> None:
+def test_file_errors_give_one_line(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     with pytest.raises(AuthError, match="cannot be read: Is a directory"):
         Passwords(tmp_path / "folder")

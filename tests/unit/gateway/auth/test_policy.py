@@ -12,7 +12,7 @@ def access(tmp_path: Path) -> Access:
     return Access(tmp_path / "data" / "access.toml")
 
 
-def test_what_is_changed_is_there_for_the_next_reader(access: Access) -> None:
+def test_changes_are_saved(access: Access) -> None:
     with access.change():
         access.roles['anna "b" ünï'] = "device"
         access.rules.append(Rule(True, READ, "a/#", username="anna"))
@@ -29,7 +29,7 @@ def test_what_is_changed_is_there_for_the_next_reader(access: Access) -> None:
     assert access.rules == again.rules
 
 
-def test_nothing_is_said_without_a_file(access: Access) -> None:
+def test_missing_file_means_no_rules(access: Access) -> None:
     assert access.acl([]) is None
     assert access.banned("10.0.0.1", "c", "u") is None
     general = access.acl([Rule(True, READ, "a")])
@@ -37,7 +37,7 @@ def test_nothing_is_said_without_a_file(access: Access) -> None:
     assert general.closed
 
 
-def test_single_rules_hold_only_those_whom_they_name(access: Access) -> None:
+def test_rules_apply_only_to_their_user_or_client(access: Access) -> None:
     with access.change():
         access.rules.append(Rule(True, READ, "a", username="anna"))
         access.roles["berta"] = "application"
@@ -64,7 +64,7 @@ def test_single_rules_hold_only_those_whom_they_name(access: Access) -> None:
         (Ban("username", "*"), "h", "c", "", False),
     ],
 )
-def test_who_is_banned(access: Access, ban: Ban, host: str, client_id: str, username: str, banned: bool) -> None:
+def test_ban_matching(access: Access, ban: Ban, host: str, client_id: str, username: str, banned: bool) -> None:
     with access.change():
         access.bans.append(ban)
     assert (access.banned(host, client_id, username) == ban) is banned
@@ -78,7 +78,7 @@ def test_who_is_banned(access: Access, ban: Ban, host: str, client_id: str, user
         ('rules = "all"\nbans = 5\nroles = []\nrights = 1', 4),
     ],
 )
-def test_bad_rows_are_set_aside_and_told(access: Access, text: str, count: int) -> None:
+def test_invalid_rows_are_skipped_and_reported(access: Access, text: str, count: int) -> None:
     access.path.parent.mkdir()
     access.path.write_text(text)
     access.reload()
@@ -102,7 +102,7 @@ def test_a_role_that_is_no_text_gives_no_rights(access: Access) -> None:
 
 
 @pytest.mark.parametrize("data", [b"rules = [", b"\xff\xfea", bytes(512), b"a = " + b"[" * 5000])
-def test_a_file_that_is_no_toml_is_one_line_and_changes_nothing(access: Access, data: bytes) -> None:
+def test_invalid_toml_gives_one_line_and_changes_nothing(access: Access, data: bytes) -> None:
     with access.change():
         access.roles["anna"] = "device"
     access.path.write_bytes(data)
@@ -112,7 +112,7 @@ def test_a_file_that_is_no_toml_is_one_line_and_changes_nothing(access: Access, 
     assert access.roles == {"anna": "device"}
 
 
-def test_trouble_with_the_file_is_one_line(tmp_path: Path) -> None:
+def test_file_errors_give_one_line(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     with pytest.raises(AccessError, match="cannot be read: Is a directory"):
         Access(tmp_path / "folder")
@@ -122,7 +122,7 @@ def test_trouble_with_the_file_is_one_line(tmp_path: Path) -> None:
             pass
 
 
-def test_bans_are_written_in_one_way() -> None:
+def test_bans_are_normalized() -> None:
     assert read_ban({"address": "10.0.0.5/24"}) == Ban("address", "10.0.0.0/24")
     assert read_ban({"address": "10.0.0.5/32"}) == Ban("address", "10.0.0.5")
     assert read_ban({"address": "FE80::1"}) == Ban("address", "fe80::1")

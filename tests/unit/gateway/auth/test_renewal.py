@@ -35,7 +35,7 @@ def test_the_reader_agrees_with_cryptography(tmp_path: Path) -> None:
     assert read_chain(tmp_path / "bad.crt") == read_chain(tmp_path / "none") == read_chain(tmp_path) == []
 
 
-def test_it_is_renewed_in_its_last_third_with_the_same_key(tmp_path: Path) -> None:
+def test_renews_in_the_last_third_with_the_same_key(tmp_path: Path) -> None:
     path = issued(tmp_path, "mqtt.plant.example")
     assert not renew(tmp_path, path, [], NOW_MS + 500 * DAY_MS)
     assert renew(tmp_path, path, [], NOW_MS + 600 * DAY_MS, synchronised=True)
@@ -45,7 +45,7 @@ def test_it_is_renewed_in_its_last_third_with_the_same_key(tmp_path: Path) -> No
     assert renew(tmp_path, path, [], NOW_MS + DAY_MS), "the clock was set back"
 
 
-def test_it_follows_names_and_addresses_within_limits(tmp_path: Path) -> None:
+def test_follows_names_and_addresses_within_limits(tmp_path: Path) -> None:
     path = issued(tmp_path, "line-4", "line-4.local")
     path.write_bytes(path.read_bytes().removesuffix((tmp_path / "ca.crt").read_bytes()))  # as the first release did
     assert renew(tmp_path, path, machine_names("line-5", ["192.0.2.5"]), NOW_MS)

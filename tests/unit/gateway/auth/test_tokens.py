@@ -13,7 +13,7 @@ def tokens(tmp_path: Path) -> Tokens:
     return Tokens(tmp_path / "data" / "tokens")
 
 
-def test_made_known_and_revoked(tokens: Tokens) -> None:
+def test_create_look_up_and_revoke(tokens: Tokens) -> None:
     first, second = tokens.make("ann", OPERATOR), tokens.make("monitor", READ_ONLY)
     assert first != second
     assert len(first) > 40
@@ -60,7 +60,7 @@ def test_bad_names(tokens: Tokens, name: str, role: str) -> None:
         tokens.make(name, role)
 
 
-def test_what_cannot_be_done(tokens: Tokens) -> None:
+def test_invalid_operations_are_refused(tokens: Tokens) -> None:
     with pytest.raises(TokenError, match="expected one of read-only, operator"):
         tokens.make("ann", "root")
     tokens.make("ann", OPERATOR)
@@ -74,7 +74,7 @@ def test_what_cannot_be_done(tokens: Tokens) -> None:
         Tokens(tokens.path)
 
 
-def test_damaged_lines_let_nobody_in_and_the_others_hold(tokens: Tokens) -> None:
+def test_damaged_lines_are_ignored_and_others_work(tokens: Tokens) -> None:
     token = tokens.make("ann", OPERATOR)
     line = tokens.path.read_text()
     hashed = line.strip().rpartition(":")[2]

@@ -15,7 +15,7 @@ def test_a_machine_without_an_image_is_left_alone(forebay: Forebay, command: tup
     assert result.err == "forebay: this machine was not booted from a Forebay image\n"
 
 
-def test_the_units_call_what_is_there(forebay: Forebay) -> None:
+def test_units_call_existing_commands(forebay: Forebay) -> None:
     shown = forebay("appliance", "--help").out
     top = Path(__file__).parents[4]
     own = [top / "systemd" / name for name in ("forebay-provision.service", "forebay-console@.service")]

@@ -105,7 +105,7 @@ def test_a_backup_under_load_has_all_that_was_acknowledged_before(forebay: Foreb
             assert [packet["payload"] for packet in wire.take(1)] == [b"delayed"]
 
 
-def test_refused_in_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_refusals_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     target = tmp_path / "backup"
     assert forebay("backup", str(target), *data).code == 1
@@ -156,7 +156,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
     assert not (tmp_path / "new").exists()
 
 
-def test_every_file_that_the_settings_name_comes_along(forebay: Forebay, tmp_path: Path) -> None:
+def test_backup_includes_every_file_in_the_settings(forebay: Forebay, tmp_path: Path) -> None:
     """This covers future settings too, since they are found in the table by their type."""
     keys = [name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath)]
     keys = [name for name in keys if name not in ("data_dir", "listeners.unix", "import.mosquitto_db")]
@@ -186,7 +186,7 @@ def test_every_file_that_the_settings_name_comes_along(forebay: Forebay, tmp_pat
     assert (data / "forebay.db").exists(), "where the settings in the backup look for it"
 
 
-def test_a_file_that_is_missing_is_named_and_one_that_cannot_be_read_ends_it(
+def test_missing_file_is_named_and_unreadable_file_fails(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     data = tmp_path / "data"
@@ -211,7 +211,7 @@ def test_a_file_that_is_missing_is_named_and_one_that_cannot_be_read_ends_it(
 
 
 @pytest.mark.parametrize("unit", [True, False], ids=["by the timer", "by root"])
-def test_keys_that_systemd_hands_over_return_to_where_it_takes_them_from(
+def test_systemd_credentials_are_restored_to_their_source(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, unit: bool
 ) -> None:
     keys, copies = tmp_path / "credentials", tmp_path / "run"
@@ -233,7 +233,7 @@ def test_keys_that_systemd_hands_over_return_to_where_it_takes_them_from(
     assert not copies.exists()
 
 
-def test_settings_and_users_come_along(forebay: Forebay, tmp_path: Path) -> None:
+def test_backup_includes_settings_and_users(forebay: Forebay, tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text(f'data_dir = "{tmp_path / "data"}"\n')
     add = ("user", "add", "someone", "--role", "device", "-c", str(config), "--password-file", "-")

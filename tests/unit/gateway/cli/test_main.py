@@ -63,7 +63,7 @@ def test_help(forebay: Forebay, arguments: tuple[str, ...]) -> None:
         (("run", "--set", "mqtt.max_inflight=0"), "--set: mqtt.max_inflight = 0: expected an integer from 1 to 65535"),
     ],
 )
-def test_bad_usage_is_one_line_and_2(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
+def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
     code, out, err = forebay(*arguments)
     assert (code, out) == (2, "")
     assert expected.lower() in err.lower()
@@ -71,7 +71,7 @@ def test_bad_usage_is_one_line_and_2(forebay: Forebay, arguments: tuple[str, ...
     assert err.count("\n") == 1
 
 
-def test_what_the_system_refuses_is_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_system_errors_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "images").symlink_to(REPO / "images")
     (tmp_path / "x.deb").touch()
     said = forebay("image", "build", "--board", "x86-64", "--deb", "x.deb", "--signing", "x.deb")
@@ -102,7 +102,7 @@ def test_every_command_has_json_or_a_reason() -> None:
     assert without == set(WITHOUT_JSON)
 
 
-def test_what_changes_is_told_as_json(forebay: Forebay) -> None:
+def test_changes_are_reported_as_json(forebay: Forebay) -> None:
     for words, told in (
         ("user role ann device", {"user": "ann", "role": "device"}),
         ("user role ann none", {"user": "ann", "role": None}),

@@ -20,7 +20,7 @@ def plain(text: str) -> str:
     return text.replace(r"\-", "-").replace(r"\(dq", '"').replace(r"\fB", "").replace(r"\fI", "").replace(r"\fR", "")
 
 
-def test_every_command_with_every_option_is_in_it() -> None:
+def test_man_page_has_every_command_and_option() -> None:
     page = plain(PAGE)
     sections = dict(re.findall(r'^\.SS "([^"\n]+)"\n(.*?)(?=^\.S[SH] )', page, re.MULTILINE | re.DOTALL))
     found = list(commands(get_command(app)))
@@ -38,14 +38,14 @@ def test_the_reference_has_the_same_exit_codes() -> None:
     assert tuple(table) == EXIT
 
 
-def test_nothing_in_it_is_taken_for_a_macro() -> None:
+def test_text_is_escaped_for_roff() -> None:
     macros = {line.split()[0] for line in PAGE.splitlines() if line.startswith((".", "'"))}
     assert macros <= {".TH", ".SH", ".SS", ".TP", ".B", ".sp"}
     assert PAGE.isascii()
     assert "\n\n" not in PAGE
 
 
-def test_the_date_is_that_of_the_tree_or_the_one_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_date_comes_from_the_tree_or_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     assert re.match(r'\.TH FOREBAY 1 "20\d\d-\d\d-\d\d" ', PAGE)
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "1700000000")
     assert next(lines()).startswith('.TH FOREBAY 1 "2023-11-14" "Forebay ')
@@ -60,7 +60,7 @@ def test_the_date_is_that_of_the_tree_or_the_one_asked_for(monkeypatch: pytest.M
     ],
     ids=["mandoc", "groff", "man"],
 )
-def test_what_shows_it_has_no_complaint(command: list[str], tmp_path: Path) -> None:
+def test_man_page_renders_without_warnings(command: list[str], tmp_path: Path) -> None:
     if shutil.which(command[0]) is None:
         pytest.skip(f"{command[0]} is not installed")
     file = tmp_path / "forebay.1"

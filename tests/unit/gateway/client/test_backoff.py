@@ -28,7 +28,7 @@ def test_pauses_between_attempts_grow_to_half_a_minute() -> None:
     assert len({pause(5) for _ in range(20)}) == 20, "not all that lost a broker come back at one moment"
 
 
-async def test_for_a_time() -> None:
+async def test_retries_for_a_limited_time() -> None:
     errors: list[Exception] = [LostError("1"), LostError("2")]
 
     async def attempt() -> None:
@@ -44,7 +44,7 @@ async def test_for_a_time() -> None:
         await retry_for(attempt, WAIT_S)
 
 
-async def test_until_closed() -> None:
+async def test_retries_until_closed() -> None:
     closing = asyncio.Event()
     happened: list[float] = []
 
@@ -75,7 +75,7 @@ async def test_a_close_ends_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
         await until_closed(stay, closing)
 
 
-async def test_a_refusal_ends_it() -> None:
+async def test_refusal_ends_the_retries() -> None:
     async def stay() -> None:
         raise RefusedError("no", 0x87)
 

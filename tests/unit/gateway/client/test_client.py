@@ -84,7 +84,7 @@ async def test_nothing_is_acknowledged_before_it_is_settled(version: int, qos: i
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-async def test_the_first_of_three_is_slow(qos: int) -> None:
+async def test_slow_first_handler_delays_later_acknowledgements(qos: int) -> None:
     """Handlers are tasks of their own; the answers leave in order of receipt [MQTT-4.6.0-2] [MQTT-4.6.0-3]."""
     done = asyncio.Event()
     finished: list[int] = []
@@ -114,7 +114,7 @@ async def test_the_first_of_three_is_slow(qos: int) -> None:
         await client.close()
 
 
-async def test_one_that_is_left_holds_nobody_up_and_comes_with_the_next_connection() -> None:
+async def test_unsettled_message_blocks_none_and_is_redelivered() -> None:
     got: list[Delivery] = []
 
     def deliver(one: Delivery) -> None:
@@ -147,7 +147,7 @@ async def test_one_that_is_left_holds_nobody_up_and_comes_with_the_next_connecti
     assert [(one.packet_id, one.dup) for one in got] == [(1, False), (2, False), (1, True)]
 
 
-async def test_a_handler_that_raises_is_nobody_elses_trouble(caplog: pytest.LogCaptureFixture) -> None:
+async def test_handler_exception_affects_no_other_message(caplog: pytest.LogCaptureFixture) -> None:
     heard: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: heard.append(context))
 
@@ -242,7 +242,7 @@ async def test_qos_2_is_delivered_once_however_often_it_comes() -> None:
     assert len(got) == 2, "a packet id that was released is a new message"
 
 
-async def test_a_broker_that_exceeds_our_receive_maximum_or_speaks_badly_is_told() -> None:
+async def test_broker_protocol_violations_get_a_disconnect() -> None:
     async def many(peer: Peer) -> None:
         assert b"\x21\x00\x02" in await peer.greet()
         for packet_id in range(1, 22):
@@ -362,7 +362,7 @@ async def test_a_resumed_session_gets_its_packets_again_with_dup_and_opening_doe
         await client.close()
 
 
-async def test_a_forgotten_session_gets_what_it_lost_as_new_and_the_subscriptions() -> None:
+async def test_lost_session_gets_messages_and_subscriptions_again() -> None:
     async def first(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)
@@ -409,7 +409,7 @@ async def test_publishing_before_the_first_connection_and_between_two() -> None:
     assert [peer.seen[1][-1:] for peer in broker.peers] == [b"1", b"2"]
 
 
-async def test_what_the_broker_does_not_take_is_not_sent() -> None:
+async def test_messages_beyond_the_brokers_limits_are_not_sent() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet("20 09 00 00 06 24 01 25 00 28 00")
         assert await peer.until(PINGREQ)
@@ -433,7 +433,7 @@ async def test_what_the_broker_does_not_take_is_not_sent() -> None:
 # Connections
 
 
-async def test_what_we_say_of_ourselves() -> None:
+async def test_connect_packet_fields() -> None:
     async def script(peer: Peer) -> None:
         frame = await peer.greet()
         flags, properties = frame[9], frame[12 : 13 + frame[12]]
@@ -475,7 +475,7 @@ async def test_a_clean_session_is_clean_each_time_and_one_that_is_kept_only_at_f
         ("20 02 00 04", 4, "bad user name or password"),
     ],
 )
-async def test_refusals_that_last_are_named(connack: str, version: int, text: str) -> None:
+async def test_permanent_refusals_are_named(connack: str, version: int, text: str) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet(connack)
 
@@ -489,7 +489,7 @@ async def test_refusals_that_last_are_named(connack: str, version: int, text: st
 
 
 @pytest.mark.parametrize(("connack", "version"), [("20 03 00 89 00", 5), ("20 02 00 03", 4), ("30", 5)])
-async def test_a_refusal_for_a_time_is_tried_again(connack: str, version: int) -> None:
+async def test_temporary_refusal_is_retried(connack: str, version: int) -> None:
     async def busy(peer: Peer) -> None:
         await peer.greet(connack)
 
@@ -507,7 +507,7 @@ async def test_a_refusal_for_a_time_is_tried_again(connack: str, version: int) -
         await running
 
 
-async def test_a_listener_that_shuts_the_door_at_once() -> None:
+async def test_listener_that_closes_at_once() -> None:
     async with Scripted() as broker:
         with pytest.raises(LostError, match="no response to CONNECT"):
             await ours(broker.port).open()
@@ -525,7 +525,7 @@ async def test_a_listener_that_says_nothing(monkeypatch: pytest.MonkeyPatch) -> 
         await broker.played()
 
 
-async def test_it_stays_connected_and_says_so() -> None:
+async def test_reconnects_and_reports_its_state() -> None:
     said: list[object] = []
 
     async def dies(peer: Peer) -> None:
@@ -626,7 +626,7 @@ async def test_a_dead_link_is_left_though_much_waits_to_be_written() -> None:
         await client.close()
 
 
-async def test_while_it_does_not_read_the_broker_may_be_silent() -> None:
+async def test_no_keep_alive_timeout_while_reading_is_paused() -> None:
     got: list[Delivery] = []
     go = asyncio.Event()
 
@@ -653,7 +653,7 @@ async def test_while_it_does_not_read_the_broker_may_be_silent() -> None:
 
 
 @pytest.mark.parametrize(("version", "bye"), [(5, "e0 02 04 00"), (4, "")])
-async def test_a_will_that_is_wanted_all_the_same(version: int, bye: str) -> None:
+async def test_disconnect_with_will(version: int, bye: str) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         await peer.over()
@@ -727,7 +727,7 @@ async def test_packet_ids_never_run_out() -> None:
     assert seen == [*range(65531, 65536), *range(1, 16)]
 
 
-async def test_properties_go_out() -> None:
+async def test_properties_are_sent() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         assert await peer.until(PUBLISH) == bytes.fromhex(
@@ -744,7 +744,7 @@ async def test_properties_go_out() -> None:
         await client.close()
 
 
-async def test_tls_and_a_certificate_that_nobody_knows() -> None:
+async def test_tls_with_an_untrusted_certificate() -> None:
     ca = trustme.CA()
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.issue_cert("127.0.0.1").configure_cert(server)
@@ -766,7 +766,7 @@ async def test_tls_and_a_certificate_that_nobody_knows() -> None:
             await ours(broker.port, tls=ssl.create_default_context()).open()
 
 
-async def test_a_message_that_the_broker_ends_connections_over_is_not_sent_for_ever() -> None:
+async def test_poison_message_is_not_resent_for_ever() -> None:
     """A message exceeds a limit that the broker did not announce. Its sender gets an error, and the others arrive."""
     took: list[bytes] = []
 
@@ -801,7 +801,7 @@ async def test_a_message_that_the_broker_ends_connections_over_is_not_sent_for_e
         await running
 
 
-async def test_subscriptions_come_in_packets_that_the_broker_takes() -> None:
+async def test_subscriptions_are_split_to_the_maximum_packet_size() -> None:
     """Maximum Packet Size 60 in its CONNACK, for SUBSCRIBE and UNSUBSCRIBE."""
     names = [f"topic/{number:02}/#" for number in range(20)]
     asked: list[bytes] = []

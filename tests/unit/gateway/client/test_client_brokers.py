@@ -66,7 +66,7 @@ async def collected(port: int, count: int, qos: int = 1, version: int = 5) -> li
 
 @pytest.mark.parametrize("version", [5, 4])
 @pytest.mark.parametrize("qos", [1, 2])
-async def test_what_is_not_taken_stays_with_the_broker_in_order(server: Server, qos: int, version: int) -> None:
+async def test_unacknowledged_messages_stay_with_the_broker_in_order(server: Server, qos: int, version: int) -> None:
     assert await collected(server.port, 0, qos, version) == []
     client = Client("127.0.0.1", server.port, version=version)
     await client.open()
@@ -99,7 +99,7 @@ async def test_nothing_is_lost_over_a_restart_of_the_broker(server: Server, qos:
     assert set(got) == {b"%d" % i for i in range(21)}
 
 
-async def test_it_stays_connected_over_kills_and_loses_nothing(server: Server) -> None:
+async def test_reconnects_after_kills_and_loses_nothing(server: Server) -> None:
     """Publisher, consumer and broker; the consumer settles from tasks of its own, the first of each dozen late."""
     got: set[bytes] = set()
     tasks: set[asyncio.Task[None]] = set()
@@ -149,7 +149,7 @@ async def test_it_stays_connected_over_kills_and_loses_nothing(server: Server) -
     assert consumer.connections >= 3
 
 
-async def test_what_the_outbox_holds_is_sent_by_the_next_run(server: Server, tmp_path: Path) -> None:
+async def test_outbox_is_sent_by_the_next_run(server: Server, tmp_path: Path) -> None:
     await collected(server.port, 0)
     path = tmp_path / "out.db"
     first = Client("127.0.0.1", server.port, client_id="me", outbox=SqliteOutbox(path, "me"))
@@ -166,7 +166,7 @@ async def test_what_the_outbox_holds_is_sent_by_the_next_run(server: Server, tmp
     assert sorted(await collected(server.port, 6)) == [b"%d" % number for number in range(6)]
 
 
-async def test_a_message_keeps_what_it_carries_and_says_which_subscription_it_came_for(server: Server) -> None:
+async def test_message_keeps_its_properties_and_subscription_identifier(server: Server) -> None:
     got: list[Delivery] = []
     client = Client("127.0.0.1", server.port, deliver=got.append)
     await client.open()

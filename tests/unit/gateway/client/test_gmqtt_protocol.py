@@ -42,7 +42,7 @@ async def test_bytes_come_one_by_one() -> None:
     assert [one.payload for one in got] == [b"x"]
 
 
-async def test_what_was_put_leaves_before_what_gmqtt_writes() -> None:
+async def test_buffered_output_precedes_gmqtts_writes() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)
@@ -60,7 +60,7 @@ async def test_what_was_put_leaves_before_what_gmqtt_writes() -> None:
 
 
 @pytest.mark.parametrize("packet", [CONNACK, "c0 00", "82 06 00 01 00 00 00 00", "f0 00"])
-async def test_what_a_broker_must_not_say_ends_the_connection(packet: str) -> None:
+async def test_forbidden_packets_end_the_connection(packet: str) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         await peer.until(PUBLISH)

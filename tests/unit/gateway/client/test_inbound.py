@@ -59,7 +59,7 @@ class Inbox:
         (4, 2, 0, "50020007"),
     ],
 )
-def test_one_answer_and_not_before_it_is_settled(version: int, qos: int, code: int, answer: str) -> None:
+def test_acknowledged_once_and_only_after_settling(version: int, qos: int, code: int, answer: str) -> None:
     inbox = Inbox(version)
     inbox.comes(7, qos)
     assert inbox.wire.taken() == []
@@ -95,7 +95,7 @@ def test_qos_1_and_qos_2_do_not_wait_for_each_other() -> None:
     assert inbox.wire.taken() == []
 
 
-def test_what_is_left_is_final() -> None:
+def test_leaving_a_delivery_is_final() -> None:
     inbox = Inbox()
     inbox.comes(1)
     inbox.got[0].leave()
@@ -189,7 +189,7 @@ def test_qos_2_that_was_left_comes_again_with_the_next_connection() -> None:
 
 
 @pytest.mark.parametrize("present", [False, True])
-def test_a_packet_id_says_nothing_where_the_session_or_the_message_is_another(present: bool) -> None:
+def test_packet_id_is_not_a_duplicate_for_another_session_or_message(present: bool) -> None:
     inbox = Inbox()
     inbox.comes(1, 2)
     inbox.got[0].ack()
@@ -232,7 +232,7 @@ def test_a_topic_alias_is_not_allowed() -> None:
     assert caught.value.reason == 0x94
 
 
-def test_everything_that_a_message_carries() -> None:
+def test_delivery_has_all_message_fields() -> None:
     said = Properties()
     said.content_type, said.response_topic, said.correlation_data = "a/b", "r", b"\0c"
     said.user_properties = [("k", "1"), ("a", "2"), ("k", "3")]
@@ -270,7 +270,7 @@ steps = st.lists(
 
 
 @given(steps)
-def test_whatever_happens_answers_are_in_order_and_nothing_is_answered_twice(steps: list[tuple[str, int]]) -> None:
+def test_acknowledgements_are_always_ordered_and_unique(steps: list[tuple[str, int]]) -> None:
     """A broker that sends again, in order, what it has no answer for, each time the client comes back."""
     inbox = Inbox()
     sent: dict[int, int] = {}  # packet id: QoS, in the order in which they were sent first

@@ -115,7 +115,7 @@ async def test_qos_2_that_the_peer_refuses_is_not_released() -> None:
     assert out.wire.taken() == [] and out.ids.used == set()
 
 
-async def test_answers_to_what_we_never_sent() -> None:
+async def test_acknowledgements_of_unknown_ids() -> None:
     out = Outgoing()
     out.connect()
     out.sending.on_puback(9, 0)
@@ -169,7 +169,7 @@ async def test_without_a_connection_as_many_are_taken_as_the_window_holds() -> N
     await (await third)
 
 
-async def test_a_session_that_is_there_gets_it_again_with_dup_and_within_its_window() -> None:
+async def test_resumed_session_gets_retransmissions_within_its_window() -> None:
     out = Outgoing()
     out.connect()
     await out.send(payload=b"1")
@@ -186,7 +186,7 @@ async def test_a_session_that_is_there_gets_it_again_with_dup_and_within_its_win
     assert out.sending.again == 2
 
 
-async def test_a_session_that_is_gone_gets_everything_as_new() -> None:
+async def test_lost_session_gets_everything_as_new() -> None:
     out = Outgoing()
     out.connect()
     done = [await out.send(payload=b"1"), await out.send(2, payload=b"2")]
@@ -200,7 +200,7 @@ async def test_a_session_that_is_gone_gets_everything_as_new() -> None:
     assert [await one for one in done] == [0, 0]
 
 
-async def test_a_pubcomp_that_knows_no_packet_id_is_the_end_of_it() -> None:
+async def test_pubcomp_for_an_unknown_id_ends_the_exchange() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send(2)
@@ -218,9 +218,7 @@ async def test_a_pubcomp_that_knows_no_packet_id_is_the_end_of_it() -> None:
         (PEER._replace(maximum_packet_bytes=20), 1, False, b"x" * 30, 0x95),
     ],
 )
-async def test_what_the_peer_said_it_does_not_take(
-    peer: Peer, qos: int, retain: bool, payload: bytes, code: int
-) -> None:
+async def test_peer_limits_are_enforced(peer: Peer, qos: int, retain: bool, payload: bytes, code: int) -> None:
     out = Outgoing()
     early = await out.send(qos, payload, retain)
     out.connect(peer)
@@ -231,7 +229,7 @@ async def test_what_the_peer_said_it_does_not_take(
     assert out.wire.taken() == [] and out.ids.used == set()
 
 
-async def test_what_cannot_be_encoded_takes_no_packet_id() -> None:
+async def test_unencodable_message_takes_no_packet_id() -> None:
     out = Outgoing()
     out.connect()
     said = Properties()
@@ -273,7 +271,7 @@ async def test_a_full_buffer_holds_everything_back() -> None:
     assert len(out.wire.taken()) == 2
 
 
-async def test_one_that_gives_up_waiting_lets_the_next_go_on() -> None:
+async def test_cancelled_publish_unblocks_the_next() -> None:
     out = Outgoing(limit=1)
     out.connect()
     await out.send()
@@ -288,7 +286,7 @@ async def test_one_that_gives_up_waiting_lets_the_next_go_on() -> None:
     await tasks[2]
 
 
-async def test_a_close_fails_what_is_open() -> None:
+async def test_close_fails_pending_publishes() -> None:
     out = Outgoing(limit=1)
     done = await out.send()
     waiting = asyncio.ensure_future(out.send())
@@ -342,7 +340,7 @@ async def test_a_message_that_ends_connections_is_found_and_set_aside(caplog: py
     assert late.result() == 0
 
 
-async def test_an_innocent_one_is_not_blamed_for_a_qos_0_message() -> None:
+async def test_good_message_is_not_blamed_for_a_qos_0_message() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send()
@@ -372,7 +370,7 @@ async def test_a_connection_that_ends_for_another_reason_makes_no_suspects(reaso
     assert not any(one.done() for one in done)
 
 
-async def test_what_was_not_sent_on_that_connection_is_no_suspect() -> None:
+async def test_unsent_messages_are_not_suspects() -> None:
     out = Outgoing()
     out.connect()
     for _ in range(4):

@@ -23,7 +23,7 @@ async def settled(kept: Kept, count: int) -> None:
     await turns(20)
 
 
-async def test_what_is_on_disk_is_sent_and_not_before() -> None:
+async def test_messages_are_sent_only_after_they_are_stored() -> None:
     kept = Kept()
     out = Outgoing(outbox=kept)
     out.connect()

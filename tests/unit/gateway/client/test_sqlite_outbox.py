@@ -11,7 +11,7 @@ from tests.support.appliance.read_only_mount import needs_root, read_only_by_for
 A, B = b"\x32\x07\x00\x01t\x00\x01\x00a", b"\x34\x07\x00\x01t\x00\x02\x00b"
 
 
-def test_what_is_kept_is_there_again_in_its_order(tmp_path: Path) -> None:
+def test_stored_messages_reload_in_order(tmp_path: Path) -> None:
     path = tmp_path / "out.db"
     outbox = SqliteOutbox(path, "me")
     assert outbox.load() == []
@@ -26,7 +26,7 @@ def test_what_is_kept_is_there_again_in_its_order(tmp_path: Path) -> None:
     assert SqliteOutbox(path, "me").load() == [(1, A, False), (2, A, False)]
 
 
-def test_nothing_of_a_batch_that_fails(tmp_path: Path) -> None:
+def test_failed_batch_stores_nothing(tmp_path: Path) -> None:
     outbox = SqliteOutbox(tmp_path / "out.db", "me")
     outbox.load()
     with pytest.raises(Exception, match="not supported"):
@@ -36,7 +36,7 @@ def test_nothing_of_a_batch_that_fails(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("client_id", "version"), [("you", 5), ("me", 4)])
-def test_another_session_cannot_have_it(tmp_path: Path, client_id: str, version: int) -> None:
+def test_outbox_of_another_session_is_refused(tmp_path: Path, client_id: str, version: int) -> None:
     SqliteOutbox(tmp_path / "out.db", "me").load()
     with pytest.raises(OutboxError, match=r"out\.db: belongs to client id 'me' and MQTT version 5, expected"):
         SqliteOutbox(tmp_path / "out.db", client_id, version).load()
@@ -49,7 +49,7 @@ def test_a_file_that_is_no_database(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(tmp_path: Path) -> None:
+def test_forced_read_only_disk_fails_the_write(tmp_path: Path) -> None:
     outbox = SqliteOutbox(tmp_path / "out.db", "me")
     outbox.load()
     with read_only_by_force(tmp_path), pytest.raises(OSError, match="Read-only file system"):

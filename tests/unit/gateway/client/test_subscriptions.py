@@ -7,7 +7,7 @@ from tests.support.mqtt.scripted_broker import PUBLISH, RESUMED, SUBSCRIBE, WAIT
 from tests.unit.gateway.client.test_client import ours
 
 
-async def test_subscriptions_as_they_are_asked_for() -> None:
+async def test_subscribe_packets_match_the_request() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         first = await peer.until(SUBSCRIBE)

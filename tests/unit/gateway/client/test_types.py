@@ -16,12 +16,12 @@ from gateway.client.types import (
 from gateway.mqtt.packets import Connack, Properties
 
 
-def test_a_connack_that_says_nothing() -> None:
+def test_connack_without_properties() -> None:
     assert peer_of(Connack(False, 0, Properties()), 5) == Peer()
     assert peer_of(Connack(False, 0), 4) == Peer(20, identifiers=False)
 
 
-def test_a_connack_that_says_everything() -> None:
+def test_connack_with_all_properties() -> None:
     said = Properties()
     said.receive_maximum, said.maximum_qos, said.maximum_packet_size = 1, 0, 100
     said.retain_available = said.wildcard_subscription_available = 0
@@ -36,20 +36,20 @@ def test_return_codes_of_3_1_1(old: int, new: int) -> None:
 
 
 @pytest.mark.parametrize("code", [0x84, 0x85, 0x86, 0x87, 0x8A, 0x8E, 0x9C])
-def test_refusals_that_last(code: int) -> None:
+def test_permanent_refusals(code: int) -> None:
     assert code in PERMANENT and RefusedError("", code).permanent
 
 
 @pytest.mark.parametrize("code", [0x80, 0x83, 0x88, 0x89, 0x8B, 0x8D, 0x97, 0x98, 0x9F])
-def test_refusals_for_a_time(code: int) -> None:
+def test_temporary_refusals(code: int) -> None:
     assert code not in PERMANENT and not RefusedError("", code).permanent
 
 
-def test_a_garbled_packet_is_no_end_for_good() -> None:
+def test_garbled_packet_is_not_a_permanent_failure() -> None:
     assert 0x81 in PERMANENT and 0x81 not in ENDED_FOR_GOOD and 0x8E in ENDED_FOR_GOOD
 
 
-def test_codes_for_people() -> None:
+def test_reason_code_names() -> None:
     assert named(0x87) == "not authorized, reason code 0x87"
     assert named(0xF0) == "reason code 0xf0"
 

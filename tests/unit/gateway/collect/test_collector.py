@@ -114,7 +114,7 @@ async def test_a_brokers_window_is_a_batch() -> None:
     await rig.stop()
 
 
-async def test_a_stop_stores_what_was_taken_and_takes_no_more() -> None:
+async def test_stop_stores_received_messages_and_takes_no_more() -> None:
     rig = Rig()
     rig.come(3)
     rig.collector.stop()
@@ -135,7 +135,7 @@ async def test_a_count_leaves_the_rest_to_the_broker(count: int) -> None:
     await rig.stop()
 
 
-async def test_a_file_that_cannot_be_written_is_tried_again_and_said_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_write_is_retried_and_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.collect.collector._AGAIN_S", 0.01)
     rig = Rig()
     rig.file.failures = 3
@@ -145,7 +145,7 @@ async def test_a_file_that_cannot_be_written_is_tried_again_and_said_once(monkey
     await rig.stop()
 
 
-async def test_what_a_row_keeps() -> None:
+async def test_row_fields() -> None:
     said = Properties()
     said.content_type, said.response_topic, said.correlation_data = "a/b", "r", b"\x01\xff"
     said.payload_format_indicator = 1

@@ -37,7 +37,7 @@ def test_rows_of_a_database(tmp_path: Path) -> None:
     ]
 
 
-def test_lines(tmp_path: Path) -> None:
+def test_json_lines_output(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     file = file_at(path)
     file.open()
@@ -51,7 +51,7 @@ def test_lines(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["m.db", "m.jsonl"])
-def test_what_a_gateway_named_is_stored_once_over_restarts(tmp_path: Path, name: str) -> None:
+def test_messages_with_ingest_ids_are_stored_once_across_restarts(tmp_path: Path, name: str) -> None:
     for expected in (3, 1, 0):
         file = file_at(tmp_path / name)
         file.open()
@@ -68,7 +68,7 @@ def test_many_rows_of_one_batch(tmp_path: Path) -> None:
     assert [row[4] for row in rows_of(tmp_path / "m.db")] == list(range(5_000))
 
 
-def test_a_line_that_a_crash_tore_is_gone(tmp_path: Path) -> None:
+def test_torn_line_is_removed(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     for torn in (b'{"topic": "t', b'{"topic": "t"}'):
         file = Lines(path)
@@ -100,7 +100,7 @@ def test_a_long_file_is_read_at_its_end_only(tmp_path: Path) -> None:
     file.close()
 
 
-def test_files_that_are_something_else(tmp_path: Path) -> None:
+def test_foreign_files_are_refused(tmp_path: Path) -> None:
     (tmp_path / "m.db").write_text("no database" * 500)
     (tmp_path / "m.jsonl").write_text("no json\n")
     (tmp_path / "list.jsonl").write_text("[1]\n")
@@ -121,13 +121,13 @@ def test_files_that_are_something_else(tmp_path: Path) -> None:
         file_at(tmp_path / "m.txt")
 
 
-def test_what_cannot_be_cut_is_no_file_of_lines() -> None:
+def test_untruncatable_file_is_refused() -> None:
     with pytest.raises(FileError, match="/dev/full: cannot be written"):
         Lines(Path("/dev/full")).open()
 
 
 @pytest.mark.parametrize("text", [b'{"mine": 1}', b"notes", b'{"topic": "a", "payload": "1"}\n{"mine"'])
-def test_what_no_collector_wrote_is_kept(tmp_path: Path, text: bytes) -> None:
+def test_foreign_trailing_data_is_kept(tmp_path: Path, text: bytes) -> None:
     path = tmp_path / "m.jsonl"
     path.write_bytes(text)
     with pytest.raises(FileError, match="expected lines written by a collector"):
@@ -135,7 +135,7 @@ def test_what_no_collector_wrote_is_kept(tmp_path: Path, text: bytes) -> None:
     assert path.read_bytes() == text
 
 
-def test_blocks_that_a_power_cut_left_empty_go(tmp_path: Path) -> None:
+def test_zero_blocks_from_a_power_cut_are_removed(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     path.write_bytes(b'{"topic": "a", "payload": "1"}\n' + bytes(4096))
     file = Lines(path)
@@ -146,7 +146,7 @@ def test_blocks_that_a_power_cut_left_empty_go(tmp_path: Path) -> None:
 
 @needs_root
 @pytest.mark.parametrize("name", ["m.db", "m.jsonl"])
-def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(tmp_path: Path, name: str) -> None:
+def test_forced_read_only_disk_fails_the_write(tmp_path: Path, name: str) -> None:
     file = file_at(tmp_path / name)
     file.open()
     with read_only_by_force(tmp_path), pytest.raises(FileError, match="Read-only file system"):

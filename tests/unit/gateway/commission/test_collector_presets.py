@@ -14,13 +14,13 @@ WANTED = Wanted("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.
 
 
 @pytest.mark.parametrize("product", PRODUCTS)
-def test_name_password_topics_and_address_are_told(product: str) -> None:
+def test_output_has_name_password_topics_and_address(product: str) -> None:
     text = "\n".join(client_config(dataclasses.replace(WANTED, product=product), "pass-word"))
     for word in ("line1", "pass-word", "line/1/#", "energy/+", "10.0.0.1", "1883"):
         assert word in text, word
 
 
-def test_telegraf_s_lines_are_a_table_of_its_file() -> None:
+def test_telegraf_output_is_valid_toml() -> None:
     lines = client_config(WANTED, "p")
     (table,) = tomllib.loads("\n".join(lines))["inputs"]["mqtt_consumer"]
     assert table["persistent_session"] is True
@@ -34,7 +34,7 @@ def test_the_rows_are_settings() -> None:
     assert found["min_session_expiry"] == [{"client_id": "line1", "seconds": 604_800}]
 
 
-def test_its_own_rows_are_known_again() -> None:
+def test_collector_rows_are_recognized() -> None:
     ours = is_ours("line1", "line1")
     for table, added in rows(WANTED).items():
         assert all(ours[table](row) for row in added)
@@ -57,7 +57,7 @@ def test_every_product_is_told_to_use_tls(product: str) -> None:
     assert "TLS" in text and "tcp://" not in text
 
 
-def test_redpanda_s_lines_are_its_file() -> None:
+def test_redpanda_output_is_a_valid_file() -> None:
     lines = client_config(dataclasses.replace(WANTED, product="redpanda", host="fd00::1", tls=True), "p")
     found = yaml.safe_load("\n".join(lines))["input"]["mqtt"]
     assert (found["urls"], found["tls"]["enabled"], found["clean_session"]) == (["ssl://[fd00::1]:1883"], True, False)

@@ -43,7 +43,7 @@ def steps(standing: Standing) -> list[Step]:
     return [advice.to for advice in standing.advice]
 
 
-def test_nothing_known_is_ingest_and_a_probe_is_advised() -> None:
+def test_unknown_node_is_at_ingest_level_and_needs_a_probe() -> None:
     standing = stand(None, None, None)
     assert (standing.step, standing.verdict, standing.source) == (Step.INGEST, "unknown", "nothing")
     assert "probe" in standing.advice[-1].text
@@ -51,13 +51,13 @@ def test_nothing_known_is_ingest_and_a_probe_is_advised() -> None:
 
 
 @pytest.mark.parametrize("verdict", ["qos1_persistent", "qos1_ram"])
-def test_a_probe_that_saw_it_send_again_puts_it_on_the_first_step(verdict: str) -> None:
+def test_retransmission_in_a_probe_gives_device_level(verdict: str) -> None:
     standing = stand(None, facts(1), Probed(verdict, "2026-11-30"))
     assert (standing.step, standing.source, standing.advice) == (Step.DEVICE, "probe", ())
     assert ("reboot" in standing.remains) == (verdict == "qos1_ram")
 
 
-def test_so_does_a_message_that_came_again_on_the_wire() -> None:
+def test_observed_retransmission_gives_device_level() -> None:
     standing = stand(None, facts(1, resends=2), None)
     assert (standing.step, standing.verdict, standing.source) == (Step.DEVICE, "qos1_ram", "wire")
 
@@ -106,7 +106,7 @@ def test_native_store_and_forward_must_be_seen() -> None:
     assert stand(covered, facts(0, historical=1), None).remains == "data that overflows the device's buffer"
 
 
-def test_holes_lead_down_to_rebirth_and_from_there_to_the_keep_alive() -> None:
+def test_sequence_gaps_lower_the_level_to_rebirth_then_keep_alive() -> None:
     assert stand(None, facts(0, seq_gaps=2), None).step is Step.REBIRTH
     assert stand(None, facts(0, seq_gaps=2, rebirths_asked=3, rebirths_answered=2), None).step is Step.REBIRTH
     silent = stand(None, facts(0, seq_gaps=2, rebirths_asked=3), None)
@@ -115,7 +115,7 @@ def test_holes_lead_down_to_rebirth_and_from_there_to_the_keep_alive() -> None:
     assert stand(profile(session={"rebirth": False}), facts(0, seq_gaps=1), None).step is Step.KEEP_ALIVE
 
 
-def test_loss_windows_are_told() -> None:
+def test_loss_windows_are_reported() -> None:
     lossy = facts(0)
     lossy.lost(LossWindow(1, 2, "connection"))
     standing = stand(None, lossy, None)
@@ -142,7 +142,7 @@ def test_evidence_of_another_firmware_does_not_count() -> None:
     assert same.step is Step.DEVICE
 
 
-def test_every_one_of_ours_has_a_standing() -> None:
+def test_every_built_in_profile_has_a_level() -> None:
     for one in load()[0].values():
         for seen in (None, facts(0), facts(1), facts(0, seq_gaps=1, historical=1, keep_alive_s=60)):
             standing = stand(one, seen, None)
@@ -154,7 +154,7 @@ def test_the_verdicts_are_those_of_the_schema() -> None:
     assert list(VERDICTS) == schema()["properties"]["evidence"]["properties"]["verdict"]["enum"]
 
 
-def test_an_upgrade_is_judged_by_what_came_since() -> None:
+def test_upgrade_is_judged_by_later_traffic() -> None:
     before = facts(0)
     saw(before, "NDATA", 0)
     after = NodeFacts.from_dict(before.as_dict())

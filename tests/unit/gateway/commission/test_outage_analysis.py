@@ -46,12 +46,12 @@ def test_everything_arrived() -> None:
     assert outage.original_timestamps is True
 
 
-def test_nothing_of_it_arrived() -> None:
+def test_no_outage_message_arrived() -> None:
     outage = seen([birth(BACK), *LIVE])
     assert (outage.made, outage.missing, outage.late, outage.complete) == (29, 20, 0, False)
 
 
-def test_what_was_dropped_is_told_by_where_it_is_missing() -> None:
+def test_drop_policy_is_inferred_from_the_missing_range() -> None:
     assert seen([birth(BACK), *REPLAY[10:], *LIVE]).dropped == "oldest"
     assert seen([birth(BACK), *REPLAY[:10], *LIVE]).dropped == "newest"
     assert seen([birth(BACK), *REPLAY[:5], *REPLAY[8:], *LIVE]).dropped is None
@@ -81,13 +81,13 @@ def test_without_counter_and_times_only_the_flag_is_left() -> None:
     assert (outage.late, outage.historical, outage.made, outage.original_timestamps) == (3, 3, None, None)
 
 
-def test_new_times_on_old_values_are_told() -> None:
+def test_restamped_old_values_are_reported() -> None:
     fresh = [message(BACK + n, BEFORE + 1 + n) for n in range(20)]
     outage = seen([birth(BACK), *fresh, *LIVE])
     assert (outage.late, outage.original_timestamps) == (18, False)
 
 
-def test_a_counter_that_starts_anew_is_not_taken_for_what_was_stored() -> None:
+def test_restarted_counter_is_not_taken_for_stored_data() -> None:
     anew = live(1, BACK + 100, END)
     outage = seen([birth(BACK), *anew])
     assert outage.late == 0

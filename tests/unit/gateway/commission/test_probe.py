@@ -48,7 +48,7 @@ def test_each_kind_of_device_gets_its_verdict(policy: Policy, verdict: str, conf
     assert not (lab.device.refused or lab.device.withheld or lab.device.dead_since >= 0)
 
 
-def test_it_asks_first_and_does_nothing_without_leave() -> None:
+def test_probe_does_nothing_without_confirmation() -> None:
     lab = Lab(Policy(), answer=lambda _: False)
     assert len(lab.asked) == 1
     assert lab.done == []
@@ -63,7 +63,7 @@ def test_no_restart_by_hand_leaves_that_step_out() -> None:
     assert judged(lab).verdict == "qos1_ram"
 
 
-def test_acknowledgements_what_came_again_and_how() -> None:
+def test_retransmissions_are_reported() -> None:
     found = Lab(Policy()).probe.findings
     assert (found.unacked, found.resent, found.resent_dup, found.replay_order) == (3, 3, True, "after_birth")
     found = Lab(Policy(dup=False, before_birth=True)).probe.findings
@@ -72,7 +72,7 @@ def test_acknowledgements_what_came_again_and_how() -> None:
     assert (found.unacked, found.resent, found.resent_dup) == (3, 0, None)
 
 
-def test_at_qos_0_nothing_is_kept_back() -> None:
+def test_no_acknowledgement_is_withheld_at_qos_0() -> None:
     lab = Lab(LOSSY)
     assert "withhold" not in lab.done
     assert "acknowledge" in lab.probe.findings.skipped
@@ -131,7 +131,7 @@ def test_a_device_that_stays_away_ends_the_probe() -> None:
     assert judged(lab).verdict == "unknown"
 
 
-def test_too_little_data_ends_it_too() -> None:
+def test_too_little_data_ends_the_probe() -> None:
     lab = Lab(Policy(interval_ms=15_000))
     assert "too few" in lab.probe.findings.failed
     assert judged(lab).verdict == "unknown"
@@ -147,7 +147,7 @@ def test_the_interval_is_that_of_the_counter() -> None:
     assert 150 <= lab.probe.findings.interval_ms <= 250
 
 
-def test_a_counter_that_is_not_there_ends_it() -> None:
+def test_missing_counter_ends_the_probe() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, counter="None"))
     assert lab.probe.findings.failed == "no data with the counter None arrived"
 

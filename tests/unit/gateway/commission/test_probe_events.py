@@ -78,7 +78,7 @@ def test_a_metric_may_come_several_times_in_a_message() -> None:
     assert (found.integers, found.historical, found.made_at) == ({"n": (4, 5, 6)}, True, 4)
 
 
-def test_an_alias_that_no_birth_told_has_no_name() -> None:
+def test_unknown_alias_has_no_name() -> None:
     assert read(Eyes(), published("spBv1.0/g/NDATA/e", Payload(1, [metric(None, 5, alias=2)], 2))).integers == {}
 
 
@@ -97,7 +97,7 @@ def test_a_repetition_has_the_same_digest_whatever_its_flags() -> None:
     assert first.digest == again.digest != other.digest
 
 
-def test_what_is_no_sparkplug_message_is_passed_over() -> None:
+def test_non_sparkplug_messages_are_skipped() -> None:
     eyes = Eyes()
     for topic in ("other/topic", "spBv1.0/g/NDATA", "spBv1.0/g/NDATA/e/d/x", "spBv1.0/STATE/host"):
         assert eyes.see(published(topic, Payload(1))) is None

@@ -49,7 +49,7 @@ def test_the_verdict(found: Findings, verdict: str, confidence: str) -> None:
     assert (judged.verdict, judged.confidence) == (verdict, confidence)
 
 
-def test_the_evidence_tells_each_step_in_a_line() -> None:
+def test_evidence_has_one_line_per_step() -> None:
     found = findings(
         unacked=3, resent=3, resent_dup=False, replay_order="before_birth", outage=LOST, noticed_ms=4_500,
         half_open=Outage(away_ms=4_500, late=2), reboot=FULL,
@@ -96,7 +96,7 @@ def test_a_draft_is_a_profile_that_fits_the_node(tmp_path: Path) -> None:
     assert profile.upgrade.possible
 
 
-def test_a_draft_of_one_that_stores_by_itself(tmp_path: Path) -> None:
+def test_draft_for_a_store_and_forward_device(tmp_path: Path) -> None:
     profile = drafted(tmp_path, Lab(Policy(qos=0, historical=True)))
     native = profile.native
     assert (native.available, native.is_historical, native.original_timestamps) == (True, True, True)
@@ -106,7 +106,7 @@ def test_a_draft_of_one_that_stores_by_itself(tmp_path: Path) -> None:
     assert covers.native.covers_keep_alive is True
 
 
-def test_a_draft_says_who_the_device_is(tmp_path: Path) -> None:
+def test_draft_includes_the_device_identity(tmp_path: Path) -> None:
     found = Lab(Policy()).probe.findings
     properties = {
         "Properties/Hardware Make": "Acme", "Properties/Hardware Model": "Press", "Properties/Firmware Version": "1.2",

@@ -57,11 +57,11 @@ def test_every_family_has_a_profile(ours: dict[str, Profile]) -> None:
 
 
 @pytest.mark.parametrize("path", sorted(DEVICES.glob("*.toml")), ids=lambda path: path.stem)
-def test_ours_are_valid_to_the_jsonschema_library(path: Path) -> None:
+def test_built_in_profiles_match_the_schema(path: Path) -> None:
     jsonschema.Draft202012Validator(profiles.schema()).validate(tomllib.loads(path.read_text(encoding="utf-8")))
 
 
-def test_ours_say_where_they_have_it_from(ours: dict[str, Profile]) -> None:
+def test_built_in_profiles_name_their_source(ours: dict[str, Profile]) -> None:
     for profile in ours.values():
         evidence = profile.evidence
         assert evidence.source, profile.name
@@ -138,7 +138,7 @@ def test_a_fault_names_file_key_and_what_is_expected(
         (b"#" * (profiles.FILE_BYTES_MAX + 1), "too large"),
     ],
 )
-def test_what_is_no_profile_at_all_is_one_line(tmp_path: Path, data: bytes, said: str) -> None:
+def test_non_profile_file_gives_one_line(tmp_path: Path, data: bytes, said: str) -> None:
     path = tmp_path / "x.toml"
     path.write_bytes(data)
     with pytest.raises(ProfileError) as caught:
@@ -149,13 +149,13 @@ def test_what_is_no_profile_at_all_is_one_line(tmp_path: Path, data: bytes, said
     assert "\n" not in fault
 
 
-def test_a_file_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
+def test_unreadable_file_gives_one_line(tmp_path: Path) -> None:
     for path in (tmp_path / "none.toml", tmp_path):
         with pytest.raises(ProfileError, match="cannot be read"):
             read(path)
 
 
-def test_an_operators_own_wins_by_name_and_a_bad_one_is_set_aside(tmp_path: Path) -> None:
+def test_custom_profile_overrides_by_name_and_invalid_one_is_skipped(tmp_path: Path) -> None:
     own = tmp_path / "profiles"
     write(own, {**MINIMAL, "name": "emqx-neuron", "title": "Ours, probed"}, "emqx-neuron")
     write(own, changed(evidence={"verdict": "best"}))
@@ -169,7 +169,7 @@ def best(profiles_: dict[str, Profile], **facts: str) -> list[str]:
     return [one.profile.name for one in match(profiles_.values(), **facts)]
 
 
-def test_devices_are_found_by_what_they_say(ours: dict[str, Profile]) -> None:
+def test_devices_match_by_their_properties(ours: dict[str, Profile]) -> None:
     assert best(ours, client_id="MT-1a2b3c4d-1a2b-3c4d") == ["cirruslink-mqtt-transmission"]
     assert best(ours, make="Siemens AG", model="S7-1500") == ["siemens-simatic"]
     assert best(ours, make="OPTO 22", model="GRV-EPIC-PR2") == ["opto22-groov"]
@@ -188,7 +188,7 @@ def test_every_profile_is_found_by_its_own_rules(ours: dict[str, Profile]) -> No
         assert profile.name in best(ours, **facts), facts
 
 
-def test_more_telling_rules_win_and_another_model_is_another_device() -> None:
+def test_specific_rules_win_and_another_model_does_not_match() -> None:
     by_make = parse({**MINIMAL, "name": "a", "match": {"make": ["acme*"]}})
     by_model = parse({**MINIMAL, "name": "b", "match": {"make": ["acme*"], "model": ["press*"]}})
     by_topic = parse({**MINIMAL, "name": "c", "match": {"topic": ["plant/*"]}})
@@ -200,7 +200,7 @@ def test_more_telling_rules_win_and_another_model_is_another_device() -> None:
     assert best(profiles_, client_id="p1x") == [], "a bracket stands for itself"
 
 
-def test_among_equals_the_operators_goes_first(tmp_path: Path) -> None:
+def test_custom_profile_wins_a_tie(tmp_path: Path) -> None:
     mine = read(write(tmp_path, {**MINIMAL, "name": "z"}, "z"))
     theirs = parse({**MINIMAL, "name": "a"})
     theirs = dataclasses.replace(theirs, path=DEVICES / "a.toml")
@@ -215,6 +215,6 @@ def test_evidence_expires_with_another_firmware() -> None:
     assert not parse(changed(evidence={"expires_on_firmware_change": False})).expired("1.1")
 
 
-def test_what_is_written_is_toml() -> None:
+def test_written_profile_is_valid_toml() -> None:
     values = {"name": "a", "text": 'quote " and \\ and\nline', "n": {"list": ["x", "y"], "on": True, "none": {}}}
     assert tomllib.loads(as_toml(values)) == values

@@ -46,7 +46,7 @@ def test_a_row_spills_into_overflow_pages_as_sqlite_has_it() -> None:
         (20, 1000, 68_011, 19_882), (100, 200, 75_269, 21_651), (400, 200, 284_411, 85_524),
     ],
 )  # fmt: skip
-def test_what_was_measured(together: int, payload: int, written: int, used: int) -> None:
+def test_model_matches_measurements(together: int, payload: int, written: int, used: int) -> None:
     row = row_bytes(Load(rate=1, payload=payload, topic=12), together)
     leaf, pages = pages_of(row)
     assert leaf + pages * PAGE == pytest.approx(used, rel=0.1)
@@ -57,13 +57,13 @@ def test_each_commit_writes_a_page_at_least() -> None:
     assert written_bytes(100) > FRAME
 
 
-def test_more_together_is_written_cheaper() -> None:
+def test_larger_commits_write_less_per_message() -> None:
     one, many = size(LOAD, BOARD), size(dataclasses.replace(LOAD, burst=20), BOARD)
     assert many.written_per_message < one.written_per_message / 3
     assert many.per_commit == 20
 
 
-def test_online_and_prompt_hardly_more_than_the_clock_is_written() -> None:
+def test_prompt_online_collector_causes_almost_no_writes() -> None:
     prompt, late = size(LOAD, BOARD), size(dataclasses.replace(LOAD, prompt=False), BOARD)
     assert prompt.written_s_online < 3000
     assert late.written_s_online == pytest.approx(late.written_s_away)
@@ -129,17 +129,17 @@ def test_the_budget_holds_the_outage_and_grows_with_it() -> None:
     assert long.messages == 100 * 10 * 8 * 3600
 
 
-def test_settings_are_settings() -> None:
+def test_recommended_settings_are_valid() -> None:
     for name, value in size(LOAD, board("pi-zero-2w")).settings.items():
         assert TABLE[name].kind.parse(value)
 
 
-def test_a_collector_that_takes_less_than_comes_never_catches_up() -> None:
+def test_collector_slower_than_the_inflow_never_catches_up() -> None:
     assert size(dataclasses.replace(LOAD, drain=100), BOARD).drain_s is None
     assert size(dataclasses.replace(LOAD, drain=200), BOARD).drain_s == pytest.approx(LOAD.outage_s)
 
 
-def test_what_does_not_fit_says_so() -> None:
+def test_load_that_does_not_fit_is_reported() -> None:
     huge = size(Load(rate=1000, payload=10_000, outage_s=7 * 86_400), board("pi-4"))
     assert not huge.fits
     assert huge.longest_s < 7 * 86_400

@@ -8,7 +8,7 @@ from gateway.consumer.address import address_of
 from gateway.consumer.source import DeclarationError
 
 
-def test_the_parts() -> None:
+def test_url_parts() -> None:
     assert address_of("mqtt://gateway") == ("gateway", 1883, None, None, None)
     assert address_of("mqtt://user@gateway:1884/") == ("gateway", 1884, "user", None, None)
     assert address_of("mqtt://a%40b:p%3Aw@[::1]") == ("::1", 1883, "a@b", b"p:w", None)
@@ -37,7 +37,7 @@ def test_tls() -> None:
         "",
     ],
 )
-def test_what_is_no_url_is_refused(url: str) -> None:
+def test_invalid_url_is_refused(url: str) -> None:
     with pytest.raises(DeclarationError, match="expected"):
         address_of(url)
 

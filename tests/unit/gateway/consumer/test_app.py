@@ -35,7 +35,7 @@ from tests.support.process.waiting import until
         ({"url": "http://x"}, "expected"),
     ],
 )
-def test_what_is_refused(said: dict[str, Any], why: str) -> None:
+def test_invalid_arguments_are_refused(said: dict[str, Any], why: str) -> None:
     given = {"url": "mqtt://nowhere", "client_id": "c", **said}
     with pytest.raises(DeclarationError, match=why):
         Consumer(given.pop("url"), **given)
@@ -66,7 +66,7 @@ def test_the_decorator_gives_the_handler_back() -> None:
     app.stop()  # nothing runs
 
 
-async def test_nothing_to_do_is_refused() -> None:
+async def test_consumer_without_handlers_is_refused() -> None:
     with pytest.raises(DeclarationError, match="no handlers are registered"):
         await Consumer("mqtt://nowhere", client_id="c").run()
 
@@ -81,7 +81,7 @@ def consumer(broker: Broker, path: Path, name: str, **said: Any) -> Consumer:
     return Consumer(f"mqtt://127.0.0.1:{broker.port}", client_id=name, journal=path / "j", **said)
 
 
-async def test_a_run(broker: Broker, tmp_path: Path) -> None:
+async def test_complete_run(broker: Broker, tmp_path: Path) -> None:
     app = consumer(broker, tmp_path, "run")
     got: list[bytes] = []
 
@@ -154,11 +154,11 @@ async def test_a_broker_that_is_not_there_yet(tmp_path: Path, caplog: pytest.Log
         await running
 
 
-def test_outgoing_is_what_it_says() -> None:
+def test_outgoing_message_fields() -> None:
     assert Outgoing("t", b"", 1) == ("t", b"", 1, None)
 
 
 @pytest.mark.parametrize("seconds", [-1, 65_536])
-def test_a_keep_alive_that_no_packet_holds_is_refused(seconds: int) -> None:
+def test_keep_alive_out_of_range_is_refused(seconds: int) -> None:
     with pytest.raises(DeclarationError, match=f"keepalive={seconds}: expected 0 to 65535 seconds"):
         Consumer("mqtt://nowhere", client_id="c", keepalive=seconds)

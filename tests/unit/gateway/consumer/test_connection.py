@@ -93,7 +93,7 @@ async def test_subscriptions_carry_their_identifiers(tmp_path: Path) -> None:
         assert found == {one.wire_filter: [one.identifier] for one in bench.wanted}
 
 
-async def test_none_where_the_broker_has_none(tmp_path: Path) -> None:
+async def test_no_identifiers_if_the_broker_lacks_them(tmp_path: Path) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.subscription_identifier_available = 0
     async with bench:
@@ -102,7 +102,7 @@ async def test_none_where_the_broker_has_none(tmp_path: Path) -> None:
         assert properties is None or properties.subscription_identifiers == []
 
 
-async def test_overlaps_end_it_where_the_broker_has_none(tmp_path: Path) -> None:
+async def test_overlaps_are_refused_if_the_broker_lacks_identifiers(tmp_path: Path) -> None:
     bench = Bench(tmp_path, MqttTopic("b/1"), MqttFilter("b/#"))
     bench.script.properties.subscription_identifier_available = 0
     async with bench:
@@ -112,14 +112,14 @@ async def test_overlaps_end_it_where_the_broker_has_none(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("offers", [False, True])
-async def test_a_broker_that_delays_says_so(tmp_path: Path, offers: bool) -> None:
+async def test_delayed_publish_support_is_detected(tmp_path: Path, offers: bool) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.user_properties = [("x", "y"), *([OFFER] if offers else [])]
     async with bench:
         assert bench.dispatcher.copies.through_broker is offers
 
 
-async def test_a_lower_qos_is_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_lower_granted_qos_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.granted = 0
     async with bench:
@@ -136,21 +136,21 @@ async def test_a_publish_ends_with_the_code_of_the_broker(tmp_path: Path, code: 
         assert bench.script.published == ["t"]
 
 
-async def test_a_message_that_the_broker_cannot_take_is_a_code_too(tmp_path: Path) -> None:
+async def test_unsendable_message_returns_a_reason_code(tmp_path: Path) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.maximum_packet_size = 50
     async with bench:
         assert await bench.transport.publish(Outgoing("t", bytes(100), 1, Properties())) == 0x95
 
 
-async def test_connections_are_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_connections_are_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.INFO):
         async with Bench(tmp_path, MqttTopic("a")) as bench:
             assert said(caplog.records)[-1] == f"connected to {bench.client.where}"
             bench.server.close()
 
 
-async def test_what_a_session_cannot_keep_is_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_warns_if_the_session_cannot_queue(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.session_expiry_interval = 60
     async with bench:

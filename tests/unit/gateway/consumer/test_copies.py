@@ -73,7 +73,7 @@ async def test_a_broker_that_refuses_is_not_asked_again(
     assert said(caplog.records) == [f"the broker rejected a copy to t (reason code 0x{code:02x})"]
 
 
-async def test_what_nobody_reads_is_told(copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture) -> None:
+async def test_copy_without_subscribers_is_logged(copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture) -> None:
     peer.codes = [0x10]
     assert await copies.make(COPY, 0)
     assert said(caplog.records) == ["no subscriber for t: messages published there are discarded"]
@@ -89,7 +89,7 @@ async def test_the_broker_delays_where_it_can(
     assert not (tmp_path / "j").exists()
 
 
-async def test_without_it_the_journal_has_it_on_disk_first(
+async def test_journal_stores_the_copy_without_broker_delay(
     copies: Copies, peer: Peer, clock: Clock, tmp_path: Path
 ) -> None:
     assert await copies.make(COPY, 0.2)
@@ -103,7 +103,7 @@ async def test_without_it_the_journal_has_it_on_disk_first(
 
 
 @pytest.mark.parametrize("code", [0x90, 0x97, 0x87])
-async def test_what_the_broker_does_not_delay_waits_in_the_journal(copies: Copies, peer: Peer, code: int) -> None:
+async def test_copy_that_the_broker_refuses_to_delay_goes_to_the_journal(copies: Copies, peer: Peer, code: int) -> None:
     copies.through_broker = True
     peer.codes = [code]
     assert await copies.make(COPY, 60)
@@ -121,7 +121,7 @@ async def test_many_at_once_are_one_commit(copies: Copies, clock: Clock, peer: P
     assert [message.payload for message in peer.published] == [b"%d" % i for i in range(500)]
 
 
-async def test_what_an_earlier_run_left_is_taken_up(peer: Peer, clock: Clock, tmp_path: Path) -> None:
+async def test_journal_of_an_earlier_run_is_resumed(peer: Peer, clock: Clock, tmp_path: Path) -> None:
     first = Copies(peer.publish, tmp_path / "j", clock)
     assert await first.make(COPY, 5)
     await first.close()
@@ -135,7 +135,7 @@ async def test_what_an_earlier_run_left_is_taken_up(peer: Peer, clock: Clock, tm
     await second.close()
 
 
-async def test_what_is_refused_stays_in_the_journal(
+async def test_refused_copy_stays_in_the_journal(
     copies: Copies, peer: Peer, clock: Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     peer.codes = [0x87, 0x87, 0]
@@ -212,7 +212,7 @@ async def test_a_copy_that_cannot_be_sent_does_not_end_the_others(
     await copies.close()
 
 
-async def test_a_damaged_journal_is_told(
+async def test_damaged_journal_is_logged(
     peer: Peer, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     (tmp_path / "j").write_bytes(b"x" * 5000)
@@ -224,9 +224,7 @@ async def test_a_damaged_journal_is_told(
     await copies.close()
 
 
-async def test_the_life_of_a_message_runs_while_its_copy_is_in_the_journal(
-    copies: Copies, peer: Peer, clock: Clock
-) -> None:
+async def test_message_expiry_runs_while_in_the_journal(copies: Copies, peer: Peer, clock: Clock) -> None:
     properties = Properties()
     properties.message_expiry_interval = 100
     assert await copies.make(COPY._replace(properties=properties), 40.5)
@@ -247,7 +245,7 @@ async def test_a_topic_that_is_too_long_for_the_broker_to_delay_waits_in_the_jou
     await until(lambda: topics(peer) == ["t" * 65_535])
 
 
-async def test_a_delay_that_no_clock_reaches_is_no_safe_copy_and_holds_up_nobody(
+async def test_unreachable_delay_fails_the_copy_and_blocks_nothing(
     copies: Copies, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert not await copies.make(COPY, 2.0**70)

@@ -42,13 +42,13 @@ def wire(*registrations: Registration, version: int = 5) -> dict[str, int]:
         ({"decode": "xml"}, "decode='xml'"),
     ],
 )
-def test_what_is_refused(said: dict[str, Any], why: str) -> None:
+def test_invalid_registrations_are_refused(said: dict[str, Any], why: str) -> None:
     with pytest.raises(DeclarationError, match=why) as raised:
         subscriptions([one(MqttTopic("t"), **said)], 5)
     assert "\n" not in str(raised.value)
 
 
-def test_nothing_at_all_is_refused() -> None:
+def test_no_registration_is_refused() -> None:
     with pytest.raises(DeclarationError, match="no handlers are registered"):
         subscriptions([], 5)
 
@@ -112,7 +112,7 @@ def test_one_filter_is_one_subscription_whose_handlers_take_turns() -> None:
         subscriptions([one(MqttTopic("t")), one(MqttTopic("t"), handler=other, qos=2)], 5)
 
 
-def test_identifiers_are_those_of_the_filter_whatever_the_order() -> None:
+def test_identifiers_depend_on_the_filter_not_the_order() -> None:
     first, second = one(MqttTopic("a")), one(MqttTopic("b"), handler=other)
     there = {each.wire_filter: each.identifier for each in subscriptions([first, second], 5)}
     back = {each.wire_filter: each.identifier for each in subscriptions([second, first], 5)}
@@ -130,7 +130,7 @@ def test_overlaps_are_refused_where_nothing_tells_them_apart() -> None:
         check_overlaps(made("a/#", "b/#", "a/b"), "why")
 
 
-def test_how_a_handler_is_called() -> None:
+def test_handler_name() -> None:
     class Callee:
         async def method(self, message: object) -> None: ...
         async def __call__(self, message: object) -> None: ...

@@ -98,7 +98,7 @@ def test_a_dataclass() -> None:
         (b'{"press": 7, "celsius": 1, "spots": [{"x": 1, "y": "a"}]}', r"Reading\.spots\[0\]\.y: expected float"),
     ],
 )
-def test_what_a_dataclass_does_not_take(payload: bytes, what: str) -> None:
+def test_invalid_dataclass_input(payload: bytes, what: str) -> None:
     with pytest.raises(DecodeError, match=what):
         made(Reading, payload)
 
@@ -124,6 +124,6 @@ def test_a_function() -> None:
 
 
 @pytest.mark.parametrize("decode", ["xml", 5, dict, object()])
-def test_what_decodes_nothing_is_refused(decode: Any) -> None:
+def test_invalid_decoder_is_refused(decode: Any) -> None:
     with pytest.raises(DeclarationError, match="expected"):
         decoder(decode)

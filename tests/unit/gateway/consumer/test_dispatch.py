@@ -92,7 +92,7 @@ async def test_an_unknown_identifier_is_found_by_topic(tmp_path: Path) -> None:
     await bench.dispatcher.finish(1)
 
 
-async def test_what_no_handler_reads_is_acknowledged_and_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_unroutable_message_is_acknowledged_and_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     bench = Bench(tmp_path, [Registration(Reader(), MqttTopic("a"))])
     await bench.start()
     for _ in range(2):
@@ -114,7 +114,7 @@ async def test_without_identifiers_overlaps_do_not_start(tmp_path: Path, version
     await bench.dispatcher.finish(1)
 
 
-async def test_without_identifiers_the_topic_tells(tmp_path: Path) -> None:
+async def test_routing_by_topic_without_identifiers(tmp_path: Path) -> None:
     first, second = Reader(), Reader()
     bench = Bench(tmp_path, [Registration(first, MqttFilter("a/#")), Registration(second, MqttFilter("b/#"))], 4)
     await bench.start(identifiers=False)
@@ -124,9 +124,7 @@ async def test_without_identifiers_the_topic_tells(tmp_path: Path) -> None:
     await bench.dispatcher.finish(1)
 
 
-async def test_a_window_that_fills_up_is_told_before_it_is_full(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_warns_before_the_window_is_full(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     bench = Bench(tmp_path, [Registration(Reader(let_go()), MqttTopic("t"))])
     await bench.start()
     levels = []
@@ -145,7 +143,7 @@ async def test_a_window_that_fills_up_is_told_before_it_is_full(
     await bench.dispatcher.finish(1)
 
 
-async def test_a_failure_ends_all_handlers_and_the_first_is_told(tmp_path: Path) -> None:
+async def test_failure_stops_all_handlers_and_the_first_is_raised(tmp_path: Path) -> None:
     async def fails(message: Message[Any]) -> None:
         raise KeyError(message.topic)
 
@@ -160,7 +158,7 @@ async def test_a_failure_ends_all_handlers_and_the_first_is_told(tmp_path: Path)
     assert reader.got == []
 
 
-async def test_the_end_waits_for_copies(tmp_path: Path) -> None:
+async def test_shutdown_waits_for_copies(tmp_path: Path) -> None:
     bench = Bench(tmp_path, [Registration(Reader(retry()), MqttTopic("t"), max_attempts=2)])
     await bench.start()
     bench.peer.open.clear()
@@ -176,7 +174,7 @@ async def test_the_end_waits_for_copies(tmp_path: Path) -> None:
     assert [message.topic for message in bench.peer.published] == ["t"]
 
 
-async def test_the_end_does_not_wait_for_a_broker_that_is_gone(tmp_path: Path) -> None:
+async def test_shutdown_does_not_wait_for_an_unreachable_broker(tmp_path: Path) -> None:
     bench = Bench(tmp_path, [Registration(Reader(retry()), MqttTopic("t"), max_attempts=2)])
     await bench.start()
     bench.peer.open.clear()

@@ -145,7 +145,7 @@ async def test_on_error_stop_leaves_the_message_and_takes_no_other(tmp_path: Pat
 
 
 @pytest.mark.parametrize("returned", [5, "ack", True, ack])
-async def test_an_answer_that_is_none_is_a_failure(tmp_path: Path, returned: object) -> None:
+async def test_invalid_return_value_is_a_failure(tmp_path: Path, returned: object) -> None:
     async def handler(message: Message[bytes]) -> object:
         return returned
 
@@ -282,7 +282,7 @@ async def test_one_wrong_answer_in_a_batch_is_one_failure(tmp_path: Path) -> Non
     await bench.end()
 
 
-async def test_what_does_not_decode_is_not_in_the_batch(tmp_path: Path) -> None:
+async def test_undecodable_message_is_left_out_of_the_batch(tmp_path: Path) -> None:
     seen: list[Any] = []
 
     async def handler(batch: list[Message[Any]]) -> None:
@@ -300,7 +300,7 @@ async def test_what_does_not_decode_is_not_in_the_batch(tmp_path: Path) -> None:
 # Between connections, and the end
 
 
-async def test_what_waits_of_qos_1_is_forgotten_when_it_comes_again(tmp_path: Path) -> None:
+async def test_queued_qos_1_deliveries_are_dropped_on_reconnect(tmp_path: Path) -> None:
     seen: list[str] = []
     going = asyncio.Event()
 
@@ -336,7 +336,7 @@ async def test_deliveries_of_qos_0_are_bounded(tmp_path: Path, caplog: pytest.Lo
     assert not await bench.handling.finish(0.01)
 
 
-async def test_handlers_finish_and_what_waits_stays(tmp_path: Path) -> None:
+async def test_running_handlers_finish_and_queued_deliveries_stay(tmp_path: Path) -> None:
     going = asyncio.Event()
 
     async def handler(message: Message[bytes]) -> None:
@@ -386,7 +386,7 @@ async def test_a_worker_that_dies_ends_the_consumer(tmp_path: Path, batch: int |
     await bench.end()
 
 
-async def test_what_waits_at_the_end_holds_back_no_answer(tmp_path: Path) -> None:
+async def test_queued_deliveries_block_no_acknowledgement_at_shutdown(tmp_path: Path) -> None:
     async def handler(message: Message[bytes]) -> None:
         bench.handling.stop_taking()
 

@@ -43,7 +43,7 @@ def test_a_message_comes_back_as_it_was(tmp_path: Path) -> None:
     assert [shown(one.message) for one in journal.due(110, 9)] == [shown(Outgoing("t", b"", 1)), shown(full())]
 
 
-def test_what_is_due_comes_in_its_order(tmp_path: Path) -> None:
+def test_due_copies_come_in_order(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     assert journal.next_due_ms() is None
     journal.add([(Outgoing("c", b"", 1), 30), (Outgoing("a", b"", 1), 10), (Outgoing("b", b"", 1), 10)], 100)
@@ -56,7 +56,7 @@ def test_what_is_due_comes_in_its_order(tmp_path: Path) -> None:
     assert (journal.due(899, 9), journal.next_due_ms(), journal.count()) == ([], 900, 1)
 
 
-def test_it_outlives_the_process(tmp_path: Path) -> None:
+def test_journal_survives_a_restart(tmp_path: Path) -> None:
     first = opened(tmp_path / "j")
     first.add([(Outgoing("a", b"x", 1), 1000)], 100)
     second = opened(tmp_path / "j", now_ms=200)  # the first is not closed: as after kill -9, or while it still runs
@@ -65,7 +65,7 @@ def test_it_outlives_the_process(tmp_path: Path) -> None:
     assert [one.message.topic for one in second.due(300, 9)] == ["b"]
 
 
-def test_after_a_reboot_it_waits_the_whole_delay_once_more(tmp_path: Path) -> None:
+def test_delay_restarts_after_a_reboot(tmp_path: Path) -> None:
     opened(tmp_path / "j", "b1").add([(Outgoing("a", b"", 1), 5000)], 1_000_000)
     journal = opened(tmp_path / "j", "b2", now_ms=30)
     assert journal.next_due_ms() == 5030
@@ -81,7 +81,7 @@ def test_a_damaged_file_is_set_aside(tmp_path: Path) -> None:
     assert journal.count() == 1
 
 
-def test_a_file_that_cannot_be_made_is_one_line(tmp_path: Path) -> None:
+def test_uncreatable_file_gives_one_line(tmp_path: Path) -> None:
     with pytest.raises(JournalError, match="cannot be used as a journal") as raised:
         Journal(tmp_path / "none" / "j", "b1").open(0)
     assert not raised.value.is_busy
@@ -89,7 +89,7 @@ def test_a_file_that_cannot_be_made_is_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("frame", [b"", b"\x30", b"x" * 50, b"\x32\x05\x00\x01#\x00\x01", b"\xc0\x00", "text", None])
-def test_a_row_that_makes_no_sense_is_set_aside(tmp_path: Path, frame: object) -> None:
+def test_invalid_row_is_set_aside(tmp_path: Path, frame: object) -> None:
     journal = opened(tmp_path / "j")
     journal.add([(Outgoing("a", b"", 1), 1)], 0)
     database = sqlite3.connect(tmp_path / "j", isolation_level=None)
@@ -132,7 +132,7 @@ def test_all_of_a_commit_or_nothing(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(tmp_path: Path) -> None:
+def test_forced_read_only_disk_fails_the_write(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     with read_only_by_force(tmp_path), pytest.raises(JournalError, match="Read-only file system"):
         journal.add([(full(), 10)], 0)

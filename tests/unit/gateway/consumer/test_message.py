@@ -8,7 +8,7 @@ from gateway.mqtt.packets import Properties
 from tests.unit.gateway.consumer.rig import Given
 
 
-def test_what_a_handler_sees() -> None:
+def test_message_fields() -> None:
     properties = Properties()
     properties.content_type, properties.response_topic, properties.correlation_data = "text/plain", "answers", b"7"
     properties.message_expiry_interval = 60

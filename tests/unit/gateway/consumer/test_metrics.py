@@ -7,7 +7,7 @@ from gateway.consumer.metrics import register
 from gateway.consumer.stats import HandlerStats, Stats
 
 
-def test_every_number_is_there() -> None:
+def test_every_statistic_is_exported() -> None:
     numbers = HandlerStats(handler_s=1.5)
     counts = vars(numbers).keys() - {"handler_s"}
     for number, name in enumerate(sorted(counts), 1):
@@ -35,7 +35,7 @@ def test_every_number_is_there() -> None:
         assert getattr(numbers, name) in found.values(), name
 
 
-def test_numbers_are_read_when_they_are_asked_for() -> None:
+def test_statistics_are_read_at_scrape_time() -> None:
     asked: list[int] = []
 
     def stats() -> Stats:

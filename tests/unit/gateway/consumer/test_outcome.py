@@ -29,6 +29,6 @@ def test_a_delay_is_seconds_or_a_timedelta(delay: float | timedelta) -> None:
 
 
 @pytest.mark.parametrize("delay", [-1, float("nan"), float("inf"), timedelta(seconds=-1)])
-def test_a_delay_that_is_none_is_refused(delay: float | timedelta) -> None:
+def test_invalid_delay_is_refused(delay: float | timedelta) -> None:
     with pytest.raises(ValueError, match="expected 0 seconds or more"):
         retry_after(delay)

@@ -63,7 +63,9 @@ def said(qos: int, count: int, outcome: Outcome, declared: Declared) -> list[str
         (retry(), Declared(1, None, None), 0, ["give up", "ack"], ["give up"]),
     ],
 )
-def test_the_table(outcome: Outcome, declared: Declared, count: int, with_ack: list[str], without: list[str]) -> None:
+def test_settlement_table(
+    outcome: Outcome, declared: Declared, count: int, with_ack: list[str], without: list[str]
+) -> None:
     assert said(1, count, outcome, declared) == with_ack
     assert said(2, count, outcome, declared) == with_ack
     assert said(0, count, outcome, declared) == without
@@ -74,7 +76,7 @@ DECLARED = st.builds(Declared, st.none() | st.integers(1, 9), st.none() | st.jus
 
 
 @given(st.integers(0, 2), st.integers(0, 10), OUTCOMES, DECLARED)
-def test_what_holds_for_all(qos: int, count: int, outcome: Outcome, declared: Declared) -> None:
+def test_settlement_invariants(qos: int, count: int, outcome: Outcome, declared: Declared) -> None:
     actions = settle(qos, count, outcome, declared)
     kinds = [type(action) for action in actions]
     assert (Acknowledge in kinds) + (Leave in kinds) == (1 if qos else 0)
@@ -86,7 +88,7 @@ def test_what_holds_for_all(qos: int, count: int, outcome: Outcome, declared: De
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_what_does_not_decode_is_a_dead_letter_or_gone(qos: int) -> None:
+def test_undecodable_message_is_dead_lettered_or_dropped(qos: int) -> None:
     then = [] if qos == 0 else [Acknowledge()]
     assert list(undecoded(qos, CAP_AND_DEAD)) == [Copy("dead", None), *then]
     assert list(undecoded(qos, CAP)) == then

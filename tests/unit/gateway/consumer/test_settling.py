@@ -103,7 +103,7 @@ async def test_on_3_1_1_a_copy_has_no_properties(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-async def test_what_nobody_takes_is_not_acknowledged(tmp_path: Path, qos: int) -> None:
+async def test_rejected_copy_leaves_the_original_unacknowledged(tmp_path: Path, qos: int) -> None:
     bench = Bench(tmp_path, max_attempts=2)
     bench.peer.codes = [0x87]
     log = await bench.settle(bench.given(qos=qos), retry())
@@ -123,7 +123,7 @@ async def test_a_copy_that_is_under_way_at_the_end_leaves_its_original(tmp_path:
     assert bench.log == ["publish t", "leave t"]
 
 
-async def test_what_expires_before_its_copy_is_due_needs_none(tmp_path: Path) -> None:
+async def test_message_that_expires_first_needs_no_copy(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     assert await bench.settle(bench.given(expiry_s=5), retry_after(5)) == ["ack t"]
     assert bench.stats.expired == 1
@@ -181,13 +181,13 @@ async def test_a_dead_letter_needs_no_topic_for_copies(tmp_path: Path, caplog: p
     assert (bench.log, caplog.records) == (["publish dead", "puback dead 0x00", "ack t"], [])
 
 
-async def test_let_go_says_nothing(tmp_path: Path) -> None:
+async def test_let_go_sends_nothing(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2, dead_letter="dead")
     assert await bench.settle(bench.given(), let_go()) == ["leave t"]
     assert bench.stats.unsupported == 0
 
 
-async def test_what_does_not_decode(tmp_path: Path) -> None:
+async def test_undecodable_message(tmp_path: Path) -> None:
     bench = Bench(tmp_path, dead_letter="dead")
     bench.settler.undecoded(bench.given())
     await until(lambda: not bench.settler.tasks)

@@ -15,13 +15,13 @@ def test_a_wildcard_in_a_topic_is_refused(topic: str) -> None:
 
 
 @pytest.mark.parametrize("topic", ["", "a\0b", "x" * 65_536, "\ud800"])
-def test_what_is_no_topic_is_refused(topic: str) -> None:
+def test_invalid_topic_is_refused(topic: str) -> None:
     with pytest.raises(DeclarationError, match="is not a valid topic"):
         MqttTopic(topic)
 
 
 @pytest.mark.parametrize("filter", ["", "a/#/b", "a+", "a#", "\0"])
-def test_what_is_no_filter_is_refused(filter: str) -> None:
+def test_invalid_filter_is_refused(filter: str) -> None:
     with pytest.raises(DeclarationError, match="invalid topic filter"):
         MqttFilter(filter)
 
@@ -37,7 +37,7 @@ def test_copies_need_a_topic(retry_to: str) -> None:
         MqttFilter("a/#", retry_to=retry_to)
 
 
-def test_a_topic_is_its_own_address() -> None:
+def test_topic_is_its_own_retry_topic() -> None:
     assert MqttTopic("press/7").retry_to == "press/7"
     assert MqttFilter("press/#").retry_to is None
 

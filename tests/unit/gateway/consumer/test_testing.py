@@ -54,7 +54,7 @@ async def test_time_passes_when_the_test_says_so() -> None:
         assert seen == [("press/7", 2), ("press-retry", 1)]
 
 
-async def test_what_stays_unacknowledged() -> None:
+async def test_unacknowledged_deliveries_are_recorded() -> None:
     app = Consumer("mqtt://nowhere", client_id="c", receive_maximum=4)
 
     @app.subscribe("t", qos=1)
@@ -81,7 +81,7 @@ async def test_a_failure_is_raised_at_the_end() -> None:
             await test.publish("t")
 
 
-async def test_what_does_not_start_does_not_start_here_either() -> None:
+async def test_invalid_declarations_fail_in_tests_too() -> None:
     with pytest.raises(DeclarationError, match="no handlers are registered"):
         TestConsumer(Consumer("mqtt://nowhere", client_id="c"))
     app = Consumer("mqtt://nowhere", client_id="c", version="3.1.1")

@@ -10,7 +10,7 @@ from gateway.consumer.threads import Threads
 from tests.support.process.waiting import until
 
 
-async def test_what_a_function_returns_or_raises_comes_back() -> None:
+async def test_result_or_exception_is_returned() -> None:
     threads = Threads(1, "t")
     assert await threads.call(lambda said: said * 2, 21) == 42
     assert await threads.call(lambda said: threading.current_thread().name, None) == "t_1"
@@ -22,7 +22,7 @@ async def test_what_a_function_returns_or_raises_comes_back() -> None:
     await until(lambda: "t_1" not in [one.name for one in threading.enumerate()])
 
 
-async def test_there_are_no_more_than_were_asked_for() -> None:
+async def test_thread_count_is_limited() -> None:
     threads = Threads(2, "t")
     names = {await threads.call(lambda said: threading.current_thread().name, None) for _ in range(10)}
     assert names <= {"t_1", "t_2"}
@@ -45,6 +45,6 @@ asyncio.run(main())
 """
 
 
-def test_one_that_never_returns_does_not_keep_the_process() -> None:
+def test_hung_thread_does_not_block_exit() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=60, check=True)
     assert done.stdout == "over\n"

@@ -15,7 +15,7 @@ def stored(broker: MemoryBroker) -> list[bytes]:
     return [entry.message.payload for _, _, records in broker.store.segments.values() for entry in entries(records)]
 
 
-def test_a_publisher_waits_for_the_engine_however_long_and_nothing_is_written_here() -> None:
+def test_publisher_waits_for_the_engine_and_nothing_is_written_locally() -> None:
     broker = with_engine()
     p = publisher(broker)
     first = p.publish("plant/a", b"1")
@@ -32,7 +32,7 @@ def test_a_publisher_waits_for_the_engine_however_long_and_nothing_is_written_he
     assert stored(broker) == []
 
 
-def test_with_a_slow_reader_of_its_own_beside_the_engine_the_disk_here_answers() -> None:
+def test_local_disk_acknowledges_for_a_slow_local_reader() -> None:
     broker = with_engine()
     device = Station(broker, "device", persistent=True)
     device.subscribe("plant/#")
@@ -44,7 +44,7 @@ def test_with_a_slow_reader_of_its_own_beside_the_engine_the_disk_here_answers()
     assert stored(broker) == [b"1"]
 
 
-def test_other_topics_are_none_of_its_business() -> None:
+def test_other_topics_bypass_the_engine() -> None:
     broker = with_engine()
     p = publisher(broker)
     used = p.publish("office/a", b"1")
@@ -52,7 +52,7 @@ def test_other_topics_are_none_of_its_business() -> None:
     assert taken(broker) == []
 
 
-def test_when_the_engine_goes_the_disk_here_takes_its_place_and_gives_all_back_in_order() -> None:
+def test_local_disk_buffers_an_engine_outage_and_drains_in_order() -> None:
     broker = with_engine()
     p = publisher(broker)
     ids = [p.publish("plant/a", b"%d" % n) for n in range(3)]
@@ -67,7 +67,7 @@ def test_when_the_engine_goes_the_disk_here_takes_its_place_and_gives_all_back_i
     assert payloads(taken(broker)) == [b"1", b"2", b"3", b"4", b"5"]
 
 
-def test_what_waited_for_the_engine_outlives_a_crash() -> None:
+def test_engine_backlog_survives_a_crash() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(5):
@@ -82,7 +82,7 @@ def test_what_waited_for_the_engine_outlives_a_crash() -> None:
     assert broker.store.segments == {}
 
 
-def test_a_crash_repeats_few_of_what_drained_before_it() -> None:
+def test_crash_repeats_few_drained_messages() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -101,7 +101,7 @@ def test_a_crash_repeats_few_of_what_drained_before_it() -> None:
     assert got - 16 <= again <= got
 
 
-def test_what_a_crash_would_repeat_is_counted_until_it_is_on_disk() -> None:
+def test_uncommitted_progress_is_counted_until_stored() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -119,7 +119,7 @@ def test_what_a_crash_would_repeat_is_counted_until_it_is_on_disk() -> None:
     assert not port.take_news()
 
 
-def test_a_disk_that_takes_nothing_is_not_waited_for() -> None:
+def test_failing_disk_is_not_waited_for() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -133,7 +133,7 @@ def test_a_disk_that_takes_nothing_is_not_waited_for() -> None:
     assert port_of(broker).repeats() == 0
 
 
-def test_nor_is_one_that_hangs() -> None:
+def test_hanging_disk_is_not_waited_for() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -146,7 +146,7 @@ def test_nor_is_one_that_hangs() -> None:
     assert port_of(broker).repeats() == 0
 
 
-def test_behind_a_backlog_order_is_kept_over_what_comes() -> None:
+def test_new_messages_queue_behind_the_backlog() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(2500):  # more than the window in memory
@@ -163,7 +163,7 @@ def test_behind_a_backlog_order_is_kept_over_what_comes() -> None:
     assert got == [b"%d" % n for n in range(late)]
 
 
-def test_qos_2_and_retained_ones_are_kept_here_and_handed_on_at_qos_1() -> None:
+def test_qos_2_and_retained_are_stored_locally_and_forwarded_at_qos_1() -> None:
     broker = with_engine()
     p = publisher(broker)
     two = p.publish("plant/a", b"2", qos=2)
@@ -173,7 +173,7 @@ def test_qos_2_and_retained_ones_are_kept_here_and_handed_on_at_qos_1() -> None:
     assert [(one.payload, one.qos, one.retain) for one in packets] == [(b"2", 1, False), (b"r", 1, True)]
 
 
-def test_qos_0_goes_while_it_is_up_and_is_counted_as_dropped_else() -> None:
+def test_qos_0_is_forwarded_while_up_and_otherwise_counted_as_dropped() -> None:
     broker = with_engine()
     p = publisher(broker)
     p.publish("plant/a", b"0", qos=0)
@@ -196,7 +196,7 @@ def test_a_rejected_qos_0_message_is_counted() -> None:
     assert row["drops"] == {"too_large": 1}
 
 
-def test_too_much_in_the_drivers_hands_stops_the_rest_until_there_is_room() -> None:
+def test_full_driver_pauses_further_appends() -> None:
     broker = with_engine()
     p = publisher(broker)
     port_of(broker).unsent(10_000_000, broker.now)
@@ -206,7 +206,7 @@ def test_too_much_in_the_drivers_hands_stops_the_rest_until_there_is_room() -> N
     assert payloads(taken(broker)) == [b"1"]
 
 
-def test_events_say_who_reads_what() -> None:
+def test_events_report_application_subscriptions() -> None:
     broker = with_engine()
     client = application(broker)
     client.unsubscribe("plant/#")
@@ -227,7 +227,7 @@ def test_applications_are_known_after_a_restart() -> None:
     assert [(e.kind, e.client_id, e.filters) for e in port_of(broker).take_events()] == [(KNOWN, "app-1", ["plant/#"])]
 
 
-def test_an_operator_may_end_its_session_which_begins_anew() -> None:
+def test_removed_engine_session_is_recreated() -> None:
     broker = with_engine(up=False)
     publisher(broker).publish("plant/a", b"1")
     assert broker.router.remove_session(ENGINE_ID, broker.now)
@@ -237,7 +237,7 @@ def test_an_operator_may_end_its_session_which_begins_anew() -> None:
     assert payloads(taken(broker)) == [b"2"]
 
 
-def test_without_an_engine_what_waited_for_one_stays_and_is_told() -> None:
+def test_backlog_without_an_engine_is_kept_and_reported() -> None:
     broker = with_engine(up=False)
     publisher(broker).publish("plant/a", b"1")
     broker.crash()
@@ -246,7 +246,7 @@ def test_without_an_engine_what_waited_for_one_stays_and_is_told() -> None:
     assert ENGINE_ID in broker.router.core.sessions
 
 
-def test_no_client_may_come_in_with_its_name() -> None:
+def test_engine_client_id_is_reserved() -> None:
     broker = with_engine()
     station = Station(broker, ENGINE_ID)
     assert station.connack is not None

@@ -9,7 +9,7 @@ from tests.conformance.client import Client
 from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
-def test_what_is_taken_is_taken_once() -> None:
+def test_output_is_returned_once() -> None:
     router = Router(Limits(), None, 0, 1)
     c = router.open(None, "peer", 0)
     router.core.touch(c)
@@ -30,7 +30,7 @@ def test_the_first_packet_must_be_a_connect() -> None:
     assert router.take_log() == []
 
 
-def test_so_many_connections_and_no_more() -> None:
+def test_connection_limit() -> None:
     limits = Limits()
     limits.max_connections = 2
     router = Router(limits, None, 0, 1)
@@ -42,7 +42,7 @@ def test_so_many_connections_and_no_more() -> None:
     assert not router.full()
 
 
-def test_answers_that_come_too_late() -> None:
+def test_late_results_are_ignored() -> None:
     """A read for a queue that was unloaded, a commit for a client that is gone."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
@@ -70,7 +70,7 @@ def test_answers_that_come_too_late() -> None:
     assert [int(client.take().payload) for _ in range(5)] == list(range(5))
 
 
-def test_other_limits_count_for_topics_that_are_known_already() -> None:
+def test_reloaded_limits_apply_to_cached_topics() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=0)
@@ -102,7 +102,7 @@ def test_an_operator_may_end_a_session() -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_the_shutdown_tells_who_can_be_told_and_leaves_all_on_disk(version: int) -> None:
+def test_shutdown_disconnects_clients_and_commits_everything(version: int) -> None:
     b = broker()
     client = connect(b, "s", version)
     client.subscribe("t", qos=1)

@@ -18,7 +18,7 @@ def read(b: MemoryBroker, name: str) -> list[bytes]:
     return [got.payload for got in connect(b, name).take_all()]
 
 
-def test_all_comes_back() -> None:
+def test_all_state_is_restored() -> None:
     b = filled()
     b.crash()
     assert backlog_of(b, "a").count == 3
@@ -47,7 +47,7 @@ def test_damaged_targets_are_read_from_the_records() -> None:
     assert read(b, "b") == [b"0", b"1", b"2"]
 
 
-def test_a_segment_that_is_damaged_in_both_is_said_and_let_go() -> None:
+def test_segment_with_damaged_targets_and_records_is_reported_and_dropped() -> None:
     b = filled()
     id = next(iter(b.store.segments))
     last, targets, records = b.store.segments[id]

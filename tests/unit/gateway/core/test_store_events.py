@@ -25,7 +25,7 @@ def test_packet_ids_may_be_used_when_their_block_is_on_disk() -> None:
     assert s.packet_ids.end == s.packet_ids.wanted > 0
 
 
-def test_who_is_gone_meanwhile_gets_nothing() -> None:
+def test_disconnected_client_gets_nothing() -> None:
     b = broker()
     connect(b, "away").subscribe("t", qos=1)
     giver = Station(b, "giver")

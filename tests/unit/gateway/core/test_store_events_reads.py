@@ -26,7 +26,7 @@ def asked(b: MemoryBroker, name: str) -> list[tuple[int, list[int]]]:
     return b.router.take_reads()
 
 
-def test_an_answer_that_nobody_asked_for_changes_nothing() -> None:
+def test_unrequested_read_result_is_ignored() -> None:
     b = rig("s")
     b.router.on_segments(999, [(1, b"")], b.now)
     assert backlog_of(b, "s").count == 9
@@ -44,7 +44,7 @@ def test_an_answer_counts_once() -> None:
     assert not core.pending_reads
 
 
-def test_two_that_need_the_same_ask_once() -> None:
+def test_two_queues_share_one_read() -> None:
     b = rig("one", "two")
     ((token, ids),) = asked(b, "one")
     assert asked(b, "two") == []
@@ -53,7 +53,7 @@ def test_two_that_need_the_same_ask_once() -> None:
         assert [d.message.payload for d in backlog_of(b, name).held] == [b"%d" % n for n in range(9)]
 
 
-def test_who_is_gone_meanwhile_reads_again_when_it_is_back() -> None:
+def test_reconnected_client_reads_again() -> None:
     b = rig("s")
     ((token, ids),) = asked(b, "s")
     next(link for link in list(b.links.values()) if link.client.session is not None).close()

@@ -8,7 +8,7 @@ from tests.support.core.core_rig import backlog_of, broker, connect, core_of, se
 from tests.support.core.memory import MemoryBroker
 
 
-def test_the_tick_says_what_is_due_next() -> None:
+def test_tick_returns_the_next_deadline() -> None:
     b = broker()
     client = connect(b, "s", expiry=1)
     client.drop()
@@ -20,7 +20,7 @@ def test_the_tick_says_what_is_due_next() -> None:
     assert b.router.on_tick(b.now) <= b.now + 1000
 
 
-def test_who_never_connects_and_who_is_silent_are_closed() -> None:
+def test_connect_and_keep_alive_timeouts_close_connections() -> None:
     b = broker(connect_timeout_ms=3000)
     mute = Client(b.open(), 5)
     silent, alive = connect(b, "silent", keep_alive=2), connect(b, "alive", keep_alive=2)
@@ -68,7 +68,7 @@ def fail_for(b: MemoryBroker, ms: int) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_store_that_fails_for_long_gives_publishes_back(version: int) -> None:
+def test_long_store_failure_refuses_publishes(version: int) -> None:
     b, client, publisher = trouble(version)
     publisher.publish("t", b"1", 1)
     publisher.publish("t", b"2", 2)
@@ -110,7 +110,7 @@ def test_a_refused_id_is_free_again_also_after_a_crash_and_without_its_connectio
     assert backlog_of(b, "s").count == 1
 
 
-def test_what_the_store_has_in_hand_is_not_given_back() -> None:
+def test_commit_in_progress_is_not_refused() -> None:
     """The commit may still succeed."""
     b, client, publisher = trouble(5)
     publisher.publish("t", b"1", 1)

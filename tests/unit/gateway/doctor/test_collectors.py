@@ -43,7 +43,7 @@ V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
         ({"asked": {"line/#": 1, "line/#/x": 0x80}}, {}, "subscription_refused", "topics", "always"),
     ],
 )  # fmt: skip
-def test_a_session_that_does_not_keep(
+def test_non_persistent_collector_session(
     collector: dict[str, Any], session: dict[str, Any], code: str, setting: str, loses: str
 ) -> None:
     found = only(scene(collector=collector, session=session))
@@ -102,7 +102,7 @@ def test_a_subscription_at_qos_0(gateway: dict[str, Any]) -> None:
     assert codes(snapshot) == ([] if gateway else ["subscription_qos0"])
 
 
-def test_the_words_are_those_of_the_program() -> None:
+def test_advice_uses_the_products_setting_names() -> None:
     declared = CollectorRule("h", HISTORIAN, "factry", ())
     found = only(scene(session={"subscriptions": {"line/#": 0}}, gateway={"collectors": (declared,)}))
     assert found.setting == "qosCollector = 1"
@@ -121,7 +121,7 @@ def test_a_group_lasts_as_long_as_a_member() -> None:
     assert (found.code, found.machine) == ("group_not_persistent", HISTORIAN)
 
 
-def test_a_session_that_nobody_comes_back_to() -> None:
+def test_abandoned_session() -> None:
     old = Client(client_id="historian-old", peer="10.0.0.2:1", connected=False, since_ms=5000, asked={"line/#": 1})
     left = Session(client_id="historian-old", connected=False, subscriptions={"line/#": 1}, queued=7)
     snapshot = scene(clients={"historian-old": old}, sessions={"historian-old": left})
@@ -137,7 +137,7 @@ def test_a_session_that_nobody_comes_back_to() -> None:
     [("a b", "forebay sessions remove 'a b'"), ("-x", "forebay sessions remove -- -x"),
      ("'; rm x", "forebay sessions remove ''\"'\"'; rm x'")],
 )  # fmt: skip
-def test_what_a_client_calls_itself_is_one_word_of_a_command(client_id: str, command: str) -> None:
+def test_client_id_is_quoted_in_suggested_commands(client_id: str, command: str) -> None:
     old = Client(client_id=client_id, peer="10.0.0.2:1", connected=False, since_ms=5000)
     left = Session(client_id=client_id, connected=False, subscriptions={"line/#": 1})
     assert only(scene(clients={client_id: old}, sessions={client_id: left})).setting == command
@@ -191,7 +191,7 @@ def test_a_wider_filter_covers_what_is_expected() -> None:
     assert codes(scene(gateway={"collectors": (row,)})) == []
 
 
-def test_who_is_not_declared_is_not_judged_once_some_are() -> None:
+def test_undeclared_subscribers_are_skipped_once_collectors_are_declared() -> None:
     display = Client(client_id="display", clean=True, asked={"line/#": 0})
     held = Session(client_id="display", persistent=False, subscriptions={"line/#": 0})
     others: dict[str, Any] = {"clients": {"display": display}, "sessions": {"display": held}}

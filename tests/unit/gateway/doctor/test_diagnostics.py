@@ -19,7 +19,7 @@ def test_settings_and_state_of_the_gateway(tmp_path: Path) -> None:
     assert told["message_bytes"] == 0
 
 
-def test_the_broker_loads_nothing_that_judges() -> None:
+def test_broker_imports_no_analysis_code() -> None:
     line = (
         "import sys, gateway.doctor.diagnostics as t; print([m for m in sys.modules if m.startswith('gateway.doctor')])"
     )

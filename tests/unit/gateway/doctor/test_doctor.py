@@ -10,7 +10,7 @@ from gateway.doctor.snapshot import Route
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, report, scene
 
 
-def test_all_is_right() -> None:
+def test_correct_plant_has_no_findings() -> None:
     found = report(scene())
     assert found.findings == []
     (flow,) = found.flows
@@ -31,27 +31,27 @@ def test_all_is_right() -> None:
         ({"collector": {"keep_alive_s": 0}}, "yes", "QoS, session, client id and limits are sufficient"),
     ],
 )  # fmt: skip
-def test_yes_no_or_only_while(change: dict[str, Any], buffered: str, because: str) -> None:
+def test_flow_verdicts(change: dict[str, Any], buffered: str, because: str) -> None:
     (flow,) = report(scene(**change)).flows
     assert flow.buffered == buffered
     assert flow.because.startswith(because)
 
 
-def test_topics_with_the_same_way_are_one_flow() -> None:
+def test_topics_with_the_same_path_are_one_flow() -> None:
     more = tuple(Route(publisher=PLC, topic=f"line/{n}", qos=(1,), targets={HISTORIAN: 1}) for n in range(2, 9))
     (flow,) = report(scene(routes=more)).flows
     assert flow.topic_count == 8
     assert len(flow.topics) == 5
 
 
-def test_the_worst_comes_first_and_each_once() -> None:
+def test_findings_are_unique_and_sorted_by_severity() -> None:
     snapshot = scene(route={"qos": (0,)}, gateway={"durability": "os", "synchronised": False})
     found = report(snapshot)
     assert [f.severity for f in found.findings] == ["error", "warning", "note"]
     assert found.counts() == {"error": 1, "warning": 1, "note": 1}
 
 
-def test_what_touches_only_others_is_not_told_of_a_flow() -> None:
+def test_flow_omits_findings_about_other_clients() -> None:
     other = Route(publisher="plc2", topic="line/9", qos=(0,), targets={HISTORIAN: 1})
     first = scene()
     clients = {**first.clients, "plc2": first.clients[PLC].__class__(client_id="plc2")}

@@ -9,15 +9,15 @@ def codes(**row: Any) -> list[str]:
     return [finding.code for finding in check(row)]
 
 
-def test_the_log_here_is_none() -> None:
+def test_local_log_has_no_engine_finding() -> None:
     assert codes(name="sqlite") == []
 
 
-def test_one_that_is_well_needs_nothing() -> None:
+def test_healthy_engine_has_no_finding() -> None:
     assert codes(name="nats", state="up", log={"sync": "always", "replicas_behind": []}) == []
 
 
-def test_trouble_is_told() -> None:
+def test_engine_errors_are_reported() -> None:
     assert codes(name="nats", state="down", error="no answer", waiting=3, log={}) == ["engine_down"]
     assert codes(name="nats", state="refused", error="too old", log={}) == ["engine_down"]
     log = {"sync": "not always", "replicas": 3, "replicas_behind": ["n1"]}
@@ -25,13 +25,13 @@ def test_trouble_is_told() -> None:
     assert codes(name="nats", state="up", log={"sync": "unknown"}) == ["engine_sync_unknown"]
 
 
-def test_what_waits_is_counted_and_what_it_costs_said() -> None:
+def test_backlog_and_its_cost_are_reported() -> None:
     (finding,) = check({"name": "nats", "state": "down", "error": "no answer", "waiting": 3, "log": {}})
     assert "3 messages are queued locally" in finding.why
     assert finding.only_while == "the local store has space"
 
 
-def test_what_may_be_lost_on_kafka() -> None:
+def test_kafka_durability_risks() -> None:
     log = {"replicas": 1, "replicas_behind": [], "fallen_off": 7}
     found = list(check({"name": "kafka", "state": "up", "log": log}))
     assert [one.code for one in found] == ["engine_one_replica", "engine_fallen_off"]

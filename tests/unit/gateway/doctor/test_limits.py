@@ -24,7 +24,7 @@ DEVICE = "mqtt.persistent-session.device.persisted-messages"
          'max_bytes = "33MiB" in the [[client_type]] row of historian, or application_log'),
     ],
 )  # fmt: skip
-def test_a_limit_below_what_an_outage_brings(
+def test_limit_too_small_for_an_outage(
     gateway: dict[str, Any], session: dict[str, Any], code: str, setting: str
 ) -> None:
     found = only(scene(gateway=gateway, session=session))
@@ -38,7 +38,7 @@ def test_limits_that_suffice() -> None:
     assert codes(scene(gateway={"device_limit": 1000, "device_ttl_s": 60}, session={"application": True})) == []
 
 
-def test_nothing_is_said_of_sizes_without_a_rate() -> None:
+def test_no_size_findings_without_a_rate() -> None:
     assert codes(scene(gateway={"device_limit": 1, "store_max": 1 << 20}, session={"rate": None})) == []
 
 
@@ -63,7 +63,7 @@ def test_nothing_is_said_of_sizes_without_a_rate() -> None:
          "an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER"),
     ],
 )  # fmt: skip
-def test_the_gateway_itself(gateway: dict[str, Any], code: str, severity: str, setting: str) -> None:
+def test_gateway_wide_findings(gateway: dict[str, Any], code: str, severity: str, setting: str) -> None:
     found = only(scene(gateway=gateway))
     assert (found.code, found.severity, found.setting) == (code, severity, setting)
 
@@ -80,7 +80,7 @@ def test_drops_that_nothing_else_explains() -> None:
     assert codes(scene(session={"drops": {"qos0_offline": 9, "discarded": 5}})) == []
 
 
-def test_uplinks_are_told_as_they_come() -> None:
+def test_uplink_findings() -> None:
     row: dict[str, Any] = {
         "name": "cloud",
         "state": "forwarding",

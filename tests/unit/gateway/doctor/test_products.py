@@ -21,11 +21,11 @@ from gateway.settings.collector import PRODUCTS
         ("historian", "other", False),
     ],
 )
-def test_by_its_id(client_id: str, product: str, made_up: bool) -> None:
+def test_product_is_found_by_client_id(client_id: str, product: str, made_up: bool) -> None:
     assert (product_of(client_id).name, is_generated(client_id)) == (product, made_up)
 
 
-def test_what_is_declared_wins() -> None:
+def test_declared_product_wins() -> None:
     assert product_of("nodered_x", "factry").word(QOS) == "qosCollector = 1"
     assert product_of("x", "other").word(QOS) == "QoS = 1"
     for name in PRODUCTS:
@@ -47,7 +47,7 @@ def test_what_is_declared_wins() -> None:
         ("", ""),
     ],
 )
-def test_the_end_that_looks_drawn_by_lot(client_id: str, root: str) -> None:
+def test_random_id_suffix_is_detected(client_id: str, root: str) -> None:
     assert stem(client_id) == root
 
 

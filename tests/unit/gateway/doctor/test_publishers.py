@@ -44,7 +44,7 @@ def test_sparkplug_is_kept_from_its_arrival_on() -> None:
     assert codes(scene(route=route, gateway={"bridge_elide": True})) == ["bridge_elide", "sparkplug_qos0"]
 
 
-def test_what_the_ladder_says_of_a_node() -> None:
+def test_node_guarantee_level_is_reported() -> None:
     route = {"topic": NDATA, "qos": (0,), "sparkplug": True}
     node = {
         "node": "g/n", "client_id": "n1", "step": "ingest", "remains": "up to 45 s", "why": (),
@@ -71,7 +71,7 @@ def test_what_the_ladder_says_of_a_node() -> None:
         ({"keep_alive_s": 600}, "keep_alive_long", "keep alive = 30 s"),
     ],
 )  # fmt: skip
-def test_what_a_publisher_loses(publisher: dict[str, Any], code: str, setting: str) -> None:
+def test_publisher_offline_losses(publisher: dict[str, Any], code: str, setting: str) -> None:
     found = only(scene(publisher=publisher))
     assert (found.code, found.setting, found.where) == (code, setting, "publisher")
 
@@ -81,7 +81,7 @@ def test_the_keep_alive_of_a_client_that_drops_offline() -> None:
     assert (found.code, found.severity) == ("publisher_drops_offline", "note")
 
 
-def test_a_library_that_keeps_whatever_its_session_says() -> None:
+def test_library_that_buffers_regardless_of_its_session() -> None:
     assert codes(scene(publisher={"client_id": "mqttjs_line1", "clean": True})) == []
 
 

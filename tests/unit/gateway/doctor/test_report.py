@@ -41,28 +41,28 @@ def examined(
     return report(read(told(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
 
 
-def test_a_right_one_and_a_wrong_one() -> None:
+def test_correct_and_faulty_plant() -> None:
     assert examined(clean=False)["findings"] == []
     (finding,) = examined(clean=True)["findings"]
     assert finding["code"] == "collector_clean_session"
 
 
-def test_what_is_asked_for_counts() -> None:
+def test_requested_outage_length_applies() -> None:
     assert examined(clean=False, ask=Ask(outage_s=60))["outage_s"] == 60
 
 
-def test_the_collectors_that_are_declared_come_along() -> None:
+def test_declared_collectors_are_included() -> None:
     sets = ('collector=[{ name = "h", client_id = "nobody", topics = ["other/#", "#"] }]',)
     (finding,) = examined(clean=False, sets=sets)["findings"]
     assert finding["code"] == "collector_missing"
 
 
-def test_worn_storage_is_told() -> None:
+def test_worn_storage_is_reported() -> None:
     (finding,) = examined(clean=False, left=0.1)["findings"]
     assert (finding["code"], finding["what"]) == ("flash_worn", "the storage is worn: 10 % of its life is left")
 
 
-def test_nodes_come_with_their_step() -> None:
+def test_nodes_have_their_guarantee_level() -> None:
     topic = "spBv1.0/g/NDATA/n"
     found = examined(clean=False, topic=topic, qos=0, nodes=[{"node": "g/n", "qos": {"NDATA": [5, 0, 0]}}])
     (finding,) = found["findings"]

@@ -29,7 +29,7 @@ def test_declared_by_a_pattern() -> None:
     assert found.rule(PLC) is None
 
 
-def test_ids_of_one_machine_that_differ_in_their_end_are_drawn_by_lot() -> None:
+def test_similar_ids_from_one_host_count_as_random() -> None:
     ids = [f"agent-7f3a9c2{n}" for n in range(3)]
     clients = {
         name: Client(client_id=name, peer=f"10.0.0.7:{n}", connected=n == 2, since_ms=900 - 100 * n, asked={"a/#": 1})
@@ -45,7 +45,7 @@ def test_ids_of_one_machine_that_differ_in_their_end_are_drawn_by_lot() -> None:
     assert not case(scene(clients=apart)).is_random(ids[2])
 
 
-def test_who_has_left_long_ago_is_not_missed() -> None:
+def test_long_gone_client_is_not_reported() -> None:
     gone = Client(client_id="spare", connected=False, since_ms=10, connects=2, asked={"line/#": 1})
     assert len(case(scene(clients={"spare": gone})).collectors) == 2
     long_ago, once = dataclasses.replace(gone, since_ms=90_000_000), dataclasses.replace(gone, connects=1)
@@ -53,6 +53,6 @@ def test_who_has_left_long_ago_is_not_missed() -> None:
     assert len(case(scene(clients={"spare": once})).collectors) == 1, "somebody who looked in"
 
 
-def test_times_for_people_and_for_settings() -> None:
+def test_duration_formats() -> None:
     assert [span(s) for s in (2, 600, 28_800, 604_800)] == ["2 s", "10 min", "8 h", "7 d"]
     assert [setting_span(s) for s in (28_800, 90, 86_400, 5400)] == ["8h", "90s", "1d", "90m"]

@@ -20,7 +20,7 @@ def test_an_edge_node_keeps_its_clean_session() -> None:
 
 
 @pytest.mark.parametrize("state", ["spBv1.0/STATE/scada", "STATE/scada"])
-def test_a_host_is_told_of_the_replay_instead(state: str) -> None:
+def test_host_is_advised_to_use_the_replay(state: str) -> None:
     snapshot = scene(
         collector={"clean": True, "publishes": True, "asked": {"spBv1.0/#": 0}},
         session={"persistent": False, "subscriptions": {"spBv1.0/#": 0}},

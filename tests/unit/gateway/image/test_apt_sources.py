@@ -54,7 +54,7 @@ def test_lines() -> None:
     ]
 
 
-def test_only_debians_own_are_taken_and_components_added(tmp_path: Path) -> None:
+def test_only_debian_sources_are_used_and_components_added(tmp_path: Path) -> None:
     (tmp_path / "sources.list.d").mkdir()
     (tmp_path / "sources.list.d/debian.sources").write_text(DEB822)
     (tmp_path / "sources.list.d/cloud.list").write_text("deb http://cloud.example cloud-bookworm main\n")
@@ -66,7 +66,7 @@ def test_only_debians_own_are_taken_and_components_added(tmp_path: Path) -> None
     assert f"[signed-by={KEYRING}]" in Source("http://one.example/debian", "bookworm", ("main",)).line()
 
 
-def test_a_machine_of_another_kind(tmp_path: Path) -> None:
+def test_non_debian_host(tmp_path: Path) -> None:
     with pytest.raises(BuildError, match="no source for bookworm or trixie"):
         find(tmp_path)
 

@@ -66,7 +66,7 @@ def test_the_pi_finds_firmware_device_trees_and_a_slot(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("model", models(), ids=lambda model: str(model.tree))
-def test_each_model_finds_what_it_reads(tmp_path: Path, model: Model) -> None:
+def test_each_model_finds_its_boot_files(tmp_path: Path, model: Model) -> None:
     out = tmp_path / "out"
     plan = read_plan(IMAGES, "rpi")
     fill(plan, a_root(tmp_path), b"initrd", "1.2.3", out)
@@ -95,7 +95,7 @@ def test_each_model_finds_what_it_reads(tmp_path: Path, model: Model) -> None:
         ("a/bcm2711-rpi-cm4-io.dtb", None, "os_prefix=a/: ignored"),
     ],
 )
-def test_one_that_would_not_start(tmp_path: Path, name: str, data: bytes | None, fault: str) -> None:
+def test_unbootable_partition_is_detected(tmp_path: Path, name: str, data: bytes | None, fault: str) -> None:
     out = tmp_path / "out"
     fill(read_plan(IMAGES, "rpi"), a_root(tmp_path), b"initrd", "1.2.3", out)
     (out / name).unlink()
@@ -106,7 +106,7 @@ def test_one_that_would_not_start(tmp_path: Path, name: str, data: bytes | None,
     assert found[0].startswith(fault)
 
 
-def test_what_the_packages_have_not(tmp_path: Path) -> None:
+def test_missing_package_files_are_named(tmp_path: Path) -> None:
     root = a_root(tmp_path)
     next(root.rglob("*.dtb")).unlink()
     with pytest.raises(BuildError, match=r"no bcm\S+\.dtb: expected it in the package of the kernel"):

@@ -6,7 +6,7 @@ from gateway.image.build_tools import environment, require, run
 from gateway.image.plan import BuildError
 
 
-def test_a_program_sees_only_what_it_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tool_gets_a_clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SECRET", "x")
     out = run(["env"], environment(7, {"INITRD": "No"})).decode()
     assert "SOURCE_DATE_EPOCH=7\n" in out
@@ -14,7 +14,7 @@ def test_a_program_sees_only_what_it_is_given(monkeypatch: pytest.MonkeyPatch) -
     assert "SECRET" not in out
 
 
-def test_failures_say_what_the_program_said() -> None:
+def test_failure_includes_the_tools_error() -> None:
     with pytest.raises(BuildError, match=r"sh failed \(3\): too bad"):
         run(["sh", "-c", "echo too bad >&2; exit 3"], environment(0))
     with pytest.raises(BuildError, match="/no/such: cannot be started: No such file"):
@@ -25,7 +25,7 @@ def test_input_and_output() -> None:
     assert run(["cat"], environment(0), b"abc") == b"abc"
 
 
-def test_what_is_missing_is_named_with_its_package(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_tool_is_named_with_its_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.image.build_tools.PATH", "/nowhere")
     with pytest.raises(BuildError, match=r"mksquashfs: not found: .*apt-get install squashfs-tools"):
         require(["mksquashfs"])

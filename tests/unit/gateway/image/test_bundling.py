@@ -33,7 +33,7 @@ def content(bundle: Path, keys: Path, folder: Path) -> Path:
 
 
 @needs_rauc
-def test_what_a_pc_gets(tmp_path: Path) -> None:
+def test_bundle_for_a_pc(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
     made = make_bundle(plan, built(tmp_path / "built"), VERSION, keys, tmp_path / "out")
     assert made == tmp_path / "out/forebay-1.3.0-x86-64.raucb"
@@ -51,7 +51,7 @@ def test_what_a_pc_gets(tmp_path: Path) -> None:
 
 
 @needs_rauc
-def test_what_a_raspberry_pi_gets(tmp_path: Path) -> None:
+def test_bundle_for_a_raspberry_pi(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "rpi"), open_signing(tmp_path / "keys")
     folder = built(tmp_path / "built", "bcm2711-rpi-4-b.dtb", "cmdline.txt")
     made = make_bundle(plan, folder, VERSION, keys, tmp_path / "out")

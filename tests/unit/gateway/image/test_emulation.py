@@ -17,13 +17,13 @@ def plans() -> tuple[Plan, Plan]:
     return found[0], found[1]
 
 
-def test_its_own_programs_need_nothing(tmp_path: Path) -> None:
+def test_native_architecture_needs_no_emulation(tmp_path: Path) -> None:
     own = plans()[0]
     if os.uname().machine in ARCHITECTURES.values():
         allow(own, tmp_path / "no", tmp_path / "no")
 
 
-def test_the_rule_of_qemu_is_put_in_force_once(tmp_path: Path) -> None:
+def test_qemu_is_registered_once(tmp_path: Path) -> None:
     plan = plans()[1]
     name = f"qemu-{plan.machine}"
     (tmp_path / f"{name}.conf").write_bytes(RULE + b"\n")
@@ -36,7 +36,7 @@ def test_the_rule_of_qemu_is_put_in_force_once(tmp_path: Path) -> None:
     assert (tmp_path / "register").read_bytes() == b""
 
 
-def test_what_is_missing_is_said(tmp_path: Path) -> None:
+def test_missing_emulator_is_named(tmp_path: Path) -> None:
     plan = plans()[1]
     with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not found: .*apt-get install qemu-user-static arch-test"):
         allow(plan, tmp_path, tmp_path)

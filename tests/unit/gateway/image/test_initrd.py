@@ -16,7 +16,7 @@ kernel/sound/snd.ko:
 """
 
 
-def test_what_is_kept_brings_what_it_needs() -> None:
+def test_kept_modules_include_dependencies() -> None:
     needs = dependencies(DEP)
     assert kept(needs, ["fs/ext4"]) == {"kernel/fs/ext4/ext4.ko", "kernel/fs/jbd2/jbd2.ko", "kernel/lib/crc16.ko"}
     assert kept(needs, ["sound/snd.ko", "nothing"]) == {"kernel/sound/snd.ko"}
@@ -44,7 +44,7 @@ def root(tmp_path: Path) -> Path:
     return folder
 
 
-def test_the_archive_holds_what_starts(tmp_path: Path) -> None:
+def test_archive_has_the_boot_files(tmp_path: Path) -> None:
     found = {entry.name: entry for entry in entries(root(tmp_path), "6.1", b"#!/bin/sh\n", ["ext4", "usb_storage"])}
     assert found["init"].data == b"#!/bin/sh\n"
     assert stat.S_IMODE(found["init"].mode) == 0o755
@@ -79,7 +79,7 @@ def unpacked(data: bytes) -> dict[str, tuple[int, bytes]]:
         at += -at % 4
 
 
-def test_the_format() -> None:
+def test_cpio_format() -> None:
     some = [
         Entry("a", 0o040755),
         Entry("a/bc", 0o100600, b"x" * 5),

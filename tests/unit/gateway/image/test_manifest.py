@@ -22,7 +22,7 @@ def built(tmp_path: Path) -> tuple[Path, Signing]:
     return image, signing
 
 
-def test_what_was_built_is_verified_packed_and_unpacked(built: tuple[Path, Signing]) -> None:
+def test_build_verifies_compressed_and_uncompressed(built: tuple[Path, Signing]) -> None:
     image, signing = built
     assert verify(image, signing.authority)["board"] == "rpi"
     assert verify(image.with_suffix(""), signing.authority)["compatible"] == "forebay-rpi"

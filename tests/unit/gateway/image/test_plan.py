@@ -23,7 +23,7 @@ def test_partitions_follow_each_other_and_data_is_last(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", boards(IMAGES))
-def test_the_kernel_is_told_what_the_initrd_asks_for(name: str) -> None:
+def test_kernel_command_line_has_the_initrd_parameters(name: str) -> None:
     plan = read_plan(IMAGES, name)
     words = plan.command_line("b").split()
     assert "forebay.slot=b" in words
@@ -34,7 +34,7 @@ def test_the_kernel_is_told_what_the_initrd_asks_for(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", names())
-def test_images_have_what_the_boards_want_of_them(name: str) -> None:
+def test_images_meet_the_board_requirements(name: str) -> None:
     wanted = board(name).image
     if wanted is None or wanted.name not in boards(IMAGES):
         return
@@ -61,7 +61,7 @@ def test_there_is_an_image_for_most_boards() -> None:
         ("[modules]", "[modules", "cannot be read"),
     ],
 )
-def test_what_is_wrong_is_named(tmp_path: Path, old: str, new: str, said: str) -> None:
+def test_invalid_plan_is_named(tmp_path: Path, old: str, new: str, said: str) -> None:
     text = (IMAGES / "x86-64/image.toml").read_text()
     assert old in text
     (tmp_path / "x").mkdir()

@@ -10,7 +10,7 @@ from gateway.image.root import UNITS, copy_tree, finish, kernel_release, require
 TOP = Path(__file__).parents[4]
 
 
-def test_what_is_started_is_there(tmp_path: Path) -> None:
+def test_enabled_units_exist(tmp_path: Path) -> None:
     assert all((TOP / "systemd" / name).is_file() for name in UNITS if name.startswith("forebay-"))
     finish(read_plan(TOP / "images", "rpi"), tmp_path, TOP / "images/overlay", b"", "0xabc")
     links = {link.name: link for link in (tmp_path / "usr/lib/systemd/system").glob("*.wants/*")}
@@ -21,7 +21,7 @@ def test_what_is_started_is_there(tmp_path: Path) -> None:
     assert not [path for path in (TOP / "images").rglob("*") if path.is_symlink()]
 
 
-def test_what_is_ours_goes_in_and_what_differs_goes_out(tmp_path: Path) -> None:
+def test_overlay_is_added_and_unreproducible_files_removed(tmp_path: Path) -> None:
     for name in ("etc/machine-id", "var/log/apt/history.log", "var/lib/dpkg/status", "usr/lib/x", "boot/vmlinuz-6"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("x")

@@ -24,7 +24,7 @@ def test_a_folder_with_something_else_is_not_touched(tmp_path: Path) -> None:
     assert (tmp_path / "ca.crt").read_text() == "mine"
 
 
-def test_a_signature_fits_one_file_and_one_authority(tmp_path: Path) -> None:
+def test_signature_is_bound_to_one_file_and_one_ca(tmp_path: Path) -> None:
     data, signature = tmp_path / "data", tmp_path / "sig"
     data.write_bytes(b"content\r\n")
     signing = open_signing(tmp_path / "one")

@@ -17,7 +17,7 @@ _ORIGIN = Origin(
 )
 
 
-def test_only_what_differs_from_the_default_is_written_under_its_origin() -> None:
+def test_only_non_default_values_are_written_with_their_origin() -> None:
     assert list(convert(_ORIGIN, [Given("WINDOW", "64", 3)]).toml()) == [
         '# WINDOW = "64" (line 3)',
         "mqtt.max_inflight = 64",
@@ -69,7 +69,7 @@ def test_a_value_beyond_our_range_is_a_remark() -> None:
         ),
     ],
 )
-def test_bad_input_names_line_key_value_and_what_is_allowed(given: Given, line: str) -> None:
+def test_bad_input_names_line_key_value_and_allowed_values(given: Given, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         convert(_ORIGIN, [given])
     assert str(raised.value) == line

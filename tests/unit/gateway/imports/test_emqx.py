@@ -136,7 +136,7 @@ def test_values_keep_their_meaning(key: str, text: str, ours: str, value: object
         ("mqtt.max_awaiting_rel", "70000", "mqtt.receive_maximum"),
     ],
 )
-def test_a_value_that_only_emqx_allows_is_said_and_left_out(key: str, text: str, ours: str) -> None:
+def test_value_that_only_emqx_allows_is_reported_and_omitted(key: str, text: str, ours: str) -> None:
     result = convert(EMQX, [Given(key, text, 4)])
     assert not result.taken
     allowed = TABLE[ours].kind.allowed
@@ -161,7 +161,7 @@ mqtt {
 """
 
 
-def test_a_documented_fragment_is_the_queue_that_it_was(tmp_path: Path) -> None:
+def test_documented_fragment_keeps_its_queue_settings(tmp_path: Path) -> None:
     result = convert(EMQX, read(FRAGMENT, MAPS))
     (toml := tmp_path / "forebay.toml").write_text("\n".join(result.toml()))
     limits = load(Sources(toml), {}).limits()
@@ -184,14 +184,14 @@ def test_a_priority_that_emqx_would_not_take_is_an_error(entry: str, said: str) 
         convert(EMQX, read(f"mqtt.mqueue_priorities {{ {entry} }}\n", MAPS))
 
 
-def test_a_filter_that_is_none_stays_out_with_its_name() -> None:
+def test_invalid_filter_is_omitted_and_named() -> None:
     """EMQX takes any text there, though no topic can match it."""
     result = convert(EMQX, read('mqtt.mqueue_priorities { "fine" = 3, "a/#/b" = 9 }\n', MAPS))
     assert "mqtt.mqueue_priorities" not in result.taken
     assert any('"a/#/b" = 9' in remark and "priority from 1 to 255" in remark for remark in result.remarks)
 
 
-def test_a_strategy_that_is_not_here_is_told() -> None:
+def test_unsupported_strategy_is_reported() -> None:
     result = convert(EMQX, [Given("mqtt.shared_subscription_strategy", "random", 4)])
     assert not result.taken
     assert result.remarks[0].startswith('line 4: mqtt.shared_subscription_strategy: no counterpart for "random": ')

@@ -26,7 +26,7 @@ _EXPECTED = {"MQTT_MAX_IN_FLIGHT_MSGS": "500", "MQTT_MSG_WRITE_AND_FLUSH": "fals
         "---\nkind: StatefulSet\nspec:\n  env:\n    - name: MQTT_MSG_WRITE_AND_FLUSH\n      value: 'false'\n",
     ],
 )
-def test_ways_to_write_the_same(text: str) -> None:
+def test_equivalent_notations(text: str) -> None:
     assert {given.name: given.text for given in read(text)} == _EXPECTED
 
 
@@ -39,14 +39,14 @@ def test_keys_without_a_variable_keep_their_dotted_name() -> None:
     ]
 
 
-def test_values_that_are_elsewhere() -> None:
+def test_values_defined_elsewhere() -> None:
     assert read("A_B=$OTHER\nC_D=${OTHER}\n") == [Given("A_B", None, 1), Given("C_D", None, 2)]
     assert read("kind: Pod\nenv:\n  - name: A_B\n    valueFrom: {}\n") == [Given("A_B", None, 3)]
     assert read("a: ${A_B}\n") == [Given("A_B", None, 1)]
 
 
 @pytest.mark.parametrize("text", ["", "\n\n# nothing\n", "---\n"])
-def test_nothing(text: str) -> None:
+def test_empty_input(text: str) -> None:
     assert read(text) == []
 
 
@@ -63,7 +63,7 @@ def test_nothing(text: str) -> None:
         ("a: &a\n  b: *a\n", "line 1: a.b.b"),
     ],
 )
-def test_what_cannot_be_read_is_named(text: str, line: str) -> None:
+def test_syntax_errors_are_named(text: str, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         read(text)
     assert str(raised.value).startswith(line)

@@ -27,7 +27,7 @@ def _pairs(text: str) -> dict[str, Text | None]:
         "\ufeffmqtt\t{ max_inflight=64\n\n\n,idle_timeout=15s}",
     ],
 )
-def test_ways_to_write_the_same(text: str) -> None:
+def test_equivalent_notations(text: str) -> None:
     assert _pairs(text) == {"mqtt.max_inflight": "64", "mqtt.idle_timeout": "15s"}
 
 
@@ -83,7 +83,7 @@ def test_a_table_of_priorities_is_one_value() -> None:
         ("a{" * 40, "line 1: expected at most 30 nested braces"),
     ],
 )
-def test_what_cannot_be_read_is_named(text: str, line: str) -> None:
+def test_syntax_errors_are_named(text: str, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         read(text, _MAPS)
     assert str(raised.value) == line

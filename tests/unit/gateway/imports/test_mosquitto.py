@@ -125,7 +125,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_file_carries_over(folder: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_is_converted(folder: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(folder)
     case = CASES[name]
     settings, remarks = imported(folder, case.text)
@@ -161,7 +161,7 @@ def test_a_bridge_is_an_uplink(folder: Path) -> None:
         ("{json: true}", "expected a setting of mosquitto.conf"),
     ],
 )
-def test_what_mosquitto_would_not_take_either(tmp_path: Path, text: str, said: str) -> None:
+def test_values_that_mosquitto_rejects_are_refused(tmp_path: Path, text: str, said: str) -> None:
     with pytest.raises(ImportFileError, match=re.escape(said)):
         mosquitto.convert(text, tmp_path)
 
@@ -199,7 +199,7 @@ BRIDGE = "connection x\naddress a\ntopic t out 1\n"
         (f"{BRIDGE}{BRIDGE}", "line 4: connection"),
     ],
 )
-def test_what_cannot_be_kept_stops_the_import(folder: Path, text: str, where: str) -> None:
+def test_unsafe_settings_stop_the_import(folder: Path, text: str, where: str) -> None:
     with pytest.raises(ImportFileError, match=f"^{where}"):
         mosquitto.convert(text, folder)
 

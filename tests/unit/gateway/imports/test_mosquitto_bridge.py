@@ -17,7 +17,7 @@ def bridge(*lines: str) -> Bridge:
     return made
 
 
-def test_addresses_rules_and_what_is_said_of_the_other_side() -> None:
+def test_addresses_rules_and_remote_options() -> None:
     made = bridge(
         "address a:1 b",
         "topic x/# out 2 local/ remote/",
@@ -60,7 +60,7 @@ def test_3_1_1_stays_unless_a_topic_goes_both_ways() -> None:
     assert len(both.remarks) == 1
 
 
-def test_not_of_a_bridge_or_wrong() -> None:
+def test_non_bridge_and_invalid_keys() -> None:
     made = bridge("address a")
     assert not made.take(Line("line 3", "max_packet_size", "1"))
     for key, value in (("topic", "a out 3"), ("topic", ""), ("bridge_protocol_version", "6"), ("notifications", "x")):

@@ -35,7 +35,7 @@ from gateway.imports.table import Reading, Text
         (Priorities(), {"a/b": "10", "a/#": "255"}, {"a/b": 10, "a/#": 255}),
     ],
 )
-def test_taken(reading: Reading, text: Text, value: object) -> None:
+def test_valid_values(reading: Reading, text: Text, value: object) -> None:
     assert reading.toml(text) == value
 
 
@@ -54,7 +54,7 @@ def test_taken(reading: Reading, text: Text, value: object) -> None:
         (Priorities(), ["enabled", {"a": "0"}, {"a": "256"}, {"a": "high"}]),
     ],
 )
-def test_refused(reading: Reading, texts: list[Text]) -> None:
+def test_invalid_values(reading: Reading, texts: list[Text]) -> None:
     assert reading.allowed
     for text in texts:
         with pytest.raises(ValueError, match=r"^$"):

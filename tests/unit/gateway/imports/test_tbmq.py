@@ -247,7 +247,7 @@ def test_of_the_payload_limits_the_largest_is_taken() -> None:
         assert "SSL_NETTY_MAX_PAYLOAD_SIZE" in taken.source
 
 
-def test_what_differs_is_said() -> None:
+def test_differences_are_reported() -> None:
     env = "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT"
     (remark,) = convert(TBMQ, [Given(env, "10000", 3)]).remarks
     assert remark.startswith(f"line 3: {env}: {_DEVICE}limit differs: ")

@@ -53,7 +53,7 @@ def test_half_an_answer(tmp_path: Path) -> None:
         ask(tmp_path / "s", {"cmd": "status"})
 
 
-def test_nobody_there(tmp_path: Path) -> None:
+def test_no_broker(tmp_path: Path) -> None:
     with pytest.raises(NoBrokerError, match=r"no broker is running with .* as its data folder"):
         ask(tmp_path / "s", {"cmd": "status"})
 

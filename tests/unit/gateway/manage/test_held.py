@@ -13,7 +13,7 @@ def resource(closed: threading.Event):
     closed.set()
 
 
-def test_it_closes_when_its_caller_has_gone() -> None:
+def test_closes_when_its_caller_has_gone() -> None:
     held, closed = Held("probe", 1, 0.05), threading.Event()
     id = held.open(resource(closed))
     assert closed.wait(30)

@@ -65,7 +65,7 @@ ACCEPTED = [
 
 
 @pytest.mark.parametrize(("version", "first", "body", "again"), ACCEPTED)
-def test_accepted(version: int, first: int, body: str, again: str | None) -> None:
+def test_valid_bodies(version: int, first: int, body: str, again: str | None) -> None:
     packet = decode(wire_format.frame(first, bytes.fromhex(body)), version)
     expected = body if again is None else again
     assert encode(packet, version) == wire_format.frame(first, bytes.fromhex(expected))
@@ -128,7 +128,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("version", "first", "body", "reason"), REFUSED)
-def test_refused(version: int, first: int, body: str, reason: int) -> None:
+def test_invalid_bodies(version: int, first: int, body: str, reason: int) -> None:
     with pytest.raises(PacketError) as caught:
         decode(wire_format.frame(first, bytes.fromhex(body)), version)
     assert caught.value.reason == reason

@@ -127,7 +127,7 @@ def test_version_after_a_bad_connect() -> None:
 
 
 @pytest.mark.parametrize("first", [0x00, 0x20, 0x30, 0x40, 0x82, 0xC0, 0xE0, 0xF0, 0x47])
-def test_what_comes_first_must_be_connect(first: int) -> None:
+def test_first_packet_must_be_connect(first: int) -> None:
     """Seen in the first byte: garbage is not waited for [MQTT-3.1.0-1]."""
     assert reason_of(fed(bytes([first]))) == 0x82
     assert reason_of(fed(b"\x16")) == 0x81  # a TLS handshake
@@ -212,7 +212,7 @@ def test_any_chunk_size(size: int) -> None:
     assert decoder.buffered == whole.buffered == 0
 
 
-def test_buffered_while_nobody_asks() -> None:
+def test_unread_bytes_are_buffered() -> None:
     decoder = Decoder(0)
     held = 0
     for at in range(0, len(STREAM), 7):
@@ -277,7 +277,7 @@ def test_one_byte_chunks_do_not_hold_more_than_the_bytes() -> None:
 
 @pytest.mark.parametrize("chunk", [1, 2, 3, 7, 100, 150, 10_000])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_a_publish_that_is_too_large_can_be_passed_over(qos: int, chunk: int) -> None:
+def test_oversized_publish_can_be_skipped(qos: int, chunk: int) -> None:
     """The oversized packet is returned without its payload, which is not buffered, and later packets
     decode normally.
     """
@@ -298,7 +298,7 @@ def test_a_publish_that_is_too_large_can_be_passed_over(qos: int, chunk: int) ->
     assert decoder.buffered == 0
 
 
-def test_only_a_publish_is_passed_over() -> None:
+def test_only_a_publish_can_be_skipped() -> None:
     decoder = Decoder(10, 4)
     decoder.passes_over = True
     decoder.feed(frame(0x90, bytes(200)))

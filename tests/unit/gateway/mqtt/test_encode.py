@@ -149,7 +149,7 @@ def test_fit_never_touches_a_publish() -> None:
     assert fit(packet, 5, len(packet.frame) - 1) is None
 
 
-def test_what_cannot_be_encoded() -> None:
+def test_unencodable_packets() -> None:
     with pytest.raises(ValueError, match="type 9"):
         encode(Packet(9), 5)
     with pytest.raises(ValueError, match="two bytes"):

@@ -119,7 +119,7 @@ def test_no_properties() -> None:
     assert plain(decode_properties(b"", 0, 0, CONNECT)) is None
 
 
-def test_scan_keeps_what_is_forwarded_in_its_order() -> None:
+def test_scan_keeps_forwarded_properties_in_order() -> None:
     def raw(*props: tuple[int, object]) -> bytes:
         return wire_format.properties(props)[1:]
 

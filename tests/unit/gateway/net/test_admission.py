@@ -102,7 +102,7 @@ async def test_many_at_once_share_the_threads(rig: Rig) -> None:
     assert rig.most == THREADS
 
 
-async def test_after_close_nobody_gets_in(rig: Rig) -> None:
+async def test_no_admission_after_close(rig: Rig) -> None:
     rig.admission.close()
     with pytest.raises(ConnectionResetError):
         await rig.connack(True)
@@ -121,7 +121,7 @@ async def test_a_login_is_hashed_once_until_users_change(rig: Rig) -> None:
     assert rig.asked == ["ann", "ann", "annsecret", "ann"]
 
 
-async def test_what_was_right_under_users_of_before_is_not_remembered(rig: Rig) -> None:
+async def test_login_cache_is_cleared_when_users_change(rig: Rig) -> None:
     started, go_on = threading.Event(), threading.Event()
 
     def slow(username: str, password: bytes) -> bool:
@@ -139,7 +139,7 @@ async def test_what_was_right_under_users_of_before_is_not_remembered(rig: Rig) 
 
 
 @pytest.mark.parametrize(("version", "reason"), [(4, 3), (5, 0x9F)])
-async def test_wrong_passwords_from_one_address_are_refused_unseen(rig: Rig, version: int, reason: int) -> None:
+async def test_repeated_wrong_passwords_are_refused_without_hashing(rig: Rig, version: int, reason: int) -> None:
     rig.admission.verify = rig.verify
     rig.admission.failures = Failures(3)
     assert await rig.connack(False, "ann", "secret") == 0
@@ -163,7 +163,7 @@ async def test_a_flood_of_wrong_passwords_costs_few_hashes(rig: Rig) -> None:
     assert len(rig.asked) <= 3 + THREADS
 
 
-async def test_those_who_waited_are_refused_one_in_each_turn_of_the_loop(rig: Rig) -> None:
+async def test_waiting_logins_are_refused_one_per_iteration(rig: Rig) -> None:
     """Live messages are handled in between, and repeated calls must not multiply the logins per iteration."""
     go = threading.Event()
     rig.admission.verify = lambda _username, _password: not go.wait(60)
@@ -181,7 +181,7 @@ async def test_those_who_waited_are_refused_one_in_each_turn_of_the_loop(rig: Ri
 
 
 @pytest.mark.parametrize(("version", "reason"), [(4, 5), (5, 0x8A)])
-async def test_who_is_banned_is_refused_before_any_password(rig: Rig, version: int, reason: int) -> None:
+async def test_banned_client_is_refused_before_the_password_check(rig: Rig, version: int, reason: int) -> None:
     rig.admission.verify = rig.verify
     rig.admission.banned = lambda host, client_id, user: host == "10.0.0.9" or client_id == "bad" or user == "eve"
     assert await rig.connack(True, None, None, version, client_id="bad") == reason
@@ -199,7 +199,7 @@ async def test_clients_that_share_a_password_cost_few_hashes(rig: Rig) -> None:
     assert len(rig.asked) <= THREADS
 
 
-async def test_who_comes_and_goes_is_kept_out_and_named(rig: Rig) -> None:
+async def test_flapping_client_is_banned_and_named(rig: Rig) -> None:
     rig.admission.flapping = Flapping(3, 1000, 5000)
     for peer in ("10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:2"):
         assert await rig.connack(True, client_id="a", version=5, peer=peer) == 0
@@ -212,7 +212,7 @@ async def test_who_comes_and_goes_is_kept_out_and_named(rig: Rig) -> None:
     assert await rig.connack(True, client_id="a", version=5) == 0
 
 
-async def test_only_who_is_let_in_counts(rig: Rig) -> None:
+async def test_only_authenticated_connections_count_as_flapping(rig: Rig) -> None:
     """Otherwise anyone could get a client banned by using its name."""
     rig.admission.verify = rig.verify
     rig.admission.flapping = Flapping(3, 1000, 5000)

@@ -180,7 +180,7 @@ def test_a_paced_drain_gets_one_batch_in_a_turn_and_others_do_not_wait_for_it() 
     assert sorted(data.count(b"\x32\x06\0\x01t") for data in order) == [0, BATCH_MAX]
 
 
-def test_what_waits_for_the_disk_is_not_answered_at_once(loop: Loop) -> None:
+def test_acknowledgement_waits_for_the_disk(loop: Loop) -> None:
     connection, transport = loop.connect("lone", 5)
     connection.data_received(mqtt.frame(0x33, b"\0\x01t\0\x07\0retained"))
     assert transport.writes == []
@@ -188,7 +188,7 @@ def test_what_waits_for_the_disk_is_not_answered_at_once(loop: Loop) -> None:
     assert [data[0] for data in transport.writes] == [0x40]
 
 
-def test_who_gets_its_last_word_is_read_on_until_it_closes(loop: Loop) -> None:
+def test_input_is_drained_after_disconnect_until_the_peer_closes(loop: Loop) -> None:
     connection, transport = loop.connect("lone", 5)
     connection.data_received(b"\x30" + b"\xff" * READ_BYTES_MAX)
     loop.run()
@@ -224,7 +224,7 @@ def test_while_authentication_is_open_nothing_more_is_read(loop: Loop) -> None:
     assert b"".join(transport.writes) == b"\x20\x02\0\0\xd0\0"
 
 
-def test_a_last_word_is_flushed_and_the_peer_may_close_first(loop: Loop) -> None:
+def test_final_packet_is_flushed_and_the_peer_may_close_first(loop: Loop) -> None:
     connection, transport = loop.connect("five", 5)
     connection.data_received(b"\x30\xff\xff\xff\xff")
     loop.run()
@@ -241,7 +241,7 @@ def test_a_last_word_is_flushed_and_the_peer_may_close_first(loop: Loop) -> None
     assert loop.faults == []
 
 
-def test_without_a_last_word_it_closes_at_once(loop: Loop) -> None:
+def test_closes_at_once_without_a_final_packet(loop: Loop) -> None:
     connection, transport = loop.connect("four", 4)
     connection.data_received(mqtt.disconnect(4))
     loop.run()
@@ -249,7 +249,7 @@ def test_without_a_last_word_it_closes_at_once(loop: Loop) -> None:
     assert transport.closed
 
 
-def test_a_peer_that_does_not_take_its_last_word_is_aborted(loop: Loop) -> None:
+def test_peer_that_does_not_read_the_final_packet_is_aborted(loop: Loop) -> None:
     connection, transport = loop.connect("five", 5)
     connection.data_received(b"\x30\xff\xff\xff\xff")
     loop.run()
@@ -301,7 +301,7 @@ def test_a_defect_costs_its_connection_only(loop: Loop) -> None:
     assert healthy.writes == [mqtt.publish("t", b"to both")]
 
 
-def test_one_that_floods_waits_for_the_next_turn(loop: Loop) -> None:
+def test_flooding_peer_waits_for_the_next_iteration(loop: Loop) -> None:
     connection, transport = loop.connect("flood")
     connection.data_received(PING * (READ_BYTES_MAX // 4))
     assert transport.is_reading()
@@ -313,13 +313,13 @@ def test_one_that_floods_waits_for_the_next_turn(loop: Loop) -> None:
     assert transport.is_reading()
 
 
-def test_one_that_floods_behind_its_goodbye_waits_too(loop: Loop) -> None:
+def test_flood_after_disconnect_waits_too(loop: Loop) -> None:
     connection, transport = loop.connect("flood")
     connection.data_received(mqtt.disconnect(4) + bytes(READ_BYTES_MAX))
     assert not transport.is_reading()
 
 
-def test_who_does_not_read_its_answers_is_read_no_further() -> None:
+def test_reading_pauses_for_a_peer_that_reads_no_responses() -> None:
     limits = Limits()
     limits.out_high_bytes, limits.max_packet_bytes = 10_000, 1_000
     loop = Loop(limits)

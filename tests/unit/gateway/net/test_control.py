@@ -40,14 +40,14 @@ async def ask(path: Path, *lines: bytes) -> list[Any]:
     return answers
 
 
-async def test_nonsense_is_answered_however_deep(tmp_path: Path) -> None:
+async def test_deeply_nested_input_gets_an_error(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "control.sock", answer)
     answers = await ask(tmp_path / "control.sock", b"[" * 60_000 + b"\n", b"\xff\n", b'{"cmd":"add","a":1,"b":2}\n')
     assert [one["ok"] for one in answers] == [False, False, True]
     server.close()
 
 
-async def test_who_does_not_read_the_answers_is_asked_no_further(tmp_path: Path) -> None:
+async def test_requests_pause_for_a_caller_that_reads_no_responses(tmp_path: Path) -> None:
     asked = 0
 
     def long_answer(_: dict[str, Any], _peer: ControlProtocol) -> str:
@@ -131,7 +131,7 @@ async def test_a_line_without_end_is_cut_off(tmp_path: Path) -> None:
     server.close()
 
 
-async def test_the_end_of_a_connection_is_told_to_who_asked_for_it(tmp_path: Path) -> None:
+async def test_disconnect_calls_the_end_callback(tmp_path: Path) -> None:
     ended: list[str] = []
     told = asyncio.Event()
 
@@ -159,7 +159,7 @@ async def test_the_end_of_a_connection_is_told_to_who_asked_for_it(tmp_path: Pat
     server.close()
 
 
-async def test_rows_are_made_some_at_a_time_and_the_answers_keep_their_order(tmp_path: Path) -> None:
+async def test_rows_are_streamed_in_slices_and_responses_stay_ordered(tmp_path: Path) -> None:
     made = 0
 
     def slow_rows() -> Iterator[dict[str, int]]:
@@ -189,7 +189,7 @@ async def test_rows_are_made_some_at_a_time_and_the_answers_keep_their_order(tmp
     server.close()
 
 
-async def test_rows_for_who_does_not_read_wait_and_end_with_the_connection(tmp_path: Path) -> None:
+async def test_rows_for_a_stalled_caller_wait_and_end_with_the_connection(tmp_path: Path) -> None:
     made, ended = 0, asyncio.Event()
 
     def rows() -> Iterator[str]:
@@ -263,9 +263,7 @@ async def test_a_command_may_turn_the_connection_over_to_another_protocol(tmp_pa
     server.close()
 
 
-async def test_where_the_folder_cannot_be_written_the_socket_is_elsewhere(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_read_only_folder_uses_the_fallback_socket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RUNTIME_DIRECTORY", f"{tmp_path}:/other")
     path = tmp_path / "not there" / "control.sock"
     assert elsewhere(path).parent == tmp_path

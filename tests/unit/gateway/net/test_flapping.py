@@ -3,7 +3,7 @@
 from gateway.net.flapping import BANS_MAX, KEYS_MAX, Flapping
 
 
-def test_one_too_many_within_the_window_keeps_it_out_for_a_while() -> None:
+def test_exceeding_the_count_bans_for_a_while() -> None:
     flapping = Flapping(3, 1000, 5000)
     for now in (0, 300, 600):
         assert flapping.came("a", "10.0.0.1:1", now) is None
@@ -19,7 +19,7 @@ def test_one_too_many_within_the_window_keeps_it_out_for_a_while() -> None:
     assert flapping.came("a", "10.0.0.1:9", 6000) is None, "it begins anew"
 
 
-def test_who_comes_back_now_and_then_is_no_such_client() -> None:
+def test_occasional_reconnects_are_not_flapping() -> None:
     flapping = Flapping(3, 1000, 5000)
     for number in range(100):
         assert flapping.came("a", "10.0.0.1:1", number * 334) is None
@@ -44,7 +44,7 @@ def test_a_ban_can_be_lifted() -> None:
     assert not flapping.lift("a", 0)
 
 
-def test_names_without_number_take_no_memory() -> None:
+def test_tracked_names_are_bounded() -> None:
     flapping = Flapping(1, 1000, 5000)
     for number in range(KEYS_MAX + 10):
         flapping.came(str(number), "10.0.0.1:1", 0)

@@ -32,7 +32,7 @@ from tests.support.mqtt import wire_format as mqtt
         ("", False),
     ],
 )
-def test_what_is_loopback(host: str, expected: bool) -> None:
+def test_loopback_detection(host: str, expected: bool) -> None:
     assert is_loopback(host) is expected
 
 
@@ -50,7 +50,7 @@ def test_a_port_in_use_is_named() -> None:
             bind("127.0.0.1", port)
 
 
-def test_a_name_that_is_none_is_named() -> None:
+def test_unresolvable_host_is_named() -> None:
     with pytest.raises(ListenError, match=r"no\.such\.invalid:1883"):
         bind("no.such.invalid", 1883)
 
@@ -110,7 +110,7 @@ async def test_more_than_max_connections_are_closed(rig: Rig) -> None:
     await reached(rig, 0)
 
 
-async def test_after_close_nobody_gets_in_and_connections_stay(rig: Rig) -> None:
+async def test_close_stops_accepting_and_keeps_connections(rig: Rig) -> None:
     _, writer = await asyncio.open_connection("127.0.0.1", rig.listener.port)
     await reached(rig, 1)
     rig.listener.close()
@@ -138,7 +138,7 @@ async def test_more_connections_than_the_rate_allows_wait(rig: Rig) -> None:
     await reached(rig, 0)
 
 
-async def test_who_is_not_welcome_is_closed_and_told_of(rig: Rig) -> None:
+async def test_banned_address_is_closed_and_logged(rig: Rig) -> None:
     hosts: list[str] = []
 
     def refuses(host: str) -> str:

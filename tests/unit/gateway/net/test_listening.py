@@ -73,7 +73,7 @@ ALL = (
 )
 
 
-async def test_every_way_in(rig: Rig) -> None:
+async def test_every_listener_kind(rig: Rig) -> None:
     rig.open(*ALL, f"listeners.unix={rig.folder}/m.sock", f"tls.client_ca={rig.folder}/ca.pem")
     found = rig.contexts()
     assert list(found) == ["tcp", "tls", "mtls", "ws", "wss", "unix"]
@@ -85,7 +85,7 @@ async def test_every_way_in(rig: Rig) -> None:
     assert len({str(listener) for listener in rig.listeners.all}) == 6
 
 
-async def test_who_needs_no_name(rig: Rig) -> None:
+async def test_anonymous_access_per_listener(rig: Rig) -> None:
     rig.open("listen=127.0.0.1:0,0.0.0.0:0", f"listeners.unix={rig.folder}/m.sock")
     assert [listener.anonymous for listener in rig.listeners.all] == [True, False, True]
     assert rig.text.getvalue().count("rejects all clients") == 1
@@ -94,7 +94,7 @@ async def test_who_needs_no_name(rig: Rig) -> None:
     assert rig.text.getvalue().count("rejects all clients") == 1
 
 
-async def test_certificates_are_a_way_in_without_users(rig: Rig) -> None:
+async def test_client_certificates_work_without_users(rig: Rig) -> None:
     rig.open("listen=", "listeners.mtls=0.0.0.0:0", f"tls.client_ca={rig.folder}/ca.pem")
     assert "rejects all clients" not in rig.text.getvalue()
     rig.listeners.apply(rig.settings("tls.certificate_user=off"), False, {})
@@ -129,7 +129,7 @@ async def test_a_file_that_is_being_written_is_left_alone(rig: Rig) -> None:
     assert rig.contexts() != before
 
 
-async def test_bad_files_are_told_once_and_those_of_before_stay(rig: Rig) -> None:
+async def test_bad_files_are_logged_once_and_previous_ones_stay(rig: Rig) -> None:
     rig.open(*ALL[:1])
     before = rig.contexts()
     (rig.folder / "key.pem").write_text("broken")

@@ -228,7 +228,7 @@ async def test_a_dead_link_that_the_core_closes_stays_silent(rig: Rig, asker: As
     assert await device.ended()
 
 
-async def test_the_end_of_the_asker_undoes_all(rig: Rig) -> None:
+async def test_closing_the_control_connection_undoes_all_actions(rig: Rig) -> None:
     asker = Asker(*await asyncio.open_unix_connection(rig.path))
     dead, device = await rig.connected("dead"), None
     await asker.ask(cmd="probe", node="g/e")
@@ -255,7 +255,7 @@ async def test_when_the_broker_stops_all_is_undone(rig: Rig, asker: Asker) -> No
         await asker.do("admit")
 
 
-async def test_what_cannot_be_done_is_said(rig: Rig, asker: Asker) -> None:
+async def test_impossible_actions_give_an_error(rig: Rig, asker: Asker) -> None:
     await rig.connected()
     for command, said in (
         ({"cmd": "probe_do", "action": "cut"}, "no probe was opened"),

@@ -23,11 +23,11 @@ def test_the_host_of_a_peer(peer: str, host: str) -> None:
         ("no:address", "no:address"),
     ],
 )
-def test_what_counts_as_one_address(host: str, network: str) -> None:
+def test_address_grouping(host: str, network: str) -> None:
     assert network_of(host) == network
 
 
-def test_each_key_has_its_own() -> None:
+def test_each_key_has_its_own_bucket() -> None:
     throttle = Throttle(3, 60)
     for _ in range(3):
         assert not throttle.is_spent("a", 0)
@@ -52,7 +52,7 @@ def test_no_limit_counts_nothing_and_memory_is_bounded() -> None:
     assert not throttle.is_spent("first", 0), "the one that was quiet for the longest is forgotten"
 
 
-def test_a_wrong_password_for_ever_keeps_out_itself_and_a_guesser_the_address() -> None:
+def test_failures_lock_out_one_user_and_many_users_the_address() -> None:
     failures = Failures(2)
     for _ in range(9):
         failures.spend("10.0.0.1", "broken", 0)

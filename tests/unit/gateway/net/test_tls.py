@@ -19,7 +19,7 @@ def issue(folder: Path) -> tuple[Path, Path]:
     return cert, key
 
 
-def test_tls_1_2_is_the_oldest_unless_told_otherwise(tmp_path: Path) -> None:
+def test_tls_1_2_is_the_default_minimum(tmp_path: Path) -> None:
     cert, key = issue(tmp_path)
     assert server_context(cert, key).minimum_version == ssl.TLSVersion.TLSv1_2
     assert server_context(cert, key, "1.3").minimum_version == ssl.TLSVersion.TLSv1_3
@@ -39,7 +39,7 @@ def test_a_key_of_another_certificate_is_refused(tmp_path: Path) -> None:
         server_context(cert, key)
 
 
-def test_what_is_no_certificate_is_refused_in_one_line(tmp_path: Path) -> None:
+def test_invalid_certificate_gives_one_line(tmp_path: Path) -> None:
     _, key = issue(tmp_path)
     (tmp_path / "no.pem").write_text("hello")
     with pytest.raises(TlsError) as caught:
@@ -114,7 +114,7 @@ def test_a_client_shows_its_certificate(plant: Plant, required: bool) -> None:
         handshake(context, trusting(plant.authority, trustme.CA().issue_cert("stranger")))
 
 
-def test_a_client_without_one_comes_in_only_where_none_is_required(plant: Plant) -> None:
+def test_missing_client_certificate_is_accepted_only_if_optional(plant: Plant) -> None:
     assert not handshake(plant.files.context(), trusting(plant.authority)).getpeercert()
     with pytest.raises(ssl.SSLError):
         handshake(plant.files.context(True), trusting(plant.authority))
@@ -136,7 +136,7 @@ def revocations(plant: Plant, *revoked: trustme.LeafCert) -> bytes:
     return made.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def test_who_is_revoked_does_not_come_in(plant: Plant, tmp_path: Path) -> None:
+def test_revoked_certificate_is_refused(plant: Plant, tmp_path: Path) -> None:
     crl = tmp_path / "crl.pem"
     other = plant.authority.issue_cert("plc-2.plant", common_name="plc-2")
     crl.write_bytes(revocations(plant, plant.client))

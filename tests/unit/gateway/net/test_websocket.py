@@ -188,7 +188,7 @@ async def test_frames_may_be_cut_anywhere_and_have_pings_between(listening: List
     await side.until(lambda side: side.lost)
 
 
-async def test_what_a_long_frame_brings_is_handed_on_before_its_end(listening: Listening) -> None:
+async def test_long_frame_is_forwarded_before_its_end(listening: Listening) -> None:
     """What waits here is bounded by one read, however long a frame says that it is."""
     raw = await Raw.open(listening.port)
     raw.send(b"\x82\xff" + struct.pack("!Q", 1 << 40) + bytes(4) + b"first bytes")
@@ -206,7 +206,7 @@ async def test_what_a_long_frame_brings_is_handed_on_before_its_end(listening: L
         pytest.param(frame(CLOSE, struct.pack("!H", 1000)), 1000, id="close"),
     ],
 )
-async def test_what_ends_a_connection(listening: Listening, sent: bytes, code: int) -> None:
+async def test_protocol_errors_end_the_connection(listening: Listening, sent: bytes, code: int) -> None:
     raw = await Raw.open(listening.port)
     raw.send(sent + frame(BINARY, b"after the end"))
     opcode, payload = await raw.frame()
@@ -217,7 +217,7 @@ async def test_what_ends_a_connection(listening: Listening, sent: bytes, code: i
     assert side.data == b""
 
 
-async def test_a_last_word_is_read_before_the_connection_ends(listening: Listening) -> None:
+async def test_final_data_is_read_before_the_close(listening: Listening) -> None:
     raw = await Raw.open(listening.port)
     (side,) = listening.sides
     assert side.stream is not None
@@ -317,7 +317,7 @@ async def answering(answer: bytes) -> tuple[asyncio.Server, int]:
         ),
     ],
 )
-async def test_servers_that_a_client_does_not_take(answer: bytes, why: str) -> None:
+async def test_client_refuses_invalid_servers(answer: bytes, why: str) -> None:
     server, port = await answering(answer)
     here = Side()
     with pytest.raises(WebSocketError, match=why):
@@ -326,7 +326,7 @@ async def test_servers_that_a_client_does_not_take(answer: bytes, why: str) -> N
     server.close()
 
 
-async def test_the_request_says_what_is_asked_for() -> None:
+async def test_handshake_request_fields() -> None:
     heads: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -361,5 +361,5 @@ async def test_the_request_says_what_is_asked_for() -> None:
         ("null", "127.0.0.1:8083", ("*",), True),
     ],
 )
-def test_whose_pages_may_connect(origin: str, host: str, origins: tuple[str, ...], allowed: bool) -> None:
+def test_allowed_origins(origin: str, host: str, origins: tuple[str, ...], allowed: bool) -> None:
     assert origin_allowed(origin, host, origins) is allowed

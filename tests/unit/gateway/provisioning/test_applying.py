@@ -61,7 +61,7 @@ def test_without_a_card_or_a_user_there_is_a_setup_code(places: Places) -> None:
     assert Passwords(places.users).names() == ["admin"]
 
 
-def test_errors_stand_beside_the_card_and_the_rest_is_in_force(places: Places) -> None:
+def test_errors_are_written_to_the_card_and_the_rest_applies(places: Places) -> None:
     uplink = '[[uplink]]\nname = "cloud"\naddresses = ["nonsense"]\nuser = "u"\npassword = "of-the-cloud"\n'
     user = '[user]\nname = "admin"\npassword = "12345678"\n'
     text = f'hostname = "line 4"\n{user}{uplink}[settings]\nlog.level = "loud"\n'
@@ -80,7 +80,7 @@ def test_errors_stand_beside_the_card_and_the_rest_is_in_force(places: Places) -
     assert not (places.fat / ERRORS).exists()
 
 
-def test_a_card_that_is_no_toml_is_told_and_left(places: Places) -> None:
+def test_invalid_toml_is_reported_and_left_unchanged(places: Places) -> None:
     found = start(places, "[user\npassword = 12345678\n")
     assert len(found.errors) == 1
     assert "not valid TOML" in (places.fat / ERRORS).read_text()
@@ -100,7 +100,7 @@ def test_a_card_that_is_no_toml_is_told_and_left(places: Places) -> None:
         '[settings]\napplication_log.engine = "nats"\napplication_log.nats.servers = []\n',
     ],
 )
-def test_whatever_is_wrong_is_one_line_and_the_rest_is_in_force(places: Places, text: str) -> None:
+def test_each_error_is_one_line_and_the_rest_applies(places: Places, text: str) -> None:
     rest = '[[collector]]\nname = "tele"\npassword = "12345678"\ntopics = ["a/#"]\n'
     found = start(places, text + rest)
     assert found.errors[0].isprintable()
@@ -134,7 +134,7 @@ def test_a_file_too_long_or_with_another_name_is_told_once(places: Places) -> No
     assert start(places).errors == ["forebay.toml: cannot be read: Is a directory"]
 
 
-def test_where_nothing_can_be_kept_all_is_told_and_nothing_raised(places: Places) -> None:
+def test_unwritable_data_folder_is_reported_without_raising(places: Places) -> None:
     places.own.joinpath("machine-id").unlink()
     places.own.rmdir()
     for path in (places.own, places.settings.parent):

@@ -4,7 +4,7 @@ from pathlib import Path
 from gateway.provisioning.boot_steps import FAT, PLACES, ask_for_reset, mount_of
 
 
-def test_the_root_is_no_card(tmp_path: Path) -> None:
+def test_root_file_system_is_not_a_card(tmp_path: Path) -> None:
     assert mount_of(Path("/")) is None
     assert mount_of(Path("/proc/self")) == Path("/proc")
 
@@ -16,7 +16,7 @@ def test_a_reset_is_a_file_that_the_initrd_looks_for(tmp_path: Path) -> None:
     assert "flag=/root/$settings_mount/factory-reset " in script
 
 
-def test_places_are_those_that_the_initrd_mounts() -> None:
+def test_paths_match_the_initrd_mounts() -> None:
     script = (Path(__file__).parents[4] / "images/initramfs/init").read_text()
     assert f"/root{PLACES.own}" in script
     assert f"/root{PLACES.settings.parent}" in script

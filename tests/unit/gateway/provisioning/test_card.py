@@ -37,7 +37,7 @@ mqtt = { max_inflight = 64 }
 """
 
 
-def test_everything() -> None:
+def test_complete_card() -> None:
     card = parse(FULL)
     assert card.errors == []
     assert card.hostname == "line-4"
@@ -53,7 +53,7 @@ def test_everything() -> None:
     assert card.settings == {"log.level": "debug", "mqtt.max_inflight": 64}
 
 
-def test_the_file_as_shipped_wants_nothing_and_its_examples_are_right() -> None:
+def test_shipped_file_is_empty_and_its_examples_are_valid() -> None:
     text = (Path(__file__).parents[4] / "images/fat/forebay.toml").read_bytes()
     card = parse(text)
     assert card.errors == []
@@ -73,7 +73,7 @@ def test_the_file_as_shipped_wants_nothing_and_its_examples_are_right() -> None:
     assert card.settings
 
 
-def test_what_notepad_writes_is_read() -> None:
+def test_notepad_files_are_read() -> None:
     assert parse(b"\xef\xbb\xbf" + b'hostname = "line-4"\r\n').hostname == "line-4"
 
 
@@ -111,7 +111,7 @@ def test_no_toml_is_one_error(text: bytes, said: str) -> None:
         ("netwrok = {}", "netwrok: unknown key; expected hostname, ssh_keys"),
     ],
 )
-def test_a_wrong_part_is_named_and_costs_only_itself(text: str, said: str) -> None:
+def test_invalid_section_is_named_and_affects_only_itself(text: str, said: str) -> None:
     good = b'\n[[uplink]]\nname = "other"\n' if b"uplink" not in text.encode() else b""
     card = parse(text.encode() + good)
     assert len(card.errors) == 1
@@ -135,7 +135,7 @@ def test_a_name_that_appears_twice_applies_neither_row() -> None:
     assert card.users == [] and card.errors == [f"user {n}.name: 'a' appears twice" for n in (1, 2)]
 
 
-def test_passwords_go_and_all_else_stays() -> None:
+def test_wiping_removes_only_passwords() -> None:
     left = wiped(FULL, lambda key, table: False)
     assert b"secret" not in left
     assert left.count(b'password = ""') == 4
@@ -144,7 +144,7 @@ def test_passwords_go_and_all_else_stays() -> None:
     ]
 
 
-def test_what_failed_keeps_its_password() -> None:
+def test_failed_item_keeps_its_password() -> None:
     left = wiped(FULL, lambda key, table: key == "uplink" and table["name"] == "cloud")
     assert b"uplink-secret" in left
     assert left.count(b"secret") == 1

@@ -22,7 +22,7 @@ class Done:
         )
 
 
-def test_the_screen_says_how_to_reach_it() -> None:
+def test_screen_shows_how_to_reach_the_gateway() -> None:
     text = screen(View("line-4", "1.0.0", "rpi", ["192.168.1.5 (eth0)"], "ABCD-EFGH-JKMN", ["a note"], "AB:CD", 9443))
     for word in (
         "line-4",

@@ -68,7 +68,7 @@ def test_the_first_settings_are_written_once(places: Places) -> None:
     assert settings(places).log_level == "debug"
 
 
-def test_the_first_name_is_the_machines_own_and_stays(places: Places) -> None:
+def test_first_host_name_derives_from_the_machine_id_and_stays(places: Places) -> None:
     name_machine(places)
     first = hostname(places)
     assert first.startswith("forebay-")
@@ -84,7 +84,7 @@ def test_the_first_name_is_the_machines_own_and_stays(places: Places) -> None:
     assert hostname(places) != first
 
 
-def test_keys_of_its_own_and_tls_by_them(places: Places) -> None:
+def test_own_certificates_enable_tls(places: Places) -> None:
     name_machine(places, "line-4")
     make_certificate(places, NOW_MS, STAMP)
     found = settings(places)
@@ -106,7 +106,7 @@ def test_network_files(places: Places) -> None:
     assert "12345678" in secret.read_text()
 
 
-def test_a_setting_that_is_none_leaves_the_file(places: Places) -> None:
+def test_invalid_setting_leaves_the_file_unchanged(places: Places) -> None:
     before = places.settings.read_text()
     for key, value in (("log.level", "loud"), ("log.levle", "debug"), ("log.level.x", 1)):
         with pytest.raises(SettingsError, match=r"log\."):
@@ -134,7 +134,7 @@ def test_a_collector_may_read_its_topics_and_nothing_else(places: Places) -> Non
     assert [(rule.username, rule.topic) for rule in Access(places.access).rules] == [("tele", "line/#")]
 
 
-def test_a_user_operates(places: Places) -> None:
+def test_card_user_becomes_an_operator(places: Places) -> None:
     add_user(places, "admin", "12345678", "operator")
     assert Passwords(places.users).verify("admin", b"12345678")
     with pytest.raises(AuthError):

@@ -8,7 +8,7 @@ def test_the_reason_names_what_failed() -> None:
     assert reason(["data.mount", "var.mount"]) == "emergency mode: data.mount, var.mount failed"
 
 
-def test_all_consoles_say_why_and_what_follows(tmp_path: Path) -> None:
+def test_all_consoles_show_the_cause_and_next_step(tmp_path: Path) -> None:
     (tmp_path / "active").write_text("tty0 ttyS0 ttyS1\n")
     devices = tmp_path / "dev"
     devices.mkdir()
@@ -22,7 +22,7 @@ def test_all_consoles_say_why_and_what_follows(tmp_path: Path) -> None:
     assert "in 10 minutes" in text
 
 
-def test_it_starts_again_whatever_happens() -> None:
+def test_always_reboots() -> None:
     did: list[object] = []
     shown: list[str] = []
     stay(shown.append, lambda why: did.append(why.partition(":")[0]), lambda: did.append("reboot"), did.append)

@@ -25,7 +25,7 @@ def test_a_fixed_address() -> None:
     assert "DHCP=yes" not in lines
 
 
-def test_dhcp_is_what_is_not_said_otherwise() -> None:
+def test_dhcp_is_the_default() -> None:
     assert parse_network({}) == Network()
     assert "DHCP=yes" in network_file(parse_network({"ntp": ["10.0.0.1"]})).splitlines()
 
@@ -50,7 +50,7 @@ def test_one_interface_alone() -> None:
         ({"adress": "dhcp"}, "network.adress: unknown key; expected address, interface"),
     ],
 )
-def test_a_wrong_value_is_named_with_what_is_expected(table: dict[str, Any], said: str) -> None:
+def test_invalid_value_is_named_with_the_expected_form(table: dict[str, Any], said: str) -> None:
     with pytest.raises(CardError) as error:
         parse_network(table)
     assert said in str(error.value)
@@ -79,7 +79,7 @@ def test_wrong_wifi(table: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("name", "good"), [("line-4", True), ("a.b", True), ("-a", False), ("a_b", False), ("", False), ("a" * 64, False)]
 )
-def test_names_of_machines(name: str, good: bool) -> None:
+def test_host_names(name: str, good: bool) -> None:
     assert is_host(name) is good
 
 

@@ -85,7 +85,7 @@ async def publish(port: int, *messages: tuple[str, bytes]) -> None:
     await link.close()
 
 
-async def test_what_sources_say_is_said_by_our_node_which_leaves_with_its_death(
+async def test_sources_are_republished_and_our_node_ends_with_its_death(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers
@@ -101,7 +101,7 @@ async def test_what_sources_say_is_said_by_our_node_which_leaves_with_its_death(
         assert [one.topic for one in load(tmp_path / "state").births] == ["spBv1.0/g/NBIRTH/e"]
 
 
-async def test_what_the_destination_has_not_read_stays_with_the_sources_broker(
+async def test_unconfirmed_messages_stay_at_the_source_broker(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers
@@ -141,7 +141,7 @@ async def test_a_lost_destination_gets_a_new_session_with_the_next_bd_seq(
     assert load(tmp_path / "state").bd_seq == runner.totals.sessions - 1
 
 
-async def test_a_birth_that_cannot_be_written_down_ends_it_and_is_not_acknowledged(
+async def test_unstorable_birth_stops_the_run_and_is_not_acknowledged(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers

@@ -9,7 +9,7 @@ from sparkplug._republish.sources import Kept
 STATE = Remembered(255, [Kept("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False), Kept("t", b"", False, True)])
 
 
-def test_what_is_saved_is_loaded_and_only_the_owner_reads_it(tmp_path: Path) -> None:
+def test_state_round_trip_and_private_file(tmp_path: Path) -> None:
     path = tmp_path / "state.json"
     assert load(path) == Remembered(-1, [])
     save(path, Remembered(3))
@@ -24,14 +24,14 @@ def test_what_is_saved_is_loaded_and_only_the_owner_reads_it(tmp_path: Path) -> 
     ["", "[]", "{}", '{"version": 2, "bd_seq": 1, "births": []}', '{"version": 1, "bd_seq": 256, "births": []}',
      '{"version": 1, "bd_seq": 1, "births": [{"topic": "t", "birth": "?", "current": true, "alive": true}]}'],
 )  # fmt: skip
-def test_another_file_is_named_in_one_line(tmp_path: Path, text: str) -> None:
+def test_foreign_file_gives_one_line(tmp_path: Path, text: str) -> None:
     path = tmp_path / "state.json"
     path.write_text(text)
     with pytest.raises(StateFileError, match=r"state\.json: expected a state file"):
         load(path)
 
 
-def test_a_place_that_cannot_be_used_is_named(tmp_path: Path) -> None:
+def test_unusable_path_is_named(tmp_path: Path) -> None:
     with pytest.raises(StateFileError, match="cannot be read: Is a directory"):
         load(tmp_path)
     with pytest.raises(StateFileError, match="none/state: cannot be written: No such file"):

@@ -22,7 +22,7 @@ def asked(broker: Broker, cmd: str, **more: object) -> Any:
 
 
 @pytest.mark.parametrize("cmd", ["", "nothing", "_on_session", 5, None, []])
-def test_what_is_no_command_is_named(broker: Broker, cmd: Any) -> None:
+def test_unknown_command_is_named(broker: Broker, cmd: Any) -> None:
     with pytest.raises(RefusedError, match="no such command"):
         asked(broker, cmd)
 
@@ -51,16 +51,16 @@ def test_a_session_is_shown_emptied_and_removed(broker: Broker) -> None:
     assert [row["client_id"] for row in asked(broker, "sessions")] == []
 
 
-def test_settings_are_those_in_force(broker: Broker) -> None:
+def test_returns_the_active_settings(broker: Broker) -> None:
     assert asked(broker, "settings")["bridge.enabled"] == "false"
 
 
-def test_who_is_not_kept_out_cannot_be_let_in(broker: Broker) -> None:
+def test_unban_of_an_unknown_client_is_refused(broker: Broker) -> None:
     assert asked(broker, "bans") == {"bans": [], "flapping": []}
     assert asked(broker, "unban", client_id="nobody") is False
 
 
-def test_users_are_read_anew(broker: Broker) -> None:
+def test_users_are_reloaded(broker: Broker) -> None:
     assert asked(broker, "reload_users") is True
 
 
@@ -70,7 +70,7 @@ def test_a_bridge_that_is_switched_off_is_not_asked(broker: Broker) -> None:
             asked(broker, cmd, node="g/n")
 
 
-def test_the_doctor_is_told_what_is_known(broker: Broker) -> None:
+def test_doctor_command_returns_diagnostics(broker: Broker) -> None:
     with Wire.connect(broker.port, "plc") as plc:
         plc.publish_done("t/1", b"x", qos=1)
         told = asked(broker, "doctor")

@@ -16,13 +16,13 @@ def start(folder: Path, now: int, boot: str = "boot") -> CrashHistory:
     return crashes
 
 
-def test_a_start_that_nothing_came_of_was_a_crash(tmp_path: Path) -> None:
+def test_unfinished_start_counts_as_a_crash(tmp_path: Path) -> None:
     for number in range(5):
         assert start(tmp_path, 1000 * number).count == number
     assert CrashHistory(tmp_path, "boot", 5000, WITHIN).count == 5
 
 
-def test_what_is_long_ago_does_not_count(tmp_path: Path) -> None:
+def test_old_crashes_do_not_count(tmp_path: Path) -> None:
     start(tmp_path, 0)
     start(tmp_path, 1000)
     assert CrashHistory(tmp_path, "boot", WITHIN + 500, WITHIN).count == 1
@@ -35,19 +35,19 @@ def test_a_loss_of_power_is_no_crash(tmp_path: Path) -> None:
     assert CrashHistory(tmp_path, "", 2000, WITHIN).count == 0
 
 
-def test_a_good_end_is_the_end_of_what_was(tmp_path: Path) -> None:
+def test_clean_shutdown_clears_the_history(tmp_path: Path) -> None:
     start(tmp_path, 0)
     start(tmp_path, 1).settled()
     assert CrashHistory(tmp_path, "boot", 2, WITHIN).count == 0
 
 
-def test_who_could_not_start_has_not_crashed(tmp_path: Path) -> None:
+def test_reported_start_error_is_not_a_crash(tmp_path: Path) -> None:
     start(tmp_path, 0)
     start(tmp_path, 1).withdrawn()
     assert CrashHistory(tmp_path, "boot", 2, WITHIN).count == 1
 
 
-def test_it_is_written_at_a_start_and_once_that_was_good(tmp_path: Path) -> None:
+def test_file_is_written_at_start_and_once_stable(tmp_path: Path) -> None:
     crashes = CrashHistory(tmp_path, "boot", 0, WITHIN)
     crashes.settled()
     assert not (tmp_path / FILE).exists()

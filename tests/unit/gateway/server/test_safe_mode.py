@@ -44,7 +44,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     return Machine(tmp_path, monkeypatch)
 
 
-def test_it_begins_after_so_many_crashes(machine: Machine) -> None:
+def test_begins_after_the_configured_number_of_crashes(machine: Machine) -> None:
     machine.crash(2)
     assert machine.start().report() is None
     safe = machine.start()
@@ -57,13 +57,13 @@ def test_it_begins_after_so_many_crashes(machine: Machine) -> None:
     assert told["ends_in_s"] == 540
 
 
-def test_never_is_never(machine: Machine) -> None:
+def test_never_disables_safe_mode(machine: Machine) -> None:
     machine.sets = ("safe_mode.crashes=never",)
     machine.crash(20)
     assert not machine.start().safe
 
 
-def test_it_ends_once_it_has_lasted(machine: Machine) -> None:
+def test_ends_after_a_stable_run(machine: Machine) -> None:
     machine.crash(3)
     safe = machine.start()
     assert not safe.lasted()
@@ -75,7 +75,7 @@ def test_it_ends_once_it_has_lasted(machine: Machine) -> None:
     assert not machine.start().safe, "what was before is over"
 
 
-def test_where_it_cannot_be_left_it_goes_on_as_long_again(machine: Machine) -> None:
+def test_failed_exit_retries_after_another_period(machine: Machine) -> None:
     machine.crash(3)
     safe = machine.start()
     machine.now += 600_000
@@ -101,7 +101,7 @@ def test_settings_are_good_once_a_run_with_them_has_lasted(machine: Machine) -> 
     assert safe.settings.sources.config == machine.config, "a reload takes the file as it is"
 
 
-def test_a_reload_has_to_last_anew(machine: Machine) -> None:
+def test_reload_restarts_the_trial_period(machine: Machine) -> None:
     run = machine.start()
     machine.now += 500_000
     machine.config.write_text("mqtt.max_inflight = 9\n")
@@ -130,7 +130,7 @@ def test_good_settings_that_cannot_be_read_are_told(machine: Machine) -> None:
     assert "the last good settings cannot be used" in machine.text.getvalue()
 
 
-def test_who_ends_as_it_should_has_not_crashed(machine: Machine) -> None:
+def test_clean_shutdown_is_not_a_crash(machine: Machine) -> None:
     machine.crash(2)
     machine.start().ended()
     assert machine.start().crashed == 0

@@ -12,7 +12,7 @@ from tests.support.process.harness import Broker
 from tests.support.process.status_page import status_of
 
 
-def test_a_report_holds_the_status_and_what_was_before(tmp_path: Path) -> None:
+def test_report_has_the_status_and_start_counters(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         path = broker.data_dir / "control.sock"
         with Wire.connect(broker.port, "one", clean=False) as wire:
@@ -39,7 +39,7 @@ def test_a_report_holds_the_status_and_what_was_before(tmp_path: Path) -> None:
         assert later["sessions"] == []
 
 
-def test_numbers_are_numbers(tmp_path: Path) -> None:
+def test_numbers_have_numeric_types(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         for wrong in ("5", -1, None, True, 1.5):
             with pytest.raises(RefusedError, match="whole numbers"):
@@ -47,7 +47,7 @@ def test_numbers_are_numbers(tmp_path: Path) -> None:
         assert ask(broker.data_dir / "control.sock", {"cmd": "report", "sessions": SESSIONS_MAX * 9})["sessions"] == []
 
 
-def test_a_reload_says_what_counts_from_the_next_start(tmp_path: Path) -> None:
+def test_reload_lists_settings_that_need_a_restart(tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("")
     with Broker(tmp_path / "data", arguments=["--config", str(config)]) as broker:
@@ -59,6 +59,6 @@ def test_a_reload_says_what_counts_from_the_next_start(tmp_path: Path) -> None:
             ask(path, {"cmd": "reload"})
 
 
-def test_the_build_is_told(tmp_path: Path) -> None:
+def test_status_names_the_build(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         assert status_of(broker)["compiled"] is compiled()

@@ -25,7 +25,7 @@ def alive(pid: int) -> bool:
     return True
 
 
-async def test_it_runs_until_it_is_stopped() -> None:
+async def test_runs_until_stopped() -> None:
     one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(io.StringIO()))
     one.start()
     await until(lambda: one.pid, "no process")
@@ -36,7 +36,7 @@ async def test_it_runs_until_it_is_stopped() -> None:
     assert not alive(pid)
 
 
-async def test_one_that_is_killed_is_started_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_killed_child_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(web_process, "RESTART_S", 0.01)
     text = io.StringIO()
     one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(text))
@@ -50,7 +50,7 @@ async def test_one_that_is_killed_is_started_again(monkeypatch: pytest.MonkeyPat
     await one.stop()
 
 
-async def test_one_that_cannot_be_started_is_told_and_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_start_is_logged_and_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(web_process, "RESTART_S", 0.01)
     text = io.StringIO()
     one = ChildProcess("helper", ["/nothing/there"], Log(text))
@@ -59,7 +59,7 @@ async def test_one_that_cannot_be_started_is_told_and_tried_again(monkeypatch: p
     await one.stop()
 
 
-async def test_one_that_does_not_leave_is_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_child_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(web_process, "STOP_S", 0.1)
     ready = tmp_path / "ready"
     stubborn = (
@@ -82,7 +82,7 @@ async def test_without_a_listener_there_is_no_page() -> None:
     await page.stop()
 
 
-async def test_a_listener_that_comes_with_a_reload_starts_it_and_one_that_goes_ends_it(
+async def test_reload_starts_and_stops_the_page_with_its_listener(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(web_process, "ANSWERS_S", 0.01)

@@ -6,7 +6,7 @@ from gateway.core.base.limits import ClientRule
 from gateway.settings.table import Sources, load
 
 
-def test_what_a_file_says_reaches_the_core(tmp_path: Path) -> None:
+def test_file_values_reach_the_core(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         "[application_log]\nmax_bytes = \"10MiB\"\nmax_age = \"7d\"\ndrain_rate = 500\nstart = \"earliest\"\n"
@@ -19,7 +19,7 @@ def test_what_a_file_says_reaches_the_core(tmp_path: Path) -> None:
     assert limits.client_types == [ClientRule("c", "", True, 0, 0, drain_rate=9)]
 
 
-def test_by_default_nothing_falls_off_and_nothing_stays() -> None:
+def test_no_retention_limits_by_default() -> None:
     limits = load(Sources(), {}).limits()
     assert (limits.app_max_bytes, limits.app_max_age_s, limits.app_drain_rate) == (0, 0, 0)
     assert (limits.app_start, limits.log_keep_bytes) == (0, 0)

@@ -38,13 +38,13 @@ def test_none_leaves_the_usual_defaults() -> None:
     assert settings.store_commit_interval_ms == 0
 
 
-def test_auto_is_what_this_machine_is(tmp_path: Path) -> None:
+def test_auto_detects_this_machine(tmp_path: Path) -> None:
     settings = load(Sources(options=(("data_dir", str(tmp_path)),)), {})
     assert settings.on_board == found(tmp_path)
     assert settings.on_board == "none" or board(settings.on_board)
 
 
-def test_a_wrong_name_is_one_line() -> None:
+def test_unknown_board_gives_one_line() -> None:
     with pytest.raises(SettingsError, match=r'^FOREBAY_BOARD: board = "cray": expected one of "auto", "none", "bea'):
         load(Sources(), {"FOREBAY_BOARD": "cray"})
 

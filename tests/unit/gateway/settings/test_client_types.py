@@ -13,14 +13,14 @@ from gateway.settings.entry import RowError
 from gateway.settings.table import SettingsError, Sources, load
 
 
-def test_takes() -> None:
+def test_valid_values() -> None:
     assert ClientTypes().parse([{"client_id": "c", "username": "u", "type": "Application"}]) == [
         ClientRule("c", "u", True)
     ]
 
 
 @pytest.mark.parametrize("value", [{"client_id": "a", "type": "device"}, "a"])
-def test_it_is_a_list(value: object) -> None:
+def test_value_must_be_a_list(value: object) -> None:
     with pytest.raises(ValueError, match=r"^$"):
         ClientTypes().parse(value)
 
@@ -41,7 +41,7 @@ def test_it_is_a_list(value: object) -> None:
         ({"client_id": "a", "type": "application", "max_bytes": "x"}, "max_bytes"),
     ],
 )
-def test_refuses(row: dict[str, object], key: str) -> None:
+def test_invalid_values(row: dict[str, object], key: str) -> None:
     with pytest.raises(RowError) as error:
         ClientTypes().parse([{"client_id": "fine", "type": "device"}, row])
     assert str(error.value).startswith(f"[2].{key} = ")
@@ -95,7 +95,7 @@ def test_a_wrong_client_type_is_named_by_its_row_and_key(tmp_path: Path, row: st
         ("", []),
     ],
 )
-def test_text_means_what_toml_would(text: str, value: object) -> None:
+def test_text_form_matches_toml(text: str, value: object) -> None:
     assert ClientTypes().from_text(text) == value
 
 

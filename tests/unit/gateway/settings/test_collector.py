@@ -25,6 +25,6 @@ def test_read_and_shown_alike() -> None:
         '[{ name = "h", more = 1 }]', '[{ name = "h" }, { name = "h" }]', '[{ name = "h", topics = "a" }]',
     ],
 )  # fmt: skip
-def test_what_is_wrong_is_one_line(text: str) -> None:
+def test_invalid_rows_give_one_line(text: str) -> None:
     with pytest.raises(SettingsError, match=r"--set: collector = .*: expected tables with name"):
         load(Sources(None, (f"collector={text}",)), {})

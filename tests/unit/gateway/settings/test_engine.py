@@ -9,7 +9,7 @@ def loaded(*sets: str) -> Settings:
     return load(Sources(sets=sets), {})
 
 
-def test_by_default_the_log_is_the_one_here() -> None:
+def test_default_engine_is_the_local_log() -> None:
     settings = loaded()
     assert settings.application_log_engine == "sqlite"
     assert settings.application_log_capture == ["#"]

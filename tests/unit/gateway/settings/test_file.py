@@ -54,7 +54,7 @@ def test_a_key_is_taken_out() -> None:
     assert "# the historian is slow" in changed
 
 
-def test_what_cannot_be_changed_safely_is_not_changed() -> None:
+def test_unsafe_edit_is_refused() -> None:
     mixed = "mqtt.max_inflight = 3\nmqtt.receive_maximum = 4\n"
     with pytest.raises(ValueError, match="cannot be changed in place"):
         edited(mixed, {"mqtt.buffered-delivery.session-cache-max-size": 9})
@@ -72,7 +72,7 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_written_with_what_stood_there_kept(file: Path) -> None:
+def test_write_keeps_the_previous_version(file: Path) -> None:
     settings = write(file, planned(file, {"durability": "os"}), "1")
     assert settings.durability == "os"
     assert read(file) == 'durability = "os"\n'
@@ -82,14 +82,14 @@ def test_written_with_what_stood_there_kept(file: Path) -> None:
     assert [kept.name for kept in history(file)] == ["1-01.toml", "1-02.toml"]
 
 
-def test_a_new_file_is_its_owners_alone(tmp_path: Path) -> None:
+def test_new_file_is_readable_only_by_the_owner(tmp_path: Path) -> None:
     path = tmp_path / "new.toml"
     write(path, planned(path, {"durability": "os"}), "1")
     assert path.stat().st_mode & 0o777 == 0o600
     assert history(path) == []
 
 
-def test_unsound_settings_are_refused_and_change_nothing(file: Path) -> None:
+def test_invalid_settings_are_refused_and_change_nothing(file: Path) -> None:
     for text in ('durability = "maybe"\n', "listen = []\n", "nonsense = 1\n", "[", 'listen = ["a"]\n', "# \ud800"):
         with pytest.raises(SettingsError) as refused:
             write(file, text, "1")
@@ -100,7 +100,7 @@ def test_unsound_settings_are_refused_and_change_nothing(file: Path) -> None:
     assert [path.name for path in file.parent.iterdir()] == [file.name]
 
 
-def test_the_history_has_an_end(file: Path) -> None:
+def test_history_is_bounded(file: Path) -> None:
     for number in range(HISTORY_MAX + 5):
         write(file, f"# {number}\n", f"{number:03}")
     kept = history(file)
@@ -108,7 +108,7 @@ def test_the_history_has_an_end(file: Path) -> None:
     assert kept[-1].read_text() == f"# {HISTORY_MAX + 3}\n"
 
 
-def test_a_file_that_cannot_be_read_is_one_line(tmp_path: Path) -> None:
+def test_unreadable_file_gives_one_line(tmp_path: Path) -> None:
     (tmp_path / "bad").write_bytes(b"\xff\xfea")
     with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
         planned(tmp_path / "bad", {"durability": "os"})

@@ -7,7 +7,7 @@ import pytest
 from gateway.settings.table import SettingsError, Sources, load
 
 
-def test_what_a_file_says(tmp_path: Path) -> None:
+def test_values_from_a_file(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         '[application_log]\nengine = "kafka"\n[application_log.kafka]\nservers = ["k1:9092", "[::1]:9093"]\n'
@@ -49,6 +49,6 @@ def test_variables_of_tbmq() -> None:
         ("mechanism", "plane"),
     ],
 )
-def test_what_is_wrong_is_named(key: str, value: str) -> None:
+def test_invalid_values_are_named(key: str, value: str) -> None:
     with pytest.raises(SettingsError, match=rf"application_log\.kafka\.{key}"):
         load(Sources(sets=(f"application_log.kafka.{key}={value}",)), {})

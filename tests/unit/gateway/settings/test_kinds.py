@@ -62,7 +62,7 @@ FOREVER = {"never": NEVER}
         (Expiries(), [{"client_id": "c-*", "seconds": "7d"}], [("c-*", 604_800)]),
     ],
 )
-def test_takes(kind: Kind, value: object, parsed: object) -> None:
+def test_valid_values(kind: Kind, value: object, parsed: object) -> None:
     assert kind.parse(value) == parsed
     assert type(kind.parse(value)) is type(parsed)
 
@@ -124,7 +124,7 @@ def test_takes(kind: Kind, value: object, parsed: object) -> None:
         (Expiries(), ["a"]),
     ],
 )
-def test_refuses(kind: Kind, value: object) -> None:
+def test_invalid_values(kind: Kind, value: object) -> None:
     assert kind.allowed
     with pytest.raises(ValueError, match=r"^$"):
         kind.parse(value)
@@ -155,7 +155,7 @@ def test_refuses(kind: Kind, value: object) -> None:
         (Expiries(), "", []),
     ],
 )
-def test_text_means_what_toml_would(kind: Kind, text: str, value: object) -> None:
+def test_text_form_matches_toml(kind: Kind, text: str, value: object) -> None:
     assert kind.from_text(text) == value
 
 
@@ -201,7 +201,7 @@ def test_shown_priorities_read_back(rows: dict[str, int]) -> None:
         (Addresses(), [("::1", 0), ("host", 1883)]),
     ],
 )
-def test_what_is_shown_reads_back(kind: Kind, value: object) -> None:
+def test_formatted_values_parse_back(kind: Kind, value: object) -> None:
     _round_trip(kind, value)
 
 

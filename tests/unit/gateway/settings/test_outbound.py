@@ -117,7 +117,7 @@ def test_a_wrong_priority_is_named_with_its_topic(tmp_path: Path, value: str) ->
 
 
 @pytest.mark.parametrize("filter", ["a/#/b", "a+", "$share/g/t", ""])
-def test_a_filter_that_is_none_is_named(filter: str) -> None:
+def test_invalid_filter_is_named(filter: str) -> None:
     with pytest.raises(
         SettingsError, match=re.escape(f'--set: mqtt.mqueue_priorities."{filter}" = 3: expected a table')
     ):
@@ -130,7 +130,7 @@ def test_other_text_is_no_table(text: str) -> None:
         load(Sources(sets=(f"mqtt.mqueue_priorities={text}",)), {})
 
 
-def test_times_of_repetition_are_off_unless_given() -> None:
+def test_retransmission_is_off_by_default() -> None:
     limits = load(Sources(), {}).limits()
     assert (limits.retry_ms, limits.await_rel_ms) == (0, 0)
     given = load(Sources(sets=("mqtt.retry_interval=30s", "mqtt.await_rel_timeout=5m")), {}).limits()

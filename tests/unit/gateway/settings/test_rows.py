@@ -25,7 +25,7 @@ ROWS: dict[str, list[Row]] = {
 }
 
 
-def test_put_in_and_taken_out_again() -> None:
+def test_add_and_remove_rows() -> None:
     text = with_rows(PATH, TEXT, ROWS)
     found = tomllib.loads(text)
     assert [row["type"] for row in found["client_type"]] == ["application", "application"]
@@ -39,7 +39,7 @@ def test_put_in_and_taken_out_again() -> None:
     assert "# the first" in left
 
 
-def test_into_an_empty_file_and_all_out() -> None:
+def test_add_to_an_empty_file_and_remove_all() -> None:
     text = with_rows(PATH, "", ROWS)
     assert tomllib.loads(text) == ROWS
     assert tomllib.loads(without_rows(PATH, text, {name: lambda _: True for name in ROWS})) == {}
@@ -50,12 +50,12 @@ def test_a_list_in_one_line_is_left_alone() -> None:
         with_rows(PATH, "client_type = []\n", {"client_type": ROWS["client_type"]})
 
 
-def test_what_is_no_table_is_refused() -> None:
+def test_non_table_is_refused() -> None:
     with pytest.raises(SettingsError, match="manually"):
         with_rows(PATH, "[client_type]\nx = 1\n", {"client_type": ROWS["client_type"]})
 
 
-def test_a_file_that_is_no_toml_is_one_line() -> None:
+def test_invalid_toml_gives_one_line() -> None:
     for text in ("[", "a = " + "[" * 2000):
         with pytest.raises(SettingsError, match=r"^f\.toml: .*not valid TOML"):
             with_rows(PATH, text, ROWS)

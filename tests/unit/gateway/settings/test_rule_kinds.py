@@ -43,7 +43,7 @@ def test_a_rule_is_a_table(row: dict[str, str], rule: Rule) -> None:
         [{"allow": ["read"], "topic": "a"}],
     ],
 )
-def test_what_is_no_rule(value: object) -> None:
+def test_invalid_rules(value: object) -> None:
     with pytest.raises(ValueError):  # noqa: PT011  # it has no text
         ACL.parse(value)
 

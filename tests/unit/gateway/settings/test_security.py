@@ -55,13 +55,13 @@ def test_tbmq_names_of_rate_limits() -> None:
         (("tls.crl=x.pem",), 'tls.crl = "x.pem": expected tls.client_ca as well'),
     ],
 )
-def test_what_cannot_go_together(sets: tuple[str, ...], message: str) -> None:
+def test_conflicting_settings(sets: tuple[str, ...], message: str) -> None:
     with pytest.raises(SettingsError) as caught:
         load(Sources(sets=sets), {})
     assert message in str(caught.value)
 
 
-def test_listeners_for_certificates_need_to_know_whose(tmp_path: Path) -> None:
+def test_certificate_listeners_need_a_client_ca(tmp_path: Path) -> None:
     (tmp_path / "f.pem").touch()
     sets = ("listeners.mtls=h:1", f"tls.cert={tmp_path}/f.pem", f"tls.key={tmp_path}/f.pem")
     with pytest.raises(SettingsError, match=r'tls\.client_ca = "": expected a PEM file, since listeners\.mtls is set'):
@@ -75,5 +75,5 @@ def test_one_listener_of_any_kind_is_enough(sets: tuple[str, ...]) -> None:
     assert load(Sources(sets=("listen=", *sets)), {}).listen == []
 
 
-def test_the_page_has_the_table_that_is_tried() -> None:
+def test_documented_permissions_match_the_tested_table() -> None:
     assert markdown() in (REPO / "docs/reference/security.md").read_text()

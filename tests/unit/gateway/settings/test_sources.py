@@ -23,7 +23,7 @@ def test_a_file_is_its_tables(tmp_path: Path) -> None:
         (b"a = " + b"9" * 5000, "a number with thousands of digits"),
     ],
 )  # fmt: skip
-def test_a_wrong_one_is_one_line(tmp_path: Path, data: bytes, said: str) -> None:
+def test_invalid_file_gives_one_line(tmp_path: Path, data: bytes, said: str) -> None:
     path = tmp_path / "forebay.toml"
     path.write_bytes(data)
     with pytest.raises(SettingsError) as caught:

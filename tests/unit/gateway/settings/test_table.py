@@ -102,7 +102,7 @@ def test_limits_carry_the_values_in_their_units(tmp_path: Path) -> None:
         ('log.level = "' + "x" * 500 + '"', 'forebay.toml: log.level = "xxx'),
     ],
 )
-def test_a_wrong_file_is_one_line_that_names_it_all(tmp_path: Path, text: str, message: str) -> None:
+def test_invalid_file_error_names_source_key_and_value(tmp_path: Path, text: str, message: str) -> None:
     assert error_of(tmp_path, text).startswith(message)
     assert len(error_of(tmp_path, text)) < 300
 
@@ -131,7 +131,7 @@ def test_files_that_cannot_be_read(tmp_path: Path) -> None:
         load(Sources(binary), {})
 
 
-def test_files_of_strange_editors(tmp_path: Path) -> None:
+def test_files_from_various_editors(tmp_path: Path) -> None:
     assert file_settings(tmp_path, "\ufeff[mqtt]\r\nmax_inflight = 5\r\n").mqtt_max_inflight == 5
     assert error_of(tmp_path, "x = " + "[" * 100_000) == "forebay.toml: not valid TOML: nested too deeply"
     long = "forebay.toml: not valid TOML: a number with thousands of digits"
@@ -147,7 +147,7 @@ def test_a_file_of_tls_that_is_not_there_stops_nothing(tmp_path: Path) -> None:
     assert file_settings(tmp_path, tls).notes == []
 
 
-def test_what_is_shown_is_a_file_that_says_the_same(tmp_path: Path) -> None:
+def test_shown_settings_parse_to_the_same_values(tmp_path: Path) -> None:
     settings = file_settings(tmp_path, "", "mqtt.max_inflight=7", "min_session_expiry=a-*=7d", "tls.min_version=1.3")
     again = file_settings(tmp_path, "\n".join(as_toml(settings)))
     assert list(as_toml(again)) == list(as_toml(settings))

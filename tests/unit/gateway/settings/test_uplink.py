@@ -106,7 +106,7 @@ def test_in_the_file(tmp_path: Path) -> None:
         ({"dead_letter": "a/#"}, 'uplink.plant.dead_letter = "a/#": expected a topic without wildcards'),
     ],
 )
-def test_a_wrong_uplink_is_one_line(keys: dict[str, object], message: str) -> None:
+def test_invalid_uplink_gives_one_line(keys: dict[str, object], message: str) -> None:
     assert error_of(ROW | keys).startswith(message)
 
 
@@ -150,7 +150,7 @@ def test_rules_of_two_uplinks_to_one_broker_must_not_meet_by_3_1_1() -> None:
 
 @pytest.mark.parametrize("key", ["dead_letter", "heartbeat_topic", "status_topic"])
 @pytest.mark.parametrize("topic", ["$share/g/t", "$delayed/5/t", "a/+", "#"])
-def test_topics_that_are_none(key: str, topic: str) -> None:
+def test_invalid_topics(key: str, topic: str) -> None:
     assert f'uplink.plant.{key} = "{topic}": expected a topic without wildcards' in error_of(ROW | {key: topic})
 
 

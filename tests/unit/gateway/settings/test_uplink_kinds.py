@@ -45,7 +45,7 @@ def test_an_address(text: str, remote: Remote) -> None:
         ["mqtt://[::1"],
     ],
 )
-def test_no_address(value: object) -> None:
+def test_invalid_addresses(value: object) -> None:
     with pytest.raises(ValueError, match=r"^$"):
         Remotes().parse(value)
 
@@ -74,7 +74,7 @@ def test_text() -> None:
             Text("x").parse(value)
 
 
-def test_rules_there_and_back() -> None:
+def test_rules_round_trip() -> None:
     rows = [
         {"direction": "out", "filter": "a/#"},
         {"direction": "in", "filter": "+/b", "local_prefix": "l/", "remote_prefix": "r/", "qos": 2},
@@ -117,7 +117,7 @@ def test_a_wrong_rule_is_named(row: object, message: str) -> None:
     assert str(caught.value).startswith(message)
 
 
-def test_a_value_inside_a_row_is_led_to() -> None:
+def test_row_error_names_its_path() -> None:
     with pytest.raises(RowError, match=r"a\.b = 5: expected an integer from 1 to 2"):
         checked("a.b", Integer(1, 2), 5)
     with pytest.raises(RowError, match=r"u\.rules\[1\]\.filter = null"):

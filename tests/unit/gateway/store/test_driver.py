@@ -76,7 +76,7 @@ def persistent_client(rig: Rig, client_id: str) -> Client:
     return client
 
 
-async def test_commits_keep_their_distance_and_nothing_is_forgotten(tmp_path: Path) -> None:
+async def test_commits_keep_their_interval_and_lose_nothing(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.pump.pacer.configure(600_000, 0, 0)
     client = persistent_client(rig, "one")
@@ -112,7 +112,7 @@ async def test_a_commit_that_is_due_comes_by_itself(tmp_path: Path) -> None:
     await rig.close()
 
 
-async def test_what_the_core_commits_is_there_after_a_restart(tmp_path: Path) -> None:
+async def test_committed_data_survives_a_restart(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     persistent_client(rig, "kept")
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)
@@ -145,7 +145,7 @@ async def test_after_a_crash_the_counters_stay_marked(tmp_path: Path) -> None:
         await rig.close(crash)
 
 
-async def test_a_store_in_trouble_is_told_once_and_tried_again(tmp_path: Path) -> None:
+async def test_store_error_is_logged_once_and_retried(tmp_path: Path) -> None:
     rig = Rig(tmp_path, min_free_bytes=2**62)  # no batch with messages fits
     client = persistent_client(rig, "kept")
     await rig.until(lambda: client.connected)
@@ -160,7 +160,7 @@ async def test_a_store_in_trouble_is_told_once_and_tried_again(tmp_path: Path) -
     await rig.close()
 
 
-async def test_a_damaged_database_is_the_end_of_this_run(tmp_path: Path) -> None:
+async def test_damaged_database_stops_the_broker(tmp_path: Path) -> None:
     """Trying again is in vain; the next start salvages."""
     rig = Rig(tmp_path)
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)

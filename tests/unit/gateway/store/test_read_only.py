@@ -38,7 +38,7 @@ def filled(path: Path) -> None:
     assert told.done == [(1, None)]
 
 
-def test_what_can_be_read_is_known(tmp_path: Path) -> None:
+def test_readable_data_is_loaded(tmp_path: Path) -> None:
     filled(tmp_path / "forebay.db")
     before = {path.name for path in tmp_path.iterdir()}
     store = Told().frozen(tmp_path / "forebay.db")
@@ -51,7 +51,7 @@ def test_what_can_be_read_is_known(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("data", [None, b"", b"\0" * 8192, b"garbage" * 2000])
-def test_for_what_cannot_be_read_one_session_wants_everything(tmp_path: Path, data: bytes | None) -> None:
+def test_unreadable_sessions_are_replaced_by_a_catch_all(tmp_path: Path, data: bytes | None) -> None:
     path = tmp_path / "forebay.db"
     if data is not None:
         path.write_bytes(data)
@@ -64,7 +64,7 @@ def test_for_what_cannot_be_read_one_session_wants_everything(tmp_path: Path, da
     store.close()
 
 
-def test_no_commit_is_said_to_be_kept(tmp_path: Path) -> None:
+def test_every_commit_fails(tmp_path: Path) -> None:
     told = Told()
     store = told.frozen(tmp_path / "forebay.db")
     store.open()
@@ -89,12 +89,12 @@ def test_records_are_read_where_they_can_be(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_folder_that_can_be_written_is_not_frozen(tmp_path: Path) -> None:
+def test_writable_folder_is_not_read_only(tmp_path: Path) -> None:
     assert read_only_reason(tmp_path / "data") == ""
     assert (tmp_path / "data").is_dir()
 
 
-def test_a_lack_of_rights_is_another_matter(tmp_path: Path) -> None:
+def test_permission_error_is_not_read_only_mode(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(OSError) as caught:  # noqa: PT011
         read_only_reason(tmp_path / "file")

@@ -6,7 +6,7 @@ from pathlib import Path
 from gateway.store.reserve_file import SPARE_BYTES, ReserveFile, is_full
 
 
-def test_it_is_made_where_room_is_left_and_takes_it_for_real(tmp_path: Path) -> None:
+def test_created_with_real_blocks_if_there_is_room(tmp_path: Path) -> None:
     path = tmp_path / "spare"
     spare = ReserveFile(path)
     spare.restore(3 * SPARE_BYTES - 1, SPARE_BYTES)
@@ -15,7 +15,7 @@ def test_it_is_made_where_room_is_left_and_takes_it_for_real(tmp_path: Path) -> 
     assert path.stat().st_blocks * 512 >= SPARE_BYTES
 
 
-def test_it_is_given_up_once(tmp_path: Path) -> None:
+def test_released_once(tmp_path: Path) -> None:
     path = tmp_path / "spare"
     ReserveFile(path).restore(1 << 40, 0)
     spare = ReserveFile(path)  # of the run before
@@ -26,13 +26,13 @@ def test_it_is_given_up_once(tmp_path: Path) -> None:
     assert spare.spend()
 
 
-def test_where_it_cannot_be_made_there_is_none(tmp_path: Path) -> None:
+def test_missing_if_it_cannot_be_created(tmp_path: Path) -> None:
     spare = ReserveFile(tmp_path / "missing" / "spare")
     spare.restore(1 << 40, 0)
     assert not spare.spend()
 
 
-def test_what_may_be_for_want_of_room() -> None:
+def test_full_disk_errors_are_recognized() -> None:
     full, other = sqlite3.OperationalError("x"), sqlite3.OperationalError("x")
     full.sqlite_errorcode = sqlite3.SQLITE_FULL
     other.sqlite_errorcode = sqlite3.SQLITE_CORRUPT

@@ -85,7 +85,7 @@ def test_a_salvage_takes_the_room_of_the_one_before(
     assert "set aside" in opened().snapshot.damage[0] and not first.exists()
 
 
-def test_a_start_deletes_what_killed_operations_left(opened: Callable[..., Opened], path: Path) -> None:
+def test_start_deletes_leftovers_of_killed_operations(opened: Callable[..., Opened], path: Path) -> None:
     folder = path.parent
     folder.mkdir()
     left = ["backup-download-x/backup.part", "backup/b.part", "backup/b.database", "passwd.restoring"]

@@ -151,7 +151,7 @@ def test_a_second_broker_is_refused_by_pid(opened: Open, path: Path) -> None:
     opened()
 
 
-def test_a_directory_that_cannot_be_made_or_written_is_one_line(tmp_path: Path) -> None:
+def test_unusable_directory_gives_one_line(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for path in (tmp_path / "file" / "forebay.db", Path("/proc/forebay.db")):
         store = Store(path, on_done=lambda *_: None, on_read=lambda *_: None)

@@ -71,7 +71,7 @@ def test_a_write_that_fails_applies_nothing_and_the_next_works(opened: Open, pat
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
-def test_a_file_that_is_no_longer_there_takes_nothing(opened: Open, path: Path, how: str) -> None:
+def test_deleted_database_file_fails_commits(opened: Open, path: Path, how: str) -> None:
     store = opened()
     assert store.commit(full_batch(1)) is None
     if how == "deleted":
@@ -84,7 +84,7 @@ def test_a_file_that_is_no_longer_there_takes_nothing(opened: Open, path: Path, 
 
 
 @needs_root
-def test_a_disk_that_is_made_read_only_by_force_has_kept_nothing(opened: Open, path: Path) -> None:
+def test_forced_read_only_disk_fails_commits(opened: Open, path: Path) -> None:
     """The disk turns read-only during and between commits, while open files stay writable."""
     opened().close()
     folder = path.parent
@@ -174,7 +174,7 @@ def test_the_figures_of_a_commit(opened: Open) -> None:
     assert stats.used_bytes >= 4096
 
 
-def test_the_thread_answers_when_it_comes_to_it(opened: Open) -> None:
+def test_writer_thread_runs_callbacks(opened: Open) -> None:
     store = opened()
     answered = threading.Event()
     store.store.call(answered.set)

@@ -20,7 +20,7 @@ def test_every_board_has_a_profile() -> None:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_ours_are_valid(path: Path) -> None:
+def test_built_in_profiles_are_valid(path: Path) -> None:
     values = tomllib.loads(path.read_text(encoding="utf-8"))
     assert check(values, json.loads((BOARDS / "schema.json").read_text())) == []
     assert values["name"] == path.stem
@@ -40,7 +40,7 @@ def test_figures_make_sense(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(OURS))
-def test_an_image_has_what_its_boot_needs(name: str) -> None:
+def test_image_has_the_required_boot_drivers(name: str) -> None:
     one = board(name)
     if one.image is not None:
         assert one.image.partition_table == {"systemd-boot": "gpt", "config.txt": "mbr"}[one.image.boot_backend]

@@ -23,7 +23,7 @@ def gateway_ms(meta: dict[str, int | str], now: Reading) -> int:
     return now.boottime_ms + offset_at_start(meta, now)
 
 
-def test_the_stamp_holds_what_the_next_start_needs() -> None:
+def test_stamp_has_the_fields_for_the_next_start() -> None:
     assert SAVED == {
         "clock.boot_id": "boot-a",
         "clock.offset_ms": 5 * HOUR,
@@ -60,7 +60,7 @@ def test_within_a_boot_only_the_uptime_counts(wall_jump: int) -> None:
         (SAVED, Reading("boot-b", 9000, WALL + 3651 * DAY, True), 0),
     ],
 )
-def test_over_a_boot_the_wall_clock_counts_only_when_vouched_for(
+def test_wall_clock_counts_across_boots_only_if_synchronised(
     meta: dict[str, int | str], now: Reading, gap: int
 ) -> None:
     assert gateway_ms(meta, now) == 10 * HOUR + gap
@@ -113,9 +113,7 @@ def test_where_proc_is_hidden_the_environment_names_the_boot(monkeypatch: pytest
     assert clock.boot_id() == ""
 
 
-def test_where_the_clock_cannot_be_asked_timesyncd_has_the_word(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_timesyncd_marker_is_used_if_adjtimex_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Refusing:
         def adjtimex(self, timex: object) -> int:
             ctypes.set_errno(errno.EPERM)

@@ -64,14 +64,14 @@ def test_bursts_whenever_they_are_allowed_leave_the_card_ten_years(card: Card) -
     assert card.written + gateway.allowance.reserve == pytest.approx(PI.lifetime_bytes, abs=25 * GB)
 
 
-def test_idle_years_save_only_so_much(card: Card) -> None:
+def test_idle_allowance_is_capped(card: Card) -> None:
     gateway = Gateway(card, {})
     gateway.commit(0, LIFE_MS // 2)
     assert gateway.allowance.balance == PI.lifetime_bytes / 20
 
 
 @pytest.mark.parametrize("reboot", [False, True])
-def test_crashes_and_clock_jumps_do_not_refill_it(card: Card, reboot: bool) -> None:
+def test_crashes_and_clock_jumps_do_not_refill_the_allowance(card: Card, reboot: bool) -> None:
     meta: dict[str, int | str] = {}
     gateway = Gateway(card, meta)
     start = gateway.allowance.balance

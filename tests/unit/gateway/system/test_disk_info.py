@@ -28,7 +28,7 @@ def test_a_device_tree_names_the_board(tmp_path: Path) -> None:
     assert model(tmp_path) == "Raspberry Pi 4"
 
 
-def test_a_machine_without_one_has_what_its_firmware_says(tmp_path: Path) -> None:
+def test_firmware_names_the_model_without_a_device_tree(tmp_path: Path) -> None:
     dmi = "sys__class__dmi__id__"
     put(tmp_path, **{dmi + "sys_vendor": "Acme\n", dmi + "product_name": "Box PC 7\n"})
     assert compatible(tmp_path) == []
@@ -67,7 +67,7 @@ def test_counters_and_life(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "used"), [("0x00 0x00", -1), ("0x01 0x01", 10), ("0x0b 0x01", 100), ("nonsense", -1), ("", -1)]
 )
-def test_life_that_is_not_told(tmp_path: Path, text: str, used: int) -> None:
+def test_unreported_life(tmp_path: Path, text: str, used: int) -> None:
     assert block(tmp_path, "mmcblk0", device__life_time=text).life_used_percent() == used
 
 
@@ -103,6 +103,6 @@ def test_a_partition_is_of_its_disk_and_a_mapped_one_of_what_lies_below(tmp_path
         assert disk.name == "mmcblk0"
 
 
-def test_no_disk_is_no_disk(tmp_path: Path) -> None:
+def test_path_without_a_block_device(tmp_path: Path) -> None:
     assert disk_of(tmp_path, tmp_path / "empty") is None
     assert disk_of(Path("/proc/self")) is None

@@ -77,7 +77,7 @@ def test_a_failed_read_of_the_counter_adds_nothing(card: Card) -> None:
     assert wear.total(2000) == pytest.approx(GB, abs=512)
 
 
-def test_another_card_begins_anew(card: Card) -> None:
+def test_replaced_card_resets_the_totals(card: Card) -> None:
     wear = card.wear()
     (card.folder / "device/cid").write_text("first")
     wear = card.wear()
@@ -91,7 +91,7 @@ def test_another_card_begins_anew(card: Card) -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"wear.days": "x"}, {"wear.total_bytes": "much"}, {"wear.day_ms": "soon"}])
-def test_rows_that_make_no_sense_begin_anew(card: Card, wrong: dict[str, str]) -> None:
+def test_invalid_rows_reset_the_totals(card: Card, wrong: dict[str, str]) -> None:
     wear = card.wear()
     wear.restore({}, "boot", 0)
     card.write(GB)
@@ -125,7 +125,7 @@ def test_a_card_lasts_what_it_is_rated_for(card: Card) -> None:
     assert told["years_left"] == pytest.approx(left * pi.endurance_bytes / (day * pi.amplification) / 365, rel=0.01)
 
 
-def test_an_emmc_says_itself_what_is_left(tmp_path: Path) -> None:
+def test_emmc_reports_its_remaining_life(tmp_path: Path) -> None:
     card = Card(tmp_path, kind="MMC")
     (card.folder / "device/life_time").write_text("0x03 0x01")
     (card.folder / "device/pre_eol_info").write_text("0x02")
@@ -189,7 +189,7 @@ def test_smart_counts_for_an_ssd_only(tmp_path: Path) -> None:
     assert smart_used_percent(smart) == -1
 
 
-def test_without_a_disk_it_is_what_this_process_writes(tmp_path: Path) -> None:
+def test_process_writes_are_counted_without_a_disk(tmp_path: Path) -> None:
     io = tmp_path / "io"
     io.write_text("wchar: 9\nwrite_bytes: 100\n")
     wear = Wear(None, None, io=io)

@@ -11,7 +11,7 @@ from gateway.system.boards import board
 from gateway.system.partition_quota import MIB, quota_for
 
 
-def test_it_leaves_room_for_a_second_copy_and_a_bundle() -> None:
+def test_quota_leaves_room_for_a_copy_and_a_bundle() -> None:
     for size in (2000 * MIB, 24_000 * MIB, 10**13):
         assert 0 < 2 * quota_for(size) * 17 // 16 + 512 * MIB < size
     assert quota_for(500 * MIB) == 0

@@ -65,7 +65,7 @@ def test_settle_sets_switch_interval_and_collector() -> None:
         gc.set_threshold(*before[1])
 
 
-def test_chance_differs_and_fits_64_bits() -> None:
+def test_random_seeds_differ_and_fit_64_bits() -> None:
     seeds = {process.random_seed() for _ in range(10)}
     assert len(seeds) == 10
     assert max(seeds) < 2**63

@@ -58,7 +58,7 @@ def test_an_abstract_address_begins_with_an_at() -> None:
         assert sock.recv(4096) == b"READY=1\nSTATUS="
 
 
-def test_without_a_manager_nothing_is_said_and_nothing_is_handed_over() -> None:
+def test_no_op_without_a_service_manager() -> None:
     systemd = Systemd({})
     systemd.ready("listening")
     systemd.beat(lambda answer: pytest.fail("a beat that nobody waits for"))
@@ -66,7 +66,7 @@ def test_without_a_manager_nothing_is_said_and_nothing_is_handed_over() -> None:
     assert systemd.handed.left() == []
 
 
-def test_a_manager_that_takes_nothing_holds_nobody_up(manager: socket.socket, heard: Heard) -> None:
+def test_unresponsive_manager_does_not_block(manager: socket.socket, heard: Heard) -> None:
     systemd = heard(environ(manager))
     for _ in range(10_000):
         systemd.tell("STATUS=" + "x" * 1000)
@@ -74,7 +74,7 @@ def test_a_manager_that_takes_nothing_holds_nobody_up(manager: socket.socket, he
     systemd.tell("STATUS=gone")
 
 
-def test_children_find_nothing_of_it(manager: socket.socket, heard: Heard) -> None:
+def test_children_inherit_no_systemd_variables(manager: socket.socket, heard: Heard) -> None:
     told = environ(manager, WATCHDOG_USEC="9", WATCHDOG_PID="1", LISTEN_PID="1", LISTEN_FDS="1", LISTEN_FDNAMES="a")
     told["PATH"] = "/bin"
     heard(told)
@@ -95,7 +95,7 @@ def test_the_watchdog_is_fed_three_times_as_often_as_asked(told: dict[str, str],
     assert Systemd(told).beat_s == beat_s
 
 
-async def test_who_does_not_answer_is_not_vouched_for(manager: socket.socket, heard: Heard) -> None:
+async def test_watchdog_is_not_fed_if_the_thread_hangs(manager: socket.socket, heard: Heard) -> None:
     systemd = heard(environ(manager, WATCHDOG_USEC="30000"))
     asked: list[Callable[[], None]] = []
     systemd.beat(asked.append)
@@ -158,7 +158,7 @@ def taken(*fds: int, who: str = "this") -> str:
     return ran.stdout
 
 
-def test_what_comes_from_descriptor_3_on_is_found_with_its_names() -> None:
+def test_inherited_descriptors_are_found_by_name() -> None:
     with listening() as first, listening() as third, open(os.devnull) as no_socket:
         ports = [first.getsockname()[1], third.getsockname()[1]]
         found = taken(first.fileno(), no_socket.fileno(), third.fileno())

@@ -8,7 +8,7 @@ import pytest
 from gateway.util.files import locked, replace
 
 
-def test_a_file_is_replaced_as_a_whole_and_is_its_owners(tmp_path: Path) -> None:
+def test_file_is_replaced_atomically_and_keeps_its_owner(tmp_path: Path) -> None:
     path = tmp_path / "deep" / "file"
     with locked(path):
         replace(path, b"one")
@@ -18,7 +18,7 @@ def test_a_file_is_replaced_as_a_whole_and_is_its_owners(tmp_path: Path) -> None
     assert [one.name for one in path.parent.iterdir()] == ["file"]
 
 
-def test_what_a_writer_left_behind_lends_its_mode_to_nothing(tmp_path: Path) -> None:
+def test_leftover_temporary_file_does_not_affect_the_mode(tmp_path: Path) -> None:
     path = tmp_path / "file"
     (tmp_path / "file.new").write_bytes(b"half")
     (tmp_path / "file.new").chmod(0o666)
@@ -44,14 +44,14 @@ def test_writers_go_one_after_another(tmp_path: Path) -> None:
     assert path.read_bytes() == b"80"
 
 
-def test_a_folder_that_is_none_is_an_os_error(tmp_path: Path) -> None:
+def test_invalid_folder_raises_os_error(tmp_path: Path) -> None:
     (tmp_path / "plain").write_bytes(b"")
     with pytest.raises(OSError, match=r"Not a directory|File exists"), locked(tmp_path / "plain" / "file"):
         pass
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_what_root_makes_in_the_folder_of_another_is_theirs(tmp_path: Path) -> None:
+def test_root_creates_files_for_the_folders_owner(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     folder.mkdir()
     os.chown(folder, 5883, 5884)

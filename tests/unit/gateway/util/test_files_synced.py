@@ -9,13 +9,13 @@ from tests.support.appliance.read_only_mount import force_read_only, give_back, 
 
 
 @needs_root
-def test_what_is_read_only_before_is_not_written_to(tmp_path: Path) -> None:
+def test_read_only_file_system_is_refused_before_writing(tmp_path: Path) -> None:
     with read_only_by_force(tmp_path), pytest.raises(OSError, match="Read-only file system"), synced(tmp_path):
         raise AssertionError("nothing is to be written")
 
 
 @needs_root
-def test_what_became_so_meanwhile_has_kept_nothing(tmp_path: Path) -> None:
+def test_file_system_turning_read_only_fails_the_write(tmp_path: Path) -> None:
     try:
         with pytest.raises(OSError, match="Read-only file system"), synced(tmp_path):
             force_read_only(tmp_path)
@@ -23,7 +23,7 @@ def test_what_became_so_meanwhile_has_kept_nothing(tmp_path: Path) -> None:
         give_back(tmp_path)
 
 
-def test_else_it_is_in_nobodys_way(tmp_path: Path) -> None:
+def test_writable_file_system_passes(tmp_path: Path) -> None:
     with synced(tmp_path):
         (tmp_path / "a").touch()
     assert (tmp_path / "a").exists()

@@ -34,7 +34,7 @@ def faults(value: object) -> list[str]:
     return check(value, SCHEMA)
 
 
-def test_a_sound_value_has_no_fault() -> None:
+def test_valid_value_has_no_error() -> None:
     sound = {"name": "a", "text": "ab", "qos": 2, "on": True, "kind": "ram", "either": "x", "list": [0, 9]}
     assert faults({**sound, "table": {"a": ""}}) == []
 
@@ -84,7 +84,7 @@ NAMES = st.sampled_from([*SCHEMA["properties"], "other", "a"])
 
 
 @given(st.dictionaries(NAMES, VALUES | st.dictionaries(NAMES, ATOMS, max_size=2), max_size=8))
-def test_it_finds_faults_where_the_library_does(value: dict[str, Any]) -> None:
+def test_errors_agree_with_jsonschema(value: dict[str, Any]) -> None:
     library = jsonschema.Draft202012Validator(
         json.loads(json.dumps(SCHEMA).replace("]+$", "]+\\\\Z"))  # its $ also fits before a last line break
     )

@@ -29,7 +29,7 @@ def test_a_peer_cannot_forge_a_line() -> None:
     assert stream.getvalue() == "INFO client x?ERROR disk gone?[2J\n"
 
 
-def test_a_flood_of_one_kind_ends_in_its_number() -> None:
+def test_flood_ends_with_a_suppressed_count() -> None:
     stream = io.StringIO()
     time_ms = 5
     log = Log(stream, clock=lambda: time_ms)
@@ -49,7 +49,7 @@ def test_a_flood_of_one_kind_ends_in_its_number() -> None:
     assert stream.getvalue().splitlines()[-1] == "INFO bad packet again"
 
 
-def test_new_kinds_do_not_get_around_the_brake() -> None:
+def test_new_kinds_do_not_bypass_the_rate_limit() -> None:
     stream = io.StringIO()
     log = Log(stream)
     for number in range(1000):
@@ -59,7 +59,7 @@ def test_new_kinds_do_not_get_around_the_brake() -> None:
     assert "of other kinds: " in stream.getvalue()
 
 
-def test_what_comes_through_logging_is_taken_in() -> None:
+def test_logging_records_are_forwarded() -> None:
     stream = io.StringIO()
     logger = logging.getLogger("test.log")
     logger.propagate = False
@@ -129,7 +129,7 @@ def test_json_tells_how_many_lines_were_held_back() -> None:
     assert json.loads(stream.getvalue().splitlines()[-1])["held_back"] == 7
 
 
-def test_the_last_lines_are_kept_for_who_asks() -> None:
+def test_recent_lines_are_buffered() -> None:
     log = Log(io.StringIO(), "warning", wall=lambda: 7)
     log.info("not logged")
     for number in range(RECENT_LINES + 5):

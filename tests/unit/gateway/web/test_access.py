@@ -72,7 +72,7 @@ def request(**more: object) -> Request:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1:8080", "localhost", "localhost:8080", "[::1]:8080"])
-def test_a_browser_on_this_machine_is_near(host: str) -> None:
+def test_browser_on_this_machine_is_local(host: str) -> None:
     assert is_local(request(headers={"host": host}))
 
 
@@ -90,11 +90,11 @@ def test_a_browser_on_this_machine_is_near(host: str) -> None:
         {"headers": {"host": ""}},
     ],
 )
-def test_others_are_far(more: dict[str, object]) -> None:
+def test_other_browsers_are_remote(more: dict[str, object]) -> None:
     assert not is_local(request(**more))
 
 
-def test_who_is_near_needs_no_login_unless_all_do(tmp_path: Path) -> None:
+def test_local_browser_needs_no_login_unless_configured(tmp_path: Path) -> None:
     for always in (False, True):
         access = Rig(tmp_path, always).access
         near = request()
@@ -114,7 +114,7 @@ async def test_a_login_is_remembered_by_its_cookie(rig: Rig) -> None:
     assert rig.access.admits(request(**FAR), back)
 
 
-async def test_a_wrong_password_an_unknown_user_and_one_without_the_right_are_all_the_same(rig: Rig) -> None:
+async def test_all_login_failures_look_the_same(rig: Rig) -> None:
     for user in ("historian", "plc", "nobody"):
         rig.passwords.add(user, b"right")
     for user, password in (
@@ -127,7 +127,7 @@ async def test_a_wrong_password_an_unknown_user_and_one_without_the_right_are_al
         assert await rig.access.login(f"10.0.0.{len(user)}{len(password)}", user, password) is None
 
 
-def test_a_cookie_says_what_a_browser_may_do_with_it(rig: Rig) -> None:
+def test_cookie_has_security_attributes(rig: Rig) -> None:
     response = Response()
     rig.access.remember(response, Visitor("ann", "s", True), True)
     cookie = response.headers["set-cookie"].lower()
@@ -136,7 +136,7 @@ def test_a_cookie_says_what_a_browser_may_do_with_it(rig: Rig) -> None:
     assert "secure" in cookie
 
 
-def test_a_cookie_that_was_changed_or_made_with_another_key_is_nobody(rig: Rig, tmp_path: Path) -> None:
+def test_tampered_or_foreign_cookie_is_refused(rig: Rig, tmp_path: Path) -> None:
     good = rig.cookie(Visitor("ann", "s", True))["cookie"]
     other = Access(rig.passwords, rig.roles, b"o" * 32, False, rig.clock)
     response = Response()
@@ -159,20 +159,20 @@ def test_a_new_password_ends_the_logins_made_with_the_old_one(rig: Rig) -> None:
     assert rig.access.visitor(request(headers=headers)).user == ""
 
 
-def test_who_loses_the_role_is_out_at_once(rig: Rig) -> None:
+def test_losing_the_role_ends_the_login(rig: Rig) -> None:
     far = request(headers=rig.cookie(Visitor("ann", "s", True)), **FAR)
     assert rig.access.admits(far, rig.access.visitor(far))
     rig.give("")
     assert not rig.access.admits(far, rig.access.visitor(far))
 
 
-def test_a_removed_user_is_nobody(rig: Rig) -> None:
+def test_removed_user_is_logged_out(rig: Rig) -> None:
     headers = rig.cookie(Visitor("ann", "s", True))
     Passwords(rig.passwords.path).remove("ann")
     assert rig.access.visitor(request(headers=headers)).user == ""
 
 
-def test_who_logged_out_is_nobody_whoever_kept_the_cookie(rig: Rig) -> None:
+def test_logout_invalidates_copies_of_the_cookie(rig: Rig) -> None:
     headers = rig.cookie(Visitor("ann", "s", True))
     rig.access.logout(rig.access.visitor(request(headers=headers)))
     assert rig.access.visitor(request(headers=headers)).user == ""
@@ -181,7 +181,7 @@ def test_who_logged_out_is_nobody_whoever_kept_the_cookie(rig: Rig) -> None:
 # Guessing
 
 
-async def test_after_some_failures_an_address_is_refused_unheard(rig: Rig) -> None:
+async def test_address_is_locked_out_after_failures(rig: Rig) -> None:
     for _ in range(FAILURES_MAX):
         assert await rig.access.login("10.0.0.5", "ann", "wrong") is None
     for password in ("wrong", "right"):
@@ -192,7 +192,7 @@ async def test_after_some_failures_an_address_is_refused_unheard(rig: Rig) -> No
     assert await rig.access.login("10.0.0.5", "ann", "right") is not None
 
 
-async def test_a_success_wipes_the_failures_out(rig: Rig) -> None:
+async def test_success_clears_the_failures(rig: Rig) -> None:
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
             assert await rig.access.login("10.0.0.5", "ann", "wrong") is None
@@ -217,7 +217,7 @@ async def test_basic(rig: Rig, header: str, right: bool) -> None:
 
 
 @pytest.mark.parametrize(("user", "reads"), [("ann", True), ("historian", True), ("plc", False), ("nobody", False)])
-async def test_metrics_are_for_those_who_may_read_everything_anyway(rig: Rig, user: str, reads: bool) -> None:
+async def test_metrics_need_full_read_permission(rig: Rig, user: str, reads: bool) -> None:
     rig.passwords.add(user, b"right")
     assert await rig.access.basic(request(headers=basic(user, "right"), **FAR)) is reads
 
@@ -273,7 +273,7 @@ def test_a_key_that_is_too_short_or_cannot_be_made_is_named(tmp_path: Path) -> N
             read_key(path)
 
 
-def test_whether_anybody_could_log_in(rig: Rig, tmp_path: Path) -> None:
+def test_has_users(rig: Rig, tmp_path: Path) -> None:
     assert rig.access.has_users()
     nobody = Access(Passwords(tmp_path / "none"), rig.roles, KEY, False, time.monotonic)
     assert not nobody.has_users()

@@ -33,7 +33,7 @@ def token(folder: Path, role: str) -> str:
     return Tokens(folder / "tokens").make(role, role)
 
 
-async def test_questions_are_for_every_token_and_changes_for_an_operators(tmp_path: Path) -> None:
+async def test_any_token_reads_and_only_operators_change(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         reader, operator = token(tmp_path, READ_ONLY), token(tmp_path, OPERATOR)
         for name in sorted(QUESTIONS | CHANGES - {"config"}):
@@ -61,7 +61,7 @@ async def test_nothing_else_is_offered(tmp_path: Path, name: object) -> None:
         assert rig.asked == []
 
 
-async def test_what_the_broker_refuses_and_a_broker_that_is_away(tmp_path: Path) -> None:
+async def test_broker_refusal_and_broker_down(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["session"] = CommandError("no session of x")
         said = await ask(rig, token(tmp_path, READ_ONLY), {"cmd": "session", "client_id": "x"})
@@ -72,7 +72,7 @@ async def test_what_the_broker_refuses_and_a_broker_that_is_away(tmp_path: Path)
         assert "no broker is running" in said.text
 
 
-async def test_never_without_encryption(tmp_path: Path) -> None:
+async def test_refused_without_tls(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         for where in (FAR, {"client": "127.0.0.1", "server": "127.0.0.1"}):
             said = await ask(rig, token(tmp_path / str(where), OPERATOR), {"cmd": "status"}, scheme="http", **where)
@@ -80,7 +80,7 @@ async def test_never_without_encryption(tmp_path: Path) -> None:
         assert rig.asked == []
 
 
-async def test_who_is_no_holder_is_told_nothing_and_soon_not_heard(tmp_path: Path) -> None:
+async def test_invalid_token_learns_nothing_and_is_locked_out(tmp_path: Path) -> None:
     """Neither a cookie nor a password of the page is a token."""
     async with Rig(tmp_path) as rig:
         rig.answers["status"] = 1
@@ -101,7 +101,7 @@ async def test_who_is_no_holder_is_told_nothing_and_soon_not_heard(tmp_path: Pat
         assert good[:-1] not in rig.text.getvalue()
 
 
-async def test_a_token_that_was_revoked_is_none_from_then_on(tmp_path: Path) -> None:
+async def test_revoked_token_is_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["status"] = 1
         good = token(tmp_path, READ_ONLY)
@@ -118,7 +118,7 @@ async def test_bad_requests(tmp_path: Path, body: bytes) -> None:
         assert rig.asked == []
 
 
-async def test_a_page_cannot_ask_for_it(tmp_path: Path) -> None:
+async def test_page_session_cannot_use_the_control_api(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"}, method="GET")).status == 405
 

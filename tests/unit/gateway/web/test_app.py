@@ -8,7 +8,7 @@ from tests.unit.gateway.web.rig import FAR, Rig
 
 
 @pytest.mark.parametrize("path", ["/static/app.css", "/static/app.js", "/static/icon.svg", "/login"])
-async def test_strangers_get_the_login_page_and_what_it_looks_like(tmp_path: Path, path: str) -> None:
+async def test_anonymous_visitors_get_the_login_page_and_its_assets(tmp_path: Path, path: str) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get(path, **FAR)).status == 200
 
@@ -31,7 +31,7 @@ async def test_programs_are_not_sent_to_a_form(tmp_path: Path, path: str) -> Non
 
 
 @pytest.mark.parametrize("path", ["/nothing", "/metrics/x", "/static/../access.py", "/static/%2e%2e/access.py"])
-async def test_what_is_nowhere_is_not_found(tmp_path: Path, path: str) -> None:
+async def test_unknown_path_is_not_found(tmp_path: Path, path: str) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get(path, **FAR)).status == 404
 

@@ -24,7 +24,7 @@ class Answering:
         return command.get("echo")
 
 
-async def test_answers_come_to_who_asked(tmp_path: Path) -> None:
+async def test_responses_reach_their_callers(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "s", Answering())
     control = Control(tmp_path / "s")
     answers = await asyncio.gather(*(control.ask({"cmd": "x", "echo": number}) for number in range(50)))
@@ -48,7 +48,7 @@ async def test_a_refusal_is_told_and_the_next_question_is_answered(tmp_path: Pat
     await part(control, server)
 
 
-async def test_nobody_there_and_then_somebody(tmp_path: Path) -> None:
+async def test_connects_once_the_broker_is_up(tmp_path: Path) -> None:
     control = Control(tmp_path / "s")
     with pytest.raises(NoBrokerError, match="is not responding: No such file"):
         await control.ask({"cmd": "x"})
@@ -57,7 +57,7 @@ async def test_nobody_there_and_then_somebody(tmp_path: Path) -> None:
     await part(control, server)
 
 
-async def test_a_broker_that_was_started_anew_answers_as_if_nothing_was(tmp_path: Path) -> None:
+async def test_reconnects_after_a_broker_restart(tmp_path: Path) -> None:
     links: list[asyncio.StreamWriter] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -89,7 +89,9 @@ async def test_half_an_answer_is_none(tmp_path: Path) -> None:
     server.close()
 
 
-async def test_an_answer_may_take_long_as_long_as_it_comes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_response_does_not_time_out_while_it_progresses(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("gateway.web.control.ANSWER_S", 4.0)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -108,7 +110,7 @@ async def test_an_answer_may_take_long_as_long_as_it_comes(tmp_path: Path, monke
     await server.wait_closed()
 
 
-async def test_the_answer_to_a_question_that_was_given_up_is_not_taken_for_the_next(tmp_path: Path) -> None:
+async def test_cancelled_requests_response_is_not_reused(tmp_path: Path) -> None:
     first = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

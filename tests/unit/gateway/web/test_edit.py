@@ -20,7 +20,7 @@ def hidden(text: str, name: str) -> str:
     return html.unescape(found[1])
 
 
-async def test_every_setting_is_shown_with_what_is_in_force(tmp_path: Path) -> None:
+async def test_every_setting_shows_its_active_value(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         said = await rig.get("/settings")
     for name in TABLE:
@@ -45,7 +45,7 @@ async def test_a_change_is_shown_before_it_is_made(tmp_path: Path) -> None:
         assert 'config.change set={"mqtt.max_inflight": 50} by a local browser' in rig.text.getvalue()
 
 
-async def test_what_counts_from_the_next_start_is_said(tmp_path: Path) -> None:
+async def test_restart_requirement_is_shown(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         rig.answers["reload"] = ["durability"]
         review = await rig.post("/settings/review", form={"set.durability": '"os"'})
@@ -53,7 +53,7 @@ async def test_what_counts_from_the_next_start_is_said(tmp_path: Path) -> None:
         assert "Restart needed for <code>durability</code>" in (await rig.post("/settings/save", form=form)).text
 
 
-async def test_what_the_broker_does_not_take_is_said(tmp_path: Path) -> None:
+async def test_broker_refusal_is_shown(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         rig.answers["reload"] = CommandError("tls.cert: gone; everything stays as it was")
         review = await rig.post("/settings/review", form={NAME: "50"})
@@ -75,7 +75,7 @@ async def test_a_wrong_value_changes_nothing_and_is_kept_in_its_field(tmp_path: 
         assert rig.config.read_text() == FILE
 
 
-async def test_nothing_changed_is_said(tmp_path: Path) -> None:
+async def test_no_change_is_reported(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         assert "Nothing was changed." in (await rig.post("/settings/review", form={NAME: "40"})).text
 
@@ -114,7 +114,7 @@ async def test_without_a_file_settings_can_only_be_read(tmp_path: Path) -> None:
         assert said.status == 422
 
 
-async def test_what_the_command_line_decides_is_said(tmp_path: Path) -> None:
+async def test_command_line_overrides_are_shown(tmp_path: Path) -> None:
     async with Rig(tmp_path, "mqtt.max_inflight=60", config=FILE) as rig:
         review = await rig.post("/settings/review", form={NAME: "50"})
         assert "<code>mqtt.max_inflight</code> will stay as it is" in review.text

@@ -10,7 +10,7 @@ from tests.support.process.status_page import basic
 from tests.unit.gateway.web.rig import FAR, Rig
 
 
-async def test_metrics_near_need_no_login(tmp_path: Path) -> None:
+async def test_local_metrics_need_no_login(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         said = await rig.get("/metrics")
     assert said.status == 200
@@ -18,7 +18,7 @@ async def test_metrics_near_need_no_login(tmp_path: Path) -> None:
     assert 'forebay_messages_received_total{qos="1"} 100.0' in said.text
 
 
-async def test_metrics_afar_need_a_user(tmp_path: Path) -> None:
+async def test_remote_metrics_need_a_user(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.passwords.add("monitor", b"right")
         refused = await rig.get("/metrics", **FAR)
@@ -41,7 +41,7 @@ async def test_metrics_may_be_open(tmp_path: Path) -> None:
         assert (await rig.get("/metrics", **FAR)).status == 200
 
 
-async def test_as_many_sessions_as_are_set(tmp_path: Path) -> None:
+async def test_session_gauges_follow_the_setting(tmp_path: Path) -> None:
     async with Rig(tmp_path, "http.session_metrics=0") as rig:
         assert 'client_id="' not in (await rig.get("/metrics")).text
 

@@ -50,7 +50,7 @@ async def test_a_page_gets_its_view_at_once_and_again_when_it_changed(tmp_path: 
         assert rig.site.poll.viewers == 0
 
 
-async def test_silence_is_filled(tmp_path: Path, monkeypatch: Any) -> None:
+async def test_idle_stream_sends_keep_alives(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setattr(module, "QUIET_S", 0.01)
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
@@ -60,7 +60,7 @@ async def test_silence_is_filled(tmp_path: Path, monkeypatch: Any) -> None:
         await stream.aclose()
 
 
-async def test_who_is_no_longer_let_in_is_told_so(tmp_path: Path) -> None:
+async def test_revoked_visitor_is_notified(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig, **FAR)
         assert await after(stream) == "event: bye\ndata: \n\n"
@@ -69,7 +69,7 @@ async def test_who_is_no_longer_let_in_is_told_so(tmp_path: Path) -> None:
         assert rig.site.poll.viewers == 0
 
 
-async def test_a_view_that_is_none_and_too_many_pages_are_refused(tmp_path: Path) -> None:
+async def test_unknown_view_and_too_many_pages_are_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get("/live?view=nothing")).status == 404
         for _ in range(module.STREAMS_MAX):

@@ -22,7 +22,7 @@ def guesses(clock: Clock) -> LoginLockout:
     return LoginLockout(clock)
 
 
-def test_after_some_an_address_waits(guesses: LoginLockout, clock: Clock) -> None:
+def test_address_is_locked_out_after_failures(guesses: LoginLockout, clock: Clock) -> None:
     for _ in range(FAILURES_MAX):
         guesses.check("10.0.0.5")
         guesses.wrong("10.0.0.5")
@@ -36,7 +36,7 @@ def test_after_some_an_address_waits(guesses: LoginLockout, clock: Clock) -> Non
     guesses.check("10.0.0.5")
 
 
-def test_who_is_right_begins_anew(guesses: LoginLockout) -> None:
+def test_success_resets_the_count(guesses: LoginLockout) -> None:
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
             guesses.wrong("10.0.0.5")
@@ -61,7 +61,7 @@ def test_ipv4_mapped_addresses_are_counted_separately(guesses: LoginLockout) -> 
         guesses.check("10.0.0.5")
 
 
-def test_addresses_without_number_take_no_memory(guesses: LoginLockout) -> None:
+def test_tracked_addresses_are_bounded(guesses: LoginLockout) -> None:
     for _ in range(FAILURES_MAX):
         guesses.wrong("first")
     for number in range(ADDRESSES_MAX - 1):

@@ -60,7 +60,7 @@ def test_commit_times_are_a_histogram() -> None:
     assert found["forebay_store_commit_duration_seconds_sum"] == 5.1
 
 
-def test_what_is_not_known_is_left_out() -> None:
+def test_unknown_values_are_omitted() -> None:
     given = report(pid=os.getpid(), sessions=[session(eta_s=None)])
     given["status"]["drain"]["eta_s"] = None
     found = samples(encode(given, "", 100)[0])
@@ -100,7 +100,7 @@ def test_a_sparkplug_replay_has_metrics() -> None:
     assert [value for name, value in found.items() if "history_messages_total" in name] == [5, 5]
 
 
-def test_an_engine_has_gauges_and_the_log_here_none() -> None:
+def test_engine_gauges_exist_only_with_an_engine() -> None:
     found = made()
     assert found["forebay_engine_up{engine=nats}"] == 1
     assert found["forebay_engine_waiting_messages"] == 21
@@ -122,7 +122,7 @@ def test_both_processes_are_measured() -> None:
     assert found["forebay_web_process_resident_memory_bytes"] > 1_000_000
 
 
-def test_openmetrics_for_who_asks_for_it() -> None:
+def test_openmetrics_is_served_on_request() -> None:
     text, kind = encode(report(pid=os.getpid()), "application/openmetrics-text; version=1.0.0", 100)
     assert kind.startswith("application/openmetrics-text")
     families = list(openmetrics.text_string_to_metric_families(text.decode()))  # type: ignore[no-untyped-call]

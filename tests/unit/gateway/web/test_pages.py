@@ -71,7 +71,7 @@ def test_a_login_leads_to_no_other_site(to: str, path: str) -> None:
     assert own_path(to) == path
 
 
-async def test_names_that_others_made_are_text_and_nothing_else(tmp_path: Path) -> None:
+async def test_client_supplied_names_are_escaped(tmp_path: Path) -> None:
     evil = '"><script>alert(1)</script>'
     async with Rig(tmp_path) as rig:
         rig.answers["report"]["sessions"] = [session(evil)]
@@ -86,7 +86,7 @@ async def test_names_that_others_made_are_text_and_nothing_else(tmp_path: Path) 
             assert "&lt;script&gt;" in said.text
 
 
-async def test_a_session_is_ended_after_a_question(tmp_path: Path) -> None:
+async def test_session_is_removed_after_confirmation(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers |= {"session": ROW, "remove": True}
         asks = await rig.get("/session/end?id=orphan")
@@ -98,7 +98,7 @@ async def test_a_session_is_ended_after_a_question(tmp_path: Path) -> None:
         assert 'sessions.remove client_id="orphan" by a local browser from 127.0.0.1' in rig.text.getvalue()
 
 
-async def test_what_the_broker_refuses_is_told(tmp_path: Path) -> None:
+async def test_broker_refusal_is_shown(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["session"] = CommandError("no session of nobody")
         assert "no session of nobody" in (await rig.get("/session?id=nobody")).text
@@ -119,7 +119,7 @@ async def test_a_rebirth_is_asked_for_and_logged_with_who_did(tmp_path: Path) ->
         assert 'nodes.rebirth node="g/e 1" by the user ann from 10.0.0.5' in rig.text.getvalue()
 
 
-async def test_a_form_without_end_is_refused(tmp_path: Path) -> None:
+async def test_oversized_form_is_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         said = await rig.post("/settings/review", form={"set.listen": "x" * FORM_BYTES_MAX})
         assert said.status == 413
@@ -147,7 +147,7 @@ async def test_without_a_broker_every_page_says_so(tmp_path: Path) -> None:
             assert "is not responding" in said.text
 
 
-async def test_a_page_marks_where_one_is(tmp_path: Path) -> None:
+async def test_navigation_marks_the_current_page(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         text: Any = (await rig.get("/sessions")).text
         assert text.count('aria-current="page"') == 1

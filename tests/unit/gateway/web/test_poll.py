@@ -31,7 +31,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "SHARE", 0)
 
 
-async def test_many_who_look_are_one_who_asks(tmp_path: Path, quick: None) -> None:
+async def test_many_viewers_share_one_poll(tmp_path: Path, quick: None) -> None:
     broker = Broker()
     server = await ControlServer.start(tmp_path / "s", broker)
     control = Control(tmp_path / "s")
@@ -46,9 +46,7 @@ async def test_many_who_look_are_one_who_asks(tmp_path: Path, quick: None) -> No
     await part(control, server)
 
 
-async def test_nobody_looks_and_it_asks_seldom_until_somebody_does(
-    tmp_path: Path, quick: None, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_polls_rarely_without_viewers(tmp_path: Path, quick: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "IDLE_S", 3600.0)
     server = await ControlServer.start(tmp_path / "s", Broker())
     control = Control(tmp_path / "s")
@@ -74,7 +72,7 @@ async def test_a_fresh_report_is_not_asked_for_twice_in_a_second(tmp_path: Path)
     await part(control, server)
 
 
-async def test_no_broker_is_told_and_forgotten_when_there_is_one(tmp_path: Path) -> None:
+async def test_broker_error_is_shown_and_cleared(tmp_path: Path) -> None:
     control = Control(tmp_path / "s")
     poll = Poll(control)
     with pytest.raises(NoBrokerError):

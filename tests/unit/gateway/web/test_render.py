@@ -9,7 +9,7 @@ from jinja2 import UndefinedError
 from gateway.web.render import HERE, LISTS_BYTES, ROW_BYTES_MAX, Pages, Room
 
 
-def test_what_is_put_in_is_escaped() -> None:
+def test_values_are_escaped() -> None:
     said = Pages().fragment("live/none", {"why": "<b>'\"&"})
     assert "&lt;b&gt;" in said
     assert "<b>" not in said
@@ -21,7 +21,7 @@ def test_a_value_that_is_missing_is_a_defect() -> None:
 
 
 @pytest.mark.parametrize("path", sorted(HERE.glob("templates/**/*.html")), ids=lambda path: path.name)
-def test_no_template_has_what_the_policy_forbids(path: Path) -> None:
+def test_templates_obey_the_content_security_policy(path: Path) -> None:
     text = path.read_text()
     assert not re.search(r"\sstyle=|<style|\son[a-z]+=|javascript:", text)
     assert not re.search(r"<script(?![^>]*\ssrc=)", text)
@@ -30,7 +30,7 @@ def test_no_template_has_what_the_policy_forbids(path: Path) -> None:
         assert 'name="token"' in form
 
 
-def test_nothing_comes_from_elsewhere() -> None:
+def test_no_external_resources() -> None:
     for path in [*HERE.glob("templates/**/*.html"), *HERE.glob("static/*")]:
         text = path.read_text().replace("http://www.w3.org/2000/svg", "")
         assert "//" not in re.sub(r"^\s*//.*$", "", text, flags=re.MULTILINE), path

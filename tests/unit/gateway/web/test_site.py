@@ -29,7 +29,7 @@ def all_answers(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(VIEWS))
-async def test_every_view_can_be_made(tmp_path: Path, name: str) -> None:
+async def test_every_view_renders(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         made = await rig.site.view(name, "g/e")
@@ -38,7 +38,7 @@ async def test_every_view_can_be_made(tmp_path: Path, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["flows", "session", "sparkplug", "node"])
-async def test_what_the_broker_cannot_say_is_said(tmp_path: Path, name: str) -> None:
+async def test_broker_errors_are_shown(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers |= dict.fromkeys(("session", "sparkplug_nodes", "doctor"), CommandError("not that one"))
         assert "not that one" in await rig.site.view(name, "x")
@@ -58,7 +58,7 @@ async def test_a_view_is_made_once_for_each_report(tmp_path: Path) -> None:
         assert [one["after"] for one in rig.asked if one["cmd"] == "sparkplug_values"][-1] == 1
 
 
-async def test_a_node_that_nobody_heard_of_is_told(tmp_path: Path) -> None:
+async def test_unknown_node_is_reported(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         assert "g/nobody is not a known node" in await rig.site.view("node", "g/nobody")
@@ -81,7 +81,7 @@ async def test_only_so_many_nodes_are_followed(tmp_path: Path) -> None:
         assert len(rig.site._values) == LOOKED_AT_MAX
 
 
-async def test_the_doctor_judges_here_what_the_broker_knows(tmp_path: Path) -> None:
+async def test_doctor_runs_in_the_web_process(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         assert "durability" in await rig.site.view("flows")

@@ -101,7 +101,7 @@ def loaded() -> int:
 
 
 @pytest.mark.parametrize("view", sorted(VIEWS))
-async def test_a_page_that_is_full_is_small_and_says_what_is_left_out(tmp_path: Path, view: str) -> None:
+async def test_full_page_stays_small_and_reports_omissions(tmp_path: Path, view: str) -> None:
     query = {"session": "?id=collector", "node": f"?id={urllib.parse.quote(name(7) + '/' + name(7))}"}
     async with Rig(tmp_path) as rig:
         await fill(rig)

@@ -8,7 +8,7 @@ from tests.unit.sparkplug.vectors import CASES, EDGE, Case
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-def test_there_is_nothing_to_say_of_the_reference(case: Case) -> None:
+def test_reference_payload_has_no_anomalies(case: Case) -> None:
     assert remarks(decode(case.reference)) == []
 
 

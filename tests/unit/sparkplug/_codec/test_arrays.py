@@ -52,7 +52,7 @@ def test_the_last_string_may_lack_its_nul() -> None:
         (DataType.StringArray, b"\xff\0", "not valid UTF-8"),
     ],
 )
-def test_what_is_no_array_is_refused(datatype: DataType, raw: bytes, reason: str) -> None:
+def test_invalid_arrays_are_refused(datatype: DataType, raw: bytes, reason: str) -> None:
     with pytest.raises(PayloadError, match=reason):
         unpack(raw, datatype)
 
@@ -71,6 +71,6 @@ def test_what_is_no_array_is_refused(datatype: DataType, raw: bytes, reason: str
         (DataType.StringArray, [b"a"], "a value of type bytes is not a valid String"),
     ],
 )
-def test_what_an_array_cannot_hold_is_not_packed(datatype: DataType, value: Any, reason: str) -> None:
+def test_invalid_elements_are_not_packed(datatype: DataType, value: Any, reason: str) -> None:
     with pytest.raises(PayloadError, match=reason):
         pack(value, datatype)

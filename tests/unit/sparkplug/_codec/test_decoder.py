@@ -165,7 +165,7 @@ def test_datatypes_that_are_for_properties_only_are_unknown_for_metrics() -> Non
         ),
     ],
 )
-def test_what_does_not_fit_together_is_refused(fields: dict[str, Any], reason: str) -> None:
+def test_inconsistent_payloads_are_refused(fields: dict[str, Any], reason: str) -> None:
     with pytest.raises(PayloadError) as error:
         decoded(**fields)
     assert str(error.value) == reason
@@ -214,7 +214,7 @@ NO_TEXT = {
 
 
 @pytest.mark.parametrize("place", NO_TEXT)
-def test_what_is_no_utf8_is_refused_wherever_it_is(place: str) -> None:
+def test_invalid_utf8_is_refused_everywhere(place: str) -> None:
     with pytest.raises(PayloadError, match="not valid UTF-8"):
         decode(NO_TEXT[place])
     decode(NO_TEXT[place].replace(BAD, b"x"))  # that alone was wrong

@@ -94,7 +94,7 @@ REFUSED: list[tuple[Metric, str]] = [
 @pytest.mark.parametrize(
     ("metric", "reason"), REFUSED, ids=[f"{n}-{reason[-40:]}" for n, (_, reason) in enumerate(REFUSED)]
 )
-def test_it_is_refused(metric: Metric, reason: str) -> None:
+def test_invalid_values_are_refused(metric: Metric, reason: str) -> None:
     with pytest.raises(PayloadError) as error:
         encode(Payload(metrics=[metric]))
     assert reason in str(error.value)

@@ -112,7 +112,7 @@ def test_the_death_of_a_device_is_at_the_time_that_it_says() -> None:
     assert not seen.view.wants_rebirth
 
 
-def test_the_death_of_the_node_takes_all_with_it_at_the_time_of_the_host() -> None:
+def test_node_death_takes_its_devices_offline_at_the_hosts_time() -> None:
     seen = alive()
     seen.now = T0 + 500
     assert seen.get(ndeath(0)) == [Offline(ID, DEVICE, T0 + 500), Offline(ID, NODE, T0 + 500)]
@@ -154,7 +154,7 @@ def test_messages_out_of_order_are_told_in_order() -> None:
     assert not seen.view.wants_rebirth
 
 
-def test_a_hole_that_stays_open_is_told_and_takes_a_rebirth() -> None:
+def test_open_gap_is_reported_and_needs_a_rebirth() -> None:
     seen = alive()
     seen.get(data(T0 + 5, 5, 5))
     assert seen.view.armed
@@ -179,7 +179,7 @@ def test_a_device_birth_may_come_in_the_wrong_order() -> None:
     assert seen.value(DEVICE, "temp") == 7
 
 
-def test_a_repetition_is_dropped_and_other_bytes_are_not() -> None:
+def test_duplicate_is_dropped_and_other_bytes_are_not() -> None:
     seen = alive()
     assert seen.get(nbirth()) == []
     seen.get(data(T0 + 2, 2, 5))
@@ -191,7 +191,7 @@ def test_a_repetition_is_dropped_and_other_bytes_are_not() -> None:
     assert seen.view.wants_rebirth
 
 
-def test_a_replay_of_before_the_birth_is_history_with_the_names_of_then() -> None:
+def test_data_from_before_the_birth_is_history_with_its_old_names() -> None:
     seen = Seen(
         nbirth(T0, bd_seq=0, metrics=[metric("old", 1), metric("speed", 2)]),
         ndeath(0),
@@ -236,19 +236,19 @@ def test_data_of_the_last_session_that_comes_before_the_new_birth_is_history() -
     assert not seen.view.wants_rebirth
 
 
-def test_what_waits_for_a_birth_has_an_end_and_is_told() -> None:
+def test_buffer_before_a_birth_is_bounded_and_reported() -> None:
     seen = Seen(*(data(T0 + seq, seq % 256, seq) for seq in range(300)))
     assert len([one for one in seen.told if isinstance(one, Data) and one.late]) == 44
 
 
-def test_what_waits_for_a_birth_is_bounded_in_bytes_too() -> None:
+def test_buffer_before_a_birth_is_bounded_in_bytes() -> None:
     seen = Seen()
     for seq in range(9):
         told = seen.get((topic("NDATA"), encode(Payload(T0, [], seq, body=bytes(200_000)))))
         assert [type(one) for one in told] == ([] if seq < 4 else [Data])
 
 
-def test_a_node_has_no_more_devices_than_can_be(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_device_count_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sparkplug._host.node_view._DEVICES_MAX", 2)
     seen = Seen(nbirth())
     for number in range(3):
@@ -332,7 +332,7 @@ def test_a_device_may_give_its_aliases_anew() -> None:
     assert seen.view.devices["other"].online
 
 
-def test_a_birth_with_names_that_are_no_names_is_taken_as_far_as_it_goes() -> None:
+def test_birth_with_invalid_names_is_partly_accepted() -> None:
     seen = Seen()
     told = seen.get(nbirth(metrics=[Metric(None, 5, T0, 3, 1), metric("a", 1, 2)]))
     assert refused(told[-1:]) == "a metric has no name"
@@ -370,7 +370,7 @@ def test_a_waiting_message_that_cannot_be_read_does_not_stop_the_others() -> Non
     assert seen.value() == 5
 
 
-def test_with_the_link_all_is_lost_until_the_next_birth() -> None:
+def test_lost_link_makes_the_node_unknown_until_its_next_birth() -> None:
     seen = alive()
     seen.get(data(T0 + 3, 3, 5))  # waits for seq 2
     told = seen.view.link_lost(T0 + 9)

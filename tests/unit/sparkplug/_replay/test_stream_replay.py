@@ -194,7 +194,7 @@ def test_sessions_shorter_than_the_window_make_progress() -> None:
     assert rig.replay.floor() == len(rig.log)
 
 
-def test_what_exceeds_the_packet_size_is_refused_once_and_leaves_no_gap() -> None:
+def test_oversized_message_is_refused_once_and_leaves_no_gap() -> None:
     rig = Rig().after_delivery()
     rig.source.send("DATA", "plc", [Pb.Metric(alias=2, bytes_value=bytes(500))])
     rig.source.data()

@@ -79,7 +79,7 @@ def test_a_message_is_settled_when_all_its_parts_are_confirmed() -> None:
     assert rig.out.settled() == [1]
 
 
-def test_what_was_lost_waits_again_in_its_order() -> None:
+def test_unconfirmed_messages_are_requeued_in_order() -> None:
     rig = Rig()
     rig.born()
     for key in (1, 2):
@@ -104,11 +104,11 @@ def test_what_was_lost_waits_again_in_its_order() -> None:
         (Metric("a", datatype=DataType.Int32, value="x"), None),
     ],
 )
-def test_only_what_can_be_written_is_said(one: Metric, said: Metric | None) -> None:
+def test_only_encodable_metrics_are_published(one: Metric, said: Metric | None) -> None:
     assert sayable(one) == said
 
 
-def test_a_quality_that_is_none_does_not_keep_the_value_back() -> None:
+def test_invalid_quality_does_not_block_the_value() -> None:
     one = metric("a")
     one.properties = PropertySet({"Quality": PropertyValue(DataType.Int32, 7)})
     assert sayable(one) == metric("a")

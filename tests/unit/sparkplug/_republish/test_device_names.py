@@ -15,7 +15,7 @@ def test_no_two_sources_get_the_same_name() -> None:
     assert names == ["a:b", "a:b:c", "a%3Ab:c", "a:b%3Ac", "a%253Ab:c"]
 
 
-def test_template_references_are_ours_and_find_back() -> None:
+def test_template_references_round_trip() -> None:
     inner = Metric("in", datatype=DataType.Template, value=Template(template_ref="Inner"))
     outer = Metric("Outer", datatype=DataType.Template, value=Template(metrics=[inner], is_definition=True))
     own = to_own(outer, ID)

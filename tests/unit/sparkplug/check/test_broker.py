@@ -45,7 +45,7 @@ def test_a_broker_that_conforms_and_is_aware() -> None:
     }
 
 
-def test_what_a_broker_may_not_do() -> None:
+def test_broker_violations() -> None:
     assert failed([sent(QOS0), got(replace(QOS0, qos=1))]) == {f"{PLAIN}-qos1"}
     assert failed([sent(KEPT), got(replace(KEPT, payload=b"other"))]) == {f"{PLAIN}-retained"}
     birth = nbirth()
@@ -55,7 +55,7 @@ def test_what_a_broker_may_not_do() -> None:
     assert failed([published(birth), older]) == {f"{AWARE}-store", f"{AWARE}-nbirth-mqtt-topic"}
 
 
-def test_what_was_replaced_may_be_on_its_way_for_a_moment() -> None:
+def test_replaced_retained_message_may_still_be_in_transit() -> None:
     kept = [replace(KEPT, payload=text) for text in (b"a", b"b", b"c")]
     seen = [Published("p", T0 + ms, one) for ms, one in zip((0, 10, 5000), kept, strict=True)]
     for payload, ms, fails in ((b"a", 20, False), (b"b", 5010, False), (b"a", 5010, True), (b"b", 6001, True)):
@@ -65,7 +65,7 @@ def test_what_was_replaced_may_be_on_its_way_for_a_moment() -> None:
         )
 
 
-def test_what_was_published_is_not_remembered_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_published_messages_are_not_remembered_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sparkplug.check.broker._RECENT_MAX", 2)
     others = [sent(Publish(topic, b"", 0, False)) for topic in "ab"]
     assert f"{PLAIN}-qos0" in judged([sent(QOS0), others[0], got(QOS0)])[Outcome.PASS]
@@ -88,5 +88,5 @@ def test_a_death_with_the_time_of_its_delivery() -> None:
     assert f"{AWARE}-ndeath-timestamp" in judged(will_of(last, last))[Outcome.NOT_EXERCISED]
 
 
-def test_what_was_published_before_the_watching_is_not_judged() -> None:
+def test_traffic_before_the_check_is_not_judged() -> None:
     assert failed([got(replace(KEPT, retain=True)), got(Publish("$sparkplug/certificates/x", b"", 1, True))]) == set()

@@ -125,7 +125,7 @@ class Plant:
         return self.checker.findings()
 
 
-def test_our_own_machines_meet_what_binds_them() -> None:
+def test_own_state_machines_conform() -> None:
     findings = Plant().findings()
     assert [(one.id, one.evidence) for one in findings if one.outcome is Outcome.FAIL] == []
     must = [one for one in findings if one.level == "MUST"]
@@ -164,7 +164,7 @@ def test_no_payload_stops_the_checker(draw: st.DataObject) -> None:
     checker.findings()
 
 
-def test_what_is_not_sparkplug_is_not_judged() -> None:
+def test_non_sparkplug_traffic_is_not_judged() -> None:
     checker = Checker()
     checker.see(Published("c", 0, Publish("plant/temperature", b"21", 0, True)))
     assert all(one.outcome is Outcome.NOT_EXERCISED for one in checker.findings())

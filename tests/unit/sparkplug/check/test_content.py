@@ -20,7 +20,7 @@ def with_birth(text: str) -> set[str]:
     return failed(seen)
 
 
-def test_a_session_as_it_should_be_fails_nothing() -> None:
+def test_conforming_session_passes() -> None:
     assert after_births(data(T0, 2, 5), data(T0, 3, 6, device="d", alias=2)) == set()
     assert with_birth(f'name: "x" {AT} datatype: 3 int_value: 1') == set()
 

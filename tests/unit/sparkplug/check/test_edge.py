@@ -255,7 +255,7 @@ def test_one_server_at_a_time() -> None:
     assert failed([connected(), left(), other]) == set()
 
 
-def test_who_watches_from_midway_judges_no_more_than_it_saw() -> None:
+def test_late_observer_judges_only_what_it_saw() -> None:
     """What a subscriber sees: no CONNECT, and perhaps no birth."""
     assert failed([published(data(T0, 77, 5)), published(data(T0, 78, 6))]) == set()
     found = judged([published(nbirth(T0)), published(dbirth(T0, 1)), published(data(T0, 2, 5))])

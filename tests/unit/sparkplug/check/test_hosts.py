@@ -51,7 +51,7 @@ def online(*more: Observation) -> list[Observation]:
     return [connect(), SUBSCRIBED, says(said(True)), *more]
 
 
-def test_a_host_as_it_should_be_fails_nothing() -> None:
+def test_conforming_host_passes() -> None:
     found = judged(online(says(said(False, T0 + 5), T0 + 5), LEFT))
     assert found[Outcome.FAIL] == set()
     assert {f"{APP}-termination", f"{APP}-disconnect-intentional", f"{TOPIC}-birth-required"} <= found[Outcome.PASS]
@@ -131,7 +131,7 @@ def test_leaving() -> None:
     assert failed(online(replace(LEFT, reason=None))) == set()
 
 
-def test_a_host_contradicts_who_says_that_it_is_offline() -> None:
+def test_host_corrects_a_false_offline_state() -> None:
     id = "message-flow-hid-sparkplug-state-message-delivered"
     wrong = reads((STATE, said(False, T0 - 5).payload))
     assert id in judged(online(wrong, says(said(True))))[Outcome.PASS]
@@ -166,7 +166,7 @@ def test_order() -> None:
     assert f"{REORDER}-start" in in_order[Outcome.NOT_EXERCISED]
 
 
-def test_deaths_that_a_host_takes_in() -> None:
+def test_host_handles_deaths() -> None:
     gone = [reads(nbirth()), reads(dbirth(T0, 1)), reads(ndeath(), T0 + 9)]
     device, node = Marked("h", T0 + 9, ID, "d", T0 + 9, True), Marked("h", T0 + 9, ID, None, T0 + 9, True)
     assert failed(online(*gone, device, node)) == set()

@@ -30,6 +30,6 @@ def test_evidence_is_bounded() -> None:
     assert (found.unmet, found.evidence) == (100, ("0", "1", "2", "3", "4"))
 
 
-def test_an_id_that_is_none_is_a_mistake() -> None:
+def test_unknown_requirement_id_raises() -> None:
     with pytest.raises(AssertionError, match="no-such-id"):
         Verdicts().met("no-such-id")

@@ -92,7 +92,7 @@ def test_a_map_that_bmaptool_wrote(tmp_path: Path) -> None:
         ('<bmap version="2.0"><ImageSize>1</ImageSize><BlockSize>1</BlockSize></bmap>', "no Range"),
     ],
 )
-def test_a_damaged_map_is_refused_in_one_line(tmp_path: Path, text: str, said: str) -> None:
+def test_damaged_map_gives_a_one_line_error(tmp_path: Path, text: str, said: str) -> None:
     file = tmp_path / "map"
     file.write_text(text)
     with pytest.raises(BmapError) as refused:

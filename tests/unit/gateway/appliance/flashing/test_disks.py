@@ -51,7 +51,7 @@ def refused(disk: Any, image_bytes: int | None = GIB, forced: bool = False, comm
 
 
 @pytest.mark.parametrize("forced", [False, True])
-def test_the_disk_of_the_system_is_never_taken(forced: bool) -> None:
+def test_system_disk_is_always_refused(forced: bool) -> None:
     said = refused(one(*LAPTOP["blockdevices"], name="nvme0n1"), forced=forced)
     assert said == "/dev/nvme0n1: this system runs from it (Disk X, 8.0 GiB, 000000001206)"
     swap = one(row("sdx", children=[part("sdx1", "sdx", mountpoints=["[SWAP]"])]))
@@ -62,7 +62,7 @@ def test_the_disk_of_the_system_is_never_taken(forced: bool) -> None:
     refuse(hidden, GIB, forced, "root=PARTUUID=8a1b-02")
 
 
-def test_mounted_and_fixed_disks_want_to_be_named() -> None:
+def test_mounted_and_fixed_disks_need_force() -> None:
     mounted = one(*LAPTOP["blockdevices"], name="sdb")
     assert refused(mounted) == "/dev/sdb: in use, mounted at /media/me/CARD; unmount it, or use --force sdb"
     fixed = one(*LAPTOP["blockdevices"], name="sda")
@@ -72,7 +72,7 @@ def test_mounted_and_fixed_disks_want_to_be_named() -> None:
         refuse(disk, GIB, True, "")
 
 
-def test_what_no_force_helps() -> None:
+def test_refusals_that_force_cannot_override() -> None:
     stick = one(row("sdd"))
     assert refused(stick, 8 * GIB + 1, True) == "/dev/sdd: too small, 8.0 GiB for an image of 8.0 GiB"
     refuse(stick, 8 * GIB, False, "")
@@ -83,7 +83,7 @@ def test_what_no_force_helps() -> None:
     assert "a crypt, expected a whole disk" in refused(one(row("x", type="crypt")), forced=True)
 
 
-def test_those_that_can_be_had() -> None:
+def test_flashable_disks_are_listed() -> None:
     found = candidates(disks(json.dumps(LAPTOP)), "")
     assert [disk.name for disk in found] == ["sdd", "mmcblk0"]
     assert found[0].shown() == "Generic STORAGE DEVICE, 8.0 GiB, 000000001206"
@@ -110,6 +110,6 @@ def test_a_file_is_no_device(tmp_path: Path) -> None:
         is_device(Path("/dev/sdzz"))
 
 
-def test_what_lsblk_does_not_know(tmp_path: Path) -> None:
+def test_device_unknown_to_lsblk(tmp_path: Path) -> None:
     with pytest.raises(DiskError, match="lsblk"):
         facts(tmp_path)

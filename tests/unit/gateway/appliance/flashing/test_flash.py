@@ -37,7 +37,7 @@ def bmap(image: Path) -> Bmap:
     return write_bmap(image, image.with_name("image.bmap"), [(3 * MIB, 4 * MIB)])
 
 
-def test_into_a_file(image: Path, tmp_path: Path) -> None:
+def test_flash_into_a_file(image: Path, tmp_path: Path) -> None:
     target = tmp_path / "target"
     target.write_bytes(b"longer" * 3 * MIB)
     steps: list[tuple[str, int, int]] = []
@@ -58,7 +58,7 @@ def test_sizes_at_the_edges(tmp_path: Path, count: int) -> None:
     assert (tmp_path / "target").read_bytes() == (tmp_path / "image").read_bytes()
 
 
-def test_only_what_the_map_has_is_written(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_only_mapped_blocks_are_written(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     target = tmp_path / "target"
     done = flash(image, bmap, target, False, quiet)
     assert target.read_bytes() == image.read_bytes()
@@ -66,7 +66,7 @@ def test_only_what_the_map_has_is_written(image: Path, bmap: Bmap, tmp_path: Pat
     assert target.stat().st_blocks * 512 < 7 * MIB
 
 
-def test_packed_with_its_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_compressed_image_with_block_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     packed = tmp_path / "image.gz"
     packed.write_bytes(gzip.compress(image.read_bytes()))
     steps: list[tuple[str, int, int]] = []
@@ -76,7 +76,7 @@ def test_packed_with_its_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     assert steps[0] == ("write", 0, 6 * MIB + 3)
 
 
-def test_a_disk(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_flash_to_a_disk(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     backing = tmp_path / "disk"
     old = os.urandom(16 * MIB)
     backing.write_bytes(old)
@@ -90,7 +90,7 @@ def test_a_disk(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     assert found[15 * MIB :] == bytes(MIB)  # where the table of the partitions before has its copy
 
 
-def test_a_disk_that_somebody_holds(image: Path, tmp_path: Path) -> None:
+def test_busy_disk_is_refused(image: Path, tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(bytes(16 * MIB))
     with loop_device(tmp_path / "disk") as device:
         holder = os.open(device, os.O_RDWR | os.O_EXCL)
@@ -123,7 +123,7 @@ def at(phase: str, when: Callable[[int], bool], act: Callable[[], object]) -> Ca
     return progress
 
 
-def test_cut_in_the_middle_nothing_boots(image: Path, tmp_path: Path) -> None:
+def test_interrupted_flash_is_not_bootable(image: Path, tmp_path: Path) -> None:
     target = tmp_path / "target"
 
     def stop() -> None:
@@ -136,7 +136,7 @@ def test_cut_in_the_middle_nothing_boots(image: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("offset", [0, 5 * MIB, 10 * MIB + 2])
-def test_a_byte_that_is_read_back_otherwise(image: Path, tmp_path: Path, offset: int) -> None:
+def test_verification_detects_a_changed_byte(image: Path, tmp_path: Path, offset: int) -> None:
     target = tmp_path / "target"
 
     def flip() -> None:
@@ -153,7 +153,7 @@ def test_a_byte_that_is_read_back_otherwise(image: Path, tmp_path: Path, offset:
     assert target.read_bytes()[:HEAD_BYTES] == bytes(HEAD_BYTES)
 
 
-def test_a_byte_that_the_map_leaves_out_does_not_count(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_verification_ignores_unmapped_bytes(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     target = tmp_path / "target"
 
     def flip() -> None:
@@ -164,7 +164,7 @@ def test_a_byte_that_the_map_leaves_out_does_not_count(image: Path, bmap: Bmap, 
     flash(image, bmap, target, False, at("verify", lambda done: not done, flip))
 
 
-def test_an_image_that_is_not_that_of_the_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_image_that_does_not_match_its_map_is_refused(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     data = bytearray(image.read_bytes())
     data[8 * MIB] ^= 1
     image.write_bytes(data)

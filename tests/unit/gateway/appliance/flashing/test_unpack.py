@@ -33,7 +33,7 @@ PACKINGS = ["plain", "xz", "gz", pytest.param("zst", marks=zstd_here)]
 
 
 @pytest.mark.parametrize("packing", PACKINGS)
-def test_comes_out_as_it_went_in(tmp_path: Path, packing: str) -> None:
+def test_decompression_round_trip(tmp_path: Path, packing: str) -> None:
     path = packed(tmp_path, packing)
     with Unpacked(path) as source:
         assert source.image_bytes == (len(DATA) if packing in ("plain", "zst") else None)
@@ -48,7 +48,7 @@ def test_comes_out_as_it_went_in(tmp_path: Path, packing: str) -> None:
 
 @pytest.mark.parametrize("packing", PACKINGS[1:])
 @pytest.mark.parametrize("fault", ["cut", "changed"])
-def test_a_damaged_one_is_refused(tmp_path: Path, packing: str, fault: str) -> None:
+def test_damaged_image_is_refused(tmp_path: Path, packing: str, fault: str) -> None:
     path = packed(tmp_path, packing)
     data = bytearray(path.read_bytes())
     if fault == "cut":
@@ -62,7 +62,7 @@ def test_a_damaged_one_is_refused(tmp_path: Path, packing: str, fault: str) -> N
     assert "\n" not in str(refused.value)
 
 
-def test_none_at_all(tmp_path: Path) -> None:
+def test_missing_image(tmp_path: Path) -> None:
     with pytest.raises(ImageError, match="No such file"):
         Unpacked(tmp_path / "none")
     (tmp_path / "empty").touch()

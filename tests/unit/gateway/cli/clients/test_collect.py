@@ -85,9 +85,7 @@ async def until_somebody_listens(client: Client, topic: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["m.db", "m.jsonl"])
-async def test_what_comes_while_it_is_away_is_there_when_it_comes_back(
-    broker: Broker, name: str, tmp_path: Path
-) -> None:
+async def test_messages_queued_while_offline_are_collected(broker: Broker, name: str, tmp_path: Path) -> None:
     path, port = tmp_path / name, broker.port
     assert (await asyncio.to_thread(ran, "t/#", "-o", path, "-p", port, "-n", 0))[0] == 0
     await publish(port, 0, 250)
@@ -103,7 +101,7 @@ async def test_what_comes_while_it_is_away_is_there_when_it_comes_back(
     assert payloads(path) == [b"%d" % number for number in range(250)]
 
 
-async def test_a_gateways_lag_and_what_it_named(broker: Broker, tmp_path: Path) -> None:
+async def test_lag_and_ingest_ids_are_reported(broker: Broker, tmp_path: Path) -> None:
     path, port = tmp_path / "m.jsonl", broker.port
     assert (await asyncio.to_thread(ran, "spBv1.0/#", "-o", path, "-p", port, "-n", 0))[0] == 0
     await publish(port, 0, 3, "spBv1.0/g/NDATA/e")
@@ -118,7 +116,7 @@ async def test_a_gateways_lag_and_what_it_named(broker: Broker, tmp_path: Path) 
     assert all(["forebay-qos", "1"] in row["properties"]["user"] for row in rows)
 
 
-async def test_it_waits_for_a_broker_that_is_not_there_yet(tmp_path: Path) -> None:
+async def test_waits_for_the_broker_to_start(tmp_path: Path) -> None:
     port = free_port()
     process = started("t/#", "-o", tmp_path / "m.db", "-p", port, "--progress", 0)
     broker = Broker(tmp_path / "data", port=port)
@@ -146,7 +144,7 @@ async def test_a_stop_without_a_broker_is_no_failure(tmp_path: Path) -> None:
     assert (await asyncio.to_thread(finished, process))[0] == 0
 
 
-def test_a_session_that_the_broker_does_not_keep_is_said(forebay: Forebay, tmp_path: Path) -> None:
+def test_warns_if_the_broker_does_not_keep_the_session(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"mqtt.max_session_expiry_interval": "1m"}) as broker:
         to = ("collect", "t/#", "-o", "m.db", "-p", str(broker.port), "-n", "0")
         code, _, err = forebay(*to, "--expiry", "1h")

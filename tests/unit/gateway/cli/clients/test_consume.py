@@ -32,7 +32,7 @@ def program(name: str, text: str) -> None:
     Path(f"{name}.py").write_text(text)
 
 
-def test_check_tells_what_would_be_subscribed_to(forebay: Forebay) -> None:
+def test_check_prints_the_subscriptions(forebay: Forebay) -> None:
     program("con_check", PROGRAM.format(port=1, name="con"))
     assert forebay("consume", "--check", "con_check:app") == (0, "con/# (QoS 2): archive\n", "")
 
@@ -51,7 +51,7 @@ def test_check_tells_what_would_be_subscribed_to(forebay: Forebay) -> None:
          "con_g:app: no handlers are registered"),
     ],
 )  # fmt: skip
-def test_what_cannot_start_is_one_line(forebay: Forebay, name: str, text: str, target: str, line: str) -> None:
+def test_start_errors_give_one_line(forebay: Forebay, name: str, text: str, target: str, line: str) -> None:
     program(name, text)
     result = forebay("consume", target)
     assert (result.code, result.out) == (2, "")
@@ -59,7 +59,7 @@ def test_what_cannot_start_is_one_line(forebay: Forebay, name: str, text: str, t
     assert result.err.count("\n") == 1
 
 
-def test_a_form_of_lines_that_is_none(forebay: Forebay) -> None:
+def test_invalid_log_format_is_refused(forebay: Forebay) -> None:
     assert forebay("consume", "--log", "xml", "x:y").err == 'forebay: --log "xml": expected text or json\n'
 
 
@@ -78,7 +78,7 @@ def started(broker: Broker, path: Path, *options: str) -> "subprocess.Popen[str]
     )  # fmt: skip
 
 
-def test_it_runs_until_it_is_told_to_stop(broker: Broker, tmp_path: Path) -> None:
+def test_runs_until_signalled(broker: Broker, tmp_path: Path) -> None:
     name = tmp_path.name
     with started(broker, tmp_path, "--log", "json", "--json") as process:
         assert process.stdout is not None

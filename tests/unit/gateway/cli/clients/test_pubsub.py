@@ -61,7 +61,7 @@ def test_a_retained_message(forebay: Forebay, broker: Broker) -> None:
     assert forebay("sub", "t/r", "-n", "1", "-w", "10", "-p", str(broker.port)).out == "last\n"
 
 
-def test_leaving_after_a_time(forebay: Forebay, broker: Broker) -> None:
+def test_sub_exits_after_its_time_limit(forebay: Forebay, broker: Broker) -> None:
     assert forebay("sub", "t/#", "-w", "0.2", "-p", str(broker.port)) == (0, "", "")
 
 
@@ -79,7 +79,7 @@ def test_users(forebay: Forebay, tmp_path: Path) -> None:
             assert err.count("\n") == 1
 
 
-def test_nobody_listens(forebay: Forebay) -> None:
+def test_no_broker_listening(forebay: Forebay) -> None:
     port = str(free_port())
     for arguments in (("pub", "t", "x", "-p", port), ("sub", "t", "-p", port)):
         code, out, err = forebay(*arguments)
@@ -140,7 +140,7 @@ def test_garbage_instead_of_a_broker(forebay: Forebay) -> None:
     assert err.count("\n") == 1
 
 
-def test_a_terminal_gets_nothing_that_it_would_act_on(forebay: Forebay, broker: Broker) -> None:
+def test_terminal_control_characters_are_escaped(forebay: Forebay, broker: Broker) -> None:
     forebay("pub", "t/\x1b[2J", "a\x1b]0;b\nc", "--retain", "-p", str(broker.port))
     screen, terminal = pty.openpty()
     ended = subprocess.run(

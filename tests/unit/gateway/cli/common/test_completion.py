@@ -28,7 +28,7 @@ def complete(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> Complete:
     return ask
 
 
-def test_client_ids_but_none_that_a_shell_acts_on(complete: Complete, tmp_path: Path) -> None:
+def test_client_ids_with_shell_characters_are_omitted(complete: Complete, tmp_path: Path) -> None:
     line = f"forebay sessions show --data-dir {tmp_path / 'data'} "
     with Broker(tmp_path / "data") as broker:
         for name in ("line-1", "line-2", "line;reboot", "line$(reboot)", "other"):

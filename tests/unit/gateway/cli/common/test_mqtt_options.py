@@ -16,7 +16,7 @@ def test_a_password_needs_a_user(tmp_path: Path) -> None:
         password_of(None, tmp_path / "secret")
 
 
-def test_what_is_no_ca_is_refused(tmp_path: Path) -> None:
+def test_invalid_ca_file_is_refused(tmp_path: Path) -> None:
     assert tls_with(None) is None
     (tmp_path / "ca.pem").write_text("no certificate")
     for name in ("ca.pem", "missing.pem"):

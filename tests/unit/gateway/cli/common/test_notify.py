@@ -9,7 +9,7 @@ from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 
 
-def test_a_running_broker_takes_changes_over(tmp_path: Path) -> None:
+def test_running_broker_applies_changes(tmp_path: Path) -> None:
     settings = load(Sources(options=(("data_dir", str(tmp_path / "data")),)), {})
     tell_broker(settings)  # there is none
     with Broker(tmp_path / "data") as broker:

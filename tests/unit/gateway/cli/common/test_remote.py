@@ -102,7 +102,7 @@ def test_each_command_of_the_list(far: Far, forebay: Forebay) -> None:
         assert said in err and err.count("\n") == 1
 
 
-def test_settings_are_read_and_changed_over_there(far: Far, forebay: Forebay) -> None:
+def test_settings_are_read_and_changed_remotely(far: Far, forebay: Forebay) -> None:
     reader, operator = far.at(READ_ONLY), far.at(OPERATOR)
     assert forebay(*reader, "config", "get", "mqtt.max_inflight").out != "50\n"
     assert forebay(*reader, "config", "set", "mqtt.max_inflight=50").code == 1
@@ -135,7 +135,7 @@ def test_only_the_pinned_authority_and_the_right_token(far: Far, forebay: Foreba
     assert "the token is unknown or was revoked" in err
 
 
-def test_nobody_there(far: Far, forebay: Forebay) -> None:
+def test_unreachable_gateway(far: Far, forebay: Forebay) -> None:
     words = ["--url", f"https://localhost:{free_port()}", "--token-file", str(far.tokens[OPERATOR])]
     code, out, err = forebay(*words, "status")
     assert (code, out) == (3, "")
@@ -159,7 +159,7 @@ def test_nobody_there(far: Far, forebay: Forebay) -> None:
         (("--ca", "none"), "expected --url"),
     ],
 )
-def test_bad_usage_is_one_line(forebay: Forebay, tmp_path: Path, words: tuple[str, ...], said: str) -> None:
+def test_bad_usage_gives_one_line(forebay: Forebay, tmp_path: Path, words: tuple[str, ...], said: str) -> None:
     kept(tmp_path / "empty", "")
     kept(tmp_path / "good", "forebay-x")
     kept(tmp_path / "open", "forebay-x")

@@ -12,12 +12,12 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import confirm, metric_value, print_error, shown, time_of
 
 
-def test_nothing_that_a_terminal_would_act_on() -> None:
+def test_control_characters_are_escaped() -> None:
     assert shown("a\x1b[2Jb\n\u202e") == "a\\x1b[2Jb\\n\\u202e"
     assert shown("grün 温度") == "grün 温度"
 
 
-def test_a_complaint_is_one_line(capfd: pytest.CaptureFixture[str]) -> None:
+def test_error_is_printed_on_one_line(capfd: pytest.CaptureFixture[str]) -> None:
     print_error("a\x1b[2J\nb")
     assert capfd.readouterr() == ("", "forebay: a\\x1b[2J\\nb\n")
 
@@ -64,7 +64,7 @@ def test_ctrl_c_at_a_question_stops_the_command(monkeypatch: pytest.MonkeyPatch)
         confirm("Go on?")
 
 
-def test_where_nobody_answers_the_option_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_prompt_without_input_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
     with open(os.devnull, encoding="utf-8") as nobody:
         for stdin in (nobody, None):
             monkeypatch.setattr(sys, "stdin", stdin)

@@ -31,7 +31,7 @@ def test_init_does_not_write_over_a_file(forebay: Forebay, tmp_path: Path) -> No
     )
 
 
-def test_check_names_what_is_wrong(forebay: Forebay, tmp_path: Path) -> None:
+def test_check_names_the_error(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "f.toml").write_text('[store]\nmax_bytes = "x"\n')
     code, out, err = forebay("config", "check", "--config", "f.toml")
     assert (code, out) == (2, "")

@@ -32,7 +32,7 @@ def test_without_a_gateway(forebay: Forebay, file: Path) -> None:
     assert "max_inflight = 50" in file.read_text()
 
 
-def test_a_running_gateway_takes_over_what_it_can(forebay: Forebay, file: Path, tmp_path: Path) -> None:
+def test_running_gateway_applies_reloadable_settings(forebay: Forebay, file: Path, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", arguments=("-c", str(file))):
         assert forebay("config", "diff", "-c", str(file)).code == 1, "the harness listens elsewhere"
         out = forebay("config", "set", "mqtt.max_inflight=50", "-c", str(file)).out
@@ -79,7 +79,7 @@ def test_a_dry_run_writes_nothing(forebay: Forebay, file: Path) -> None:
         (("rollback",), "no earlier version to roll back to"),
     ],
 )
-def test_refused_in_one_line(forebay: Forebay, file: Path, words: tuple[str, ...], said: str) -> None:
+def test_invalid_change_gives_a_one_line_error(forebay: Forebay, file: Path, words: tuple[str, ...], said: str) -> None:
     before = file.read_text()
     code, out, err = forebay("config", *words, "-c", str(file))
     assert (code, out) == (2, "")

@@ -117,7 +117,7 @@ def test_settings_of_emqx_load_with_their_values(forebay: Forebay, tmp_path: Pat
     ]
 
 
-def test_what_does_not_carry_over_is_a_line_each_and_tells_no_secret(forebay: Forebay, tmp_path: Path) -> None:
+def test_unconverted_keys_are_reported_without_secrets(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "b.env").write_text(_TBMQ_ENV)
     err = forebay("config", "import", "tbmq", "b.env").err
     lines = err.splitlines()
@@ -155,7 +155,9 @@ def test_what_does_not_carry_over_is_a_line_each_and_tells_no_secret(forebay: Fo
         ("emqx", "mqtt {", 'line 1: end of file: expected "}"'),
     ],
 )
-def test_bad_input_is_one_line_and_2(forebay: Forebay, tmp_path: Path, broker: str, text: str, line: str) -> None:
+def test_bad_input_gives_one_line_and_exit_code_2(
+    forebay: Forebay, tmp_path: Path, broker: str, text: str, line: str
+) -> None:
     (tmp_path / "bad").write_text(text)
     code, out, err = forebay("config", "import", broker, "bad", "--out", "f.toml")
     assert (code, out) == (2, "")

@@ -71,7 +71,7 @@ def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, f
         (("remove", "h"), 2, "no such collector"),
     ],
 )
-def test_what_is_wrong_is_one_line_and_changes_nothing(
+def test_invalid_input_gives_one_line_and_changes_nothing(
     forebay: Forebay, tmp_path: Path, file: Path, arguments: tuple[str, ...], code: int, words: str
 ) -> None:
     result = forebay("collector", *arguments, "-c", str(file))
@@ -96,14 +96,14 @@ def test_a_name_that_is_taken(forebay: Forebay, tmp_path: Path, file: Path) -> N
     assert file.read_text() == START
 
 
-def test_a_rule_before_it_that_wins_is_told(forebay: Forebay, file: Path) -> None:
+def test_earlier_overriding_rule_is_reported(forebay: Forebay, file: Path) -> None:
     file.write_text(START + '[[client_type]]\nclient_id = "*"\ntype = "device"\n')
     result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
     assert result.code == 0
     assert "makes h a device" in result.err
 
 
-def test_a_running_broker_lets_it_in_at_once(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+def test_running_broker_admits_the_collector_at_once(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     with Broker(tmp_path / "data", arguments=["--config", str(file)]) as broker:
         told = json.loads(forebay("collector", "add", "other", "h", "-t", "line/#", "-c", str(file), "--json").out)
         login: dict[str, Any] = {"username": "h", "password": told["password"], "clean": False}

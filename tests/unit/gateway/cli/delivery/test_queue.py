@@ -51,13 +51,13 @@ def test_export(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
     assert (code, err) == (1, f"forebay: {file}: already exists\n")
 
 
-def test_no_such_queue_is_one_line(forebay: Forebay, broker: Broker) -> None:
+def test_unknown_queue_gives_a_one_line_error(forebay: Forebay, broker: Broker) -> None:
     code, out, err = forebay("queue", "peek", "nobody", "--data-dir", str(broker.data_dir))
     assert (code, out) == (1, "")
     assert "nobody: no session or group" in err and err.count("\n") == 1
 
 
-def test_drop_asks_counts_and_leaves_who_is_there(forebay: Forebay, broker: Broker) -> None:
+def test_drop_confirms_counts_and_spares_connected_clients(forebay: Forebay, broker: Broker) -> None:
     data = ("--data-dir", str(broker.data_dir))
     assert forebay("queue", "drop", "s", "--yes", *data).code == 3, "no gateway runs"
     with broker:
@@ -106,7 +106,7 @@ def test_replay_drops_and_counts_sparkplug_commands(forebay: Forebay, tmp_path: 
     "line",
     ["no json", "[" * 9999, "[]", '{"topic": "a"}', '{"topic": "a/#", "qos": 1, "payload": "", "retain": false}'],
 )
-def test_a_file_that_is_none_is_refused_before_anything_is_sent(forebay: Forebay, tmp_path: Path, line: str) -> None:
+def test_invalid_file_is_refused_before_publishing(forebay: Forebay, tmp_path: Path, line: str) -> None:
     file = tmp_path / "bad.jsonl"
     file.write_text(line + "\n")
     code, out, err = forebay("queue", "replay", str(file))

@@ -10,7 +10,7 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
 
 
-def test_show_tells_what_waits_under_each_priority(forebay: Forebay, tmp_path: Path) -> None:
+def test_show_lists_the_queue_per_priority(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data", {"mqtt.mqueue_priorities": "a/alarm=200"}) as broker:
         with Wire.connect(broker.port, "s", clean=False) as wire:
@@ -27,7 +27,7 @@ def test_show_tells_what_waits_under_each_priority(forebay: Forebay, tmp_path: P
         assert [(rank["priority"], rank["queue_messages"]) for rank in row["priorities"]] == [(200, 2), (0, 1)]
 
 
-def test_names_that_a_terminal_would_act_on(forebay: Forebay, tmp_path: Path) -> None:
+def test_control_characters_in_names_are_escaped(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "a\x1b[2J") as wire:
         wire.subscribe("t/\x1b[31m", qos=1)

@@ -22,7 +22,7 @@ def test_given_rates(forebay: Forebay) -> None:
         assert word in out, word
 
 
-def test_json_and_what_does_not_fit(forebay: Forebay) -> None:
+def test_json_output_and_a_load_that_does_not_fit(forebay: Forebay) -> None:
     code, out, _ = forebay(
         "size", "--rate", "1000", "--payload", "10000", "--outage", "7d", "--board", "pi-4", "--json"
     )
@@ -67,7 +67,7 @@ def test_endurance_of_the_part_in_use(forebay: Forebay) -> None:
     assert other["years"] < usual["years"]
 
 
-def test_the_flash_with_collectors_there_and_away(forebay: Forebay) -> None:
+def test_flash_wear_with_collectors_online_and_offline(forebay: Forebay) -> None:
     told = json.loads(forebay("size", "--rate", "50", "--json").out)
     assert told["flash_year_online"] < told["flash_year"] < told["flash_year_away"]
     for option, end in (("0", "flash_year_online"), ("365", "flash_year_away")):
@@ -77,7 +77,7 @@ def test_the_flash_with_collectors_there_and_away(forebay: Forebay) -> None:
     assert "collectors online" in lines and "collectors offline" in lines
 
 
-def test_written_to_the_file(forebay: Forebay, tmp_path: Path) -> None:
+def test_settings_are_written_to_the_file(forebay: Forebay, tmp_path: Path) -> None:
     file = tmp_path / "forebay.toml"
     file.write_text("# ours\nstore.max_bytes = 2000000\n")
     assert forebay("size", "--rate", "50", "--write", "-c", str(file)).code == 0
@@ -96,7 +96,7 @@ def test_written_to_the_file(forebay: Forebay, tmp_path: Path) -> None:
         (("--rate", "1", "--write"), "--config"),
     ],
 )
-def test_wrong_usage_is_one_line(forebay: Forebay, arguments: tuple[str, ...], words: str) -> None:
+def test_wrong_usage_gives_one_line(forebay: Forebay, arguments: tuple[str, ...], words: str) -> None:
     result = forebay("size", *arguments)
     assert result.code == 2
     assert words in result.err and result.err.count("\n") == 1
@@ -113,7 +113,7 @@ def test_measured_on_a_running_broker(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("size", "--measure", "1s", *data).code == 3
 
 
-def test_between_two_statuses() -> None:
+def test_load_between_two_status_reports() -> None:
     def status(count: int, size: int) -> dict[str, Any]:
         counters = {f"received_qos{qos}": count if qos == 1 else 0 for qos in (0, 1, 2)}
         counters |= {f"received_bytes_qos{qos}": size if qos == 1 else 0 for qos in (0, 1, 2)}

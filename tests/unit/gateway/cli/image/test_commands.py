@@ -9,7 +9,7 @@ from tests.support.process.command import Forebay
 TOP = Path(__file__).parents[5]
 
 
-def test_the_group_is_there(forebay: Forebay) -> None:
+def test_image_command_group_exists(forebay: Forebay) -> None:
     result = forebay("image", "--help")
     assert result.code == 0
     for name in ("build", "verify", "flash"):

@@ -49,7 +49,7 @@ def node(tmp_path: Path) -> Path:
     return path
 
 
-def test_into_a_file(forebay: Forebay, image: Path) -> None:
+def test_flash_into_a_file(forebay: Forebay, image: Path) -> None:
     code, out, err = forebay("image", "flash", "image", "new")
     assert code == 0, err
     assert out.startswith("new: 5.0 MiB written in ")
@@ -57,7 +57,7 @@ def test_into_a_file(forebay: Forebay, image: Path) -> None:
     assert Path("new").read_bytes() == image.read_bytes()
 
 
-def test_a_file_that_is_there_is_asked_for_by_name(forebay: Forebay, image: Path) -> None:
+def test_overwriting_a_file_needs_confirmation(forebay: Forebay, image: Path) -> None:
     Path("there").write_bytes(b"precious")
     code, _, err = forebay("image", "flash", "image", "there", stdin=b"their\n")
     assert code == 1 and "nothing was written" in err
@@ -106,7 +106,7 @@ def test_a_mounted_disk(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     assert (tmp_path / "disk").read_bytes()[: 5 * MIB] == image.read_bytes()
 
 
-def test_the_disk_of_the_system(forebay: Forebay, image: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_system_disk_is_refused(forebay: Forebay, image: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     target = node(tmp_path)
     system = row("sdq", path=str(target), children=[part("sdq1", "sdq", mountpoints=["/"])])
     lsblk_says(monkeypatch, tmp_path, system)
@@ -115,7 +115,7 @@ def test_the_disk_of_the_system(forebay: Forebay, image: Path, tmp_path: Path, m
         assert code == 1 and err.startswith(f"forebay: {target}: this system runs from it")
 
 
-def test_a_removable_disk_is_shown_and_asked_for_by_name(
+def test_removable_disk_needs_confirmation_by_name(
     forebay: Forebay, image: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     target = node(tmp_path)
@@ -130,7 +130,7 @@ def test_a_removable_disk_is_shown_and_asked_for_by_name(
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])
-def test_cut_in_the_middle(tmp_path: Path, end: signal.Signals) -> None:
+def test_interrupted_flash(tmp_path: Path, end: signal.Signals) -> None:
     """A partly written disk must not boot. The image comes through a pipe, so that the write can be interrupted."""
     pipe, target, data = tmp_path / "pipe", tmp_path / "target", os.urandom(24 * MIB)
     os.mkfifo(pipe)
@@ -159,13 +159,13 @@ def test_cut_in_the_middle(tmp_path: Path, end: signal.Signals) -> None:
     assert target.read_bytes()[:HEAD_BYTES] == bytes(HEAD_BYTES)
 
 
-def test_a_disk_onto_itself(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_flashing_a_disk_onto_itself_is_refused(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     with loop_device(image) as device:
         found = forebay("image", "flash", str(device), str(device), "--force", device.name)
     assert found == (1, "", f"forebay: {device}: the image itself is on it\n")
 
 
-def test_bad_input_is_one_line(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_bad_input_gives_one_line(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(image)
     before = image.read_bytes()
     for arguments, code, said in (

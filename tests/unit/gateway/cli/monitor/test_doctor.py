@@ -43,7 +43,7 @@ def test_a_warning_alone_is_exit_code_1(forebay: Forebay, tmp_path: Path) -> Non
         assert "durability_os" in out
 
 
-def test_wrong_options_and_no_broker_are_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_wrong_options_and_no_broker_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     code, out, err = forebay("doctor", *data, "--outage", "soon")
     assert (code, out) == (2, "")

@@ -10,7 +10,7 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker, free_port
 
 
-def test_what_waits_and_what_was_dropped_is_shown(forebay: Forebay, tmp_path: Path) -> None:
+def test_queued_and_dropped_messages_are_shown(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         with Wire.connect(broker.port, "away", clean=False) as wire:
             wire.subscribe("t/#", qos=1)
@@ -38,7 +38,7 @@ def test_what_waits_and_what_was_dropped_is_shown(forebay: Forebay, tmp_path: Pa
         assert late.rstrip().endswith((" in 10 min", " in 9 min"))
 
 
-def test_an_engine_that_is_down_is_named_with_what_waits_for_it(forebay: Forebay, tmp_path: Path) -> None:
+def test_engine_outage_and_its_backlog_are_shown(forebay: Forebay, tmp_path: Path) -> None:
     pytest.importorskip("nats")
     address = f"nats://127.0.0.1:{free_port()}"
     settings = {"application_log.engine": "nats", "application_log.nats.servers": address}
@@ -50,7 +50,7 @@ def test_an_engine_that_is_down_is_named_with_what_waits_for_it(forebay: Forebay
         assert address in line
 
 
-def test_no_broker_is_3(forebay: Forebay, tmp_path: Path) -> None:
+def test_no_broker_gives_exit_code_3(forebay: Forebay, tmp_path: Path) -> None:
     code, out, err = forebay("status")
     assert (code, out) == (3, "")
     assert (

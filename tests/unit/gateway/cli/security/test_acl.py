@@ -56,7 +56,7 @@ def test_allow_deny_list_remove(forebay: Forebay, tmp_path: Path) -> None:
         (("check", "read", "$share/g"), "$share/g: expected a topic filter"),
     ],
 )
-def test_what_is_no_rule_is_one_line(forebay: Forebay, arguments: tuple[str, ...], error: str) -> None:
+def test_invalid_rule_gives_one_line(forebay: Forebay, arguments: tuple[str, ...], error: str) -> None:
     assert forebay("acl", *arguments) == (2, "", f"forebay: {error}\n")
 
 

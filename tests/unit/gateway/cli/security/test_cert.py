@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.support.process.command import Forebay
 
 
-def test_an_authority_from_start_to_end(forebay: Forebay, tmp_path: Path) -> None:
+def test_ca_life_cycle(forebay: Forebay, tmp_path: Path) -> None:
     code, out, _ = forebay("cert", "init", "--name", "Plant")
     assert code == 0
     assert out == 'tls.client_ca = "var/ca/ca.crt"\ntls.crl = "var/ca/ca.crl"\n'
@@ -32,7 +32,7 @@ def test_an_authority_from_start_to_end(forebay: Forebay, tmp_path: Path) -> Non
     assert forebay("config", "check", *options).code == 0
 
 
-def test_what_cannot_be_done_is_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_failures_give_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("cert", "issue", "plc-1") == (
         1,
         "",

@@ -7,7 +7,7 @@ from gateway.auth.tokens import Tokens
 from tests.support.process.command import Forebay
 
 
-def test_made_listed_revoked(forebay: Forebay, tmp_path: Path) -> None:
+def test_add_list_and_revoke(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     code, out, err = forebay("token", "add", "ann", "--role", "operator", *data)
     assert code == 0
@@ -24,7 +24,7 @@ def test_made_listed_revoked(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("token", "list", *data).out == "monitor (read-only)\n"
 
 
-def test_what_cannot_be_done_is_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_failures_give_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     for command, expected in ((("revoke", "ann"), 1), (("add", "ann", "--role", "root"), 2), (("add", "a:b"), 2)):
         code, out, err = forebay("token", *command, *data)

@@ -33,7 +33,7 @@ def test_password_from_the_environment(forebay: Forebay, tmp_path: Path, monkeyp
     assert Passwords(tmp_path / "d" / "passwd").verify("anna", b"hush")
 
 
-def test_no_way_to_a_password(forebay: Forebay) -> None:
+def test_missing_password_source(forebay: Forebay) -> None:
     code, _, err = forebay("user", "add", "anna")
     assert code == 2
     assert (
@@ -46,7 +46,7 @@ def test_no_way_to_a_password(forebay: Forebay) -> None:
     assert (code, out, err.count("\n")) == (2, "", 1)
 
 
-def test_damage_is_told(forebay: Forebay, tmp_path: Path) -> None:
+def test_damaged_lines_are_reported(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "passwd").write_text("rubbish\n")
     code, out, err = forebay("user", "list", "--data-dir", ".")
     assert (code, out) == (0, "")
@@ -81,7 +81,7 @@ def test_a_user_is_not_added_without_the_role_that_it_should_have(forebay: Foreb
     assert forebay("user", "list").out == ""
 
 
-def test_nobody_gets_a_role_who_is_not_added(forebay: Forebay) -> None:
+def test_failed_add_assigns_no_role(forebay: Forebay) -> None:
     assert forebay("user", "add", "eve", "--role", "operator", "--password-file", "-", stdin=b"\n").code == 2
     assert forebay("user", "add", "a:b", "--role", "operator", "--password-file", "-", stdin=b"x").code == 2
     assert forebay("user", "list").out == ""
@@ -104,7 +104,7 @@ def test_bans(forebay: Forebay) -> None:
         assert forebay("user", *arguments) == (2, "", f"forebay: {error}\n")
 
 
-def test_who_comes_and_goes_is_shown_and_may_come_again(forebay: Forebay, tmp_path: Path) -> None:
+def test_flapping_ban_is_listed_and_can_be_lifted(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     rule = {"flapping_detect.enable": True, "flapping_detect.max_count": 3, "flapping_detect.ban_time": "1h"}
     with Broker(tmp_path / "data", rule) as broker:

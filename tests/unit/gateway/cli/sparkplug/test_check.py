@@ -67,7 +67,7 @@ def births(at: int) -> list[Message]:
     return [nbirth(at, metrics=[metric("speed", 1, 10, at)]), dbirth(at, 1, metrics=[metric("temp", 2, 20, at)])]
 
 
-async def test_a_node_as_it_should_be_passes(broker: Broker) -> None:
+async def test_conforming_node_passes(broker: Broker) -> None:
     at = now()
     found = await checked(broker, [*births(at), data(at, 2, 5), data(at, 3, 6, device="d", alias=2)], "--json")
     assert (found.code, found.err) == (0, "")
@@ -88,7 +88,7 @@ async def test_qos_retain_and_seq_are_seen_as_they_were_sent(broker: Broker) -> 
     assert {"payloads-nbirth-qos", "payloads-nbirth-retain", "payloads-ndata-seq-inc"} <= found.ids("fail")
 
 
-async def test_for_people_what_failed_is_shown_with_evidence(broker: Broker) -> None:
+async def test_text_output_shows_failures_with_evidence(broker: Broker) -> None:
     at = now()
     found = await checked(broker, [*births(at), data(at, 7, 5)])
     assert found.code == 1
@@ -106,14 +106,14 @@ async def test_a_value_that_did_not_change_is_shown_but_no_failure(broker: Broke
     assert "NOT EXERCISED MUST   tck-id-message-flow-edge-node-ncmd-subscribe" in found.out
 
 
-def test_a_node_of_which_nothing_is_seen(broker: Broker, forebay: Forebay) -> None:
+def test_silent_node_fails(broker: Broker, forebay: Forebay) -> None:
     done = forebay("sparkplug", "check", "g/e", "--duration", "0.2", "--port", str(broker.port))
     assert done.code == 1
     assert done.out.startswith("g/e: 0 messages")
 
 
 @pytest.mark.parametrize("node", ["g", "g/", "/e", "g/e/d", "g+/e", ""])
-def test_what_is_no_node_is_an_error_of_use(node: str, forebay: Forebay) -> None:
+def test_invalid_node_is_a_usage_error(node: str, forebay: Forebay) -> None:
     done = forebay("sparkplug", "check", node)
     assert done.code == 2
     assert "expected GROUP/NODE" in done.err

@@ -13,7 +13,7 @@ from tests.unit.sparkplug.vectors import CASES, EDGE, Case
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-def test_json_says_what_the_vector_means(forebay: Forebay, case: Case) -> None:
+def test_json_output_matches_the_vector(forebay: Forebay, case: Case) -> None:
     Path("file").write_bytes(case.reference)
     done = forebay("sparkplug", "decode", "file", "--json")
     assert (done.code, done.err) == (0, "")
@@ -25,7 +25,7 @@ def test_hex_and_stdin(forebay: Forebay) -> None:
     assert (done.code, json.loads(done.out)) == (0, {"timestamp": 1, "seq": 5, "metrics": []})
 
 
-def test_for_people(forebay: Forebay) -> None:
+def test_text_output(forebay: Forebay) -> None:
     metrics = [
         Metric("Temp\x1b[31m", 3, 1_700_000_000_100, DataType.Double, 20.5, is_historical=True),
         Metric("n", None, None, DataType.Int32),
@@ -62,12 +62,12 @@ def test_a_birth_gives_names_and_datatypes(forebay: Forebay) -> None:
     }
 
 
-def test_what_is_unusual_is_said(forebay: Forebay) -> None:
+def test_anomalies_are_reported(forebay: Forebay) -> None:
     Path("file").write_bytes(EDGE["int64_in_int"])
     assert forebay("sparkplug", "decode", "file").err == "forebay: file: metric 'v': Int64 in int_value\n"
 
 
-def test_what_cannot_be_decoded_is_one_line(forebay: Forebay) -> None:
+def test_undecodable_payload_gives_one_line(forebay: Forebay) -> None:
     Path("file").write_bytes(EDGE["truncated"])
     Path("utf").write_bytes(EDGE["bad_utf8_string"])
     Path("hex").write_text("0g")

@@ -51,7 +51,7 @@ def edge(data_dir: Path) -> Iterator[Wire]:
             yield wire
 
 
-def test_a_node_stands_where_the_wire_shows_it(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_level_follows_the_observed_traffic(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     folder = ("--data-dir", str(data_dir))
     (row,) = json.loads(forebay("sparkplug", "ladder", *folder, "--json").out)
     assert (row["node"], row["step"], row["profile"]) == ("g/e", "ingest", "acme-press")
@@ -117,12 +117,12 @@ def test_a_device_that_does_not_obey_stays_where_it_is(forebay: Forebay, edge: W
     assert out.splitlines()[2].startswith("g/e: stays at ingest: data arrives at QoS 0")
 
 
-def test_without_leave_nothing_is_written(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_nothing_is_written_without_confirmation(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     assert forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir), stdin=b"n\n").code == 1
     edge.expect_nothing()
 
 
-def test_what_can_only_be_set_by_hand_is_told(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_manual_upgrade_steps_are_printed(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     upgrade = {"possible": True, "text": "Set QoS to 1."}
     (data_dir / "profiles" / "acme-press.toml").write_text(as_toml({**PROFILE, "upgrade": upgrade}))
     told = forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir))

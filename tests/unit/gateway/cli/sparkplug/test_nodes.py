@@ -40,7 +40,7 @@ def test_nodes_and_rebirth(forebay: Forebay, tmp_path: Path) -> None:
         assert "not connected" in err
 
 
-def test_switched_off_it_says_so(forebay: Forebay, tmp_path: Path) -> None:
+def test_disabled_bridge_is_reported(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"bridge.enabled": False}):
         code, out, err = forebay("sparkplug", "nodes", "--data-dir", str(tmp_path / "data"))
     assert (code, out) == (1, "")

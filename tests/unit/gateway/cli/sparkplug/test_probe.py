@@ -47,7 +47,7 @@ def data(broker: Broker) -> tuple[str, str]:
         ),
     ],
 )
-def test_bad_arguments_are_one_line(
+def test_bad_arguments_give_one_line(
     forebay: Forebay, data: tuple[str, str], arguments: tuple[str, ...], said: str
 ) -> None:
     code, out, err = forebay("sparkplug", "probe", *arguments, *data)
@@ -56,9 +56,7 @@ def test_bad_arguments_are_one_line(
     assert err.count("\n") == 1
 
 
-def test_a_profile_that_is_there_is_not_probed_for_in_vain(
-    forebay: Forebay, data: tuple[str, str], tmp_path: Path
-) -> None:
+def test_existing_profile_is_detected_before_probing(forebay: Forebay, data: tuple[str, str], tmp_path: Path) -> None:
     (tmp_path / "plant-press.toml").touch()
     code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
     assert (code, err) == (2, "forebay: plant-press.toml: already exists; use --force to overwrite\n")
@@ -75,7 +73,9 @@ def test_a_node_that_is_not_there(forebay: Forebay, data: tuple[str, str]) -> No
     assert err.count("\n") == 1
 
 
-def test_nothing_happens_without_leave(forebay: Forebay, broker: Broker, data: tuple[str, str], tmp_path: Path) -> None:
+def test_nothing_happens_without_confirmation(
+    forebay: Forebay, broker: Broker, data: tuple[str, str], tmp_path: Path
+) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
         code, out, err = forebay("sparkplug", "probe", "plant/press", *data, stdin=b"n\n")
         assert code == 1
@@ -86,7 +86,7 @@ def test_nothing_happens_without_leave(forebay: Forebay, broker: Broker, data: t
     assert list(tmp_path.glob("*.toml")) == []
 
 
-def test_no_answer_stops_it(forebay: Forebay, broker: Broker, data: tuple[str, str]) -> None:
+def test_missing_answer_stops_the_probe(forebay: Forebay, broker: Broker, data: tuple[str, str]) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
         code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
         assert code == 1

@@ -27,7 +27,7 @@ def own(tmp_path: Path, text: str, name: str = "acme-press") -> Path:
     return folder / f"{name}.toml"
 
 
-def test_list_has_ours_and_the_operators_own(forebay: Forebay, tmp_path: Path) -> None:
+def test_list_shows_built_in_and_custom_profiles(forebay: Forebay, tmp_path: Path) -> None:
     own(tmp_path, as_toml(OWN))
     data = ("--data-dir", str(tmp_path / "data"))
     code, out, err = forebay("profile", "list", *data)
@@ -41,7 +41,7 @@ def test_list_has_ours_and_the_operators_own(forebay: Forebay, tmp_path: Path) -
     assert sum(row["own"] for row in listed) == 1
 
 
-def test_a_faulty_own_profile_is_told_and_set_aside(forebay: Forebay, tmp_path: Path) -> None:
+def test_invalid_custom_profile_is_reported_and_skipped(forebay: Forebay, tmp_path: Path) -> None:
     path = own(tmp_path, as_toml({**OWN, "title": ""}))
     code, out, err = forebay("profile", "list", "--data-dir", str(tmp_path / "data"))
     assert code == 0
@@ -60,7 +60,7 @@ def test_show_prints_the_file(forebay: Forebay) -> None:
     assert "none is not a profile: expected one of advantech-adam" in err
 
 
-def test_check_tells_each_fault_in_a_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_check_reports_each_fault_on_one_line(forebay: Forebay, tmp_path: Path) -> None:
     good = own(tmp_path, as_toml(OWN))
     assert forebay("profile", "check", str(good)) == (0, f"{good}: valid\n", "")
     bad = own(tmp_path, as_toml({**OWN, "name": "bad", "upgrade": {"possible": 1}}), "bad")
@@ -76,7 +76,7 @@ def test_check_tells_each_fault_in_a_line(forebay: Forebay, tmp_path: Path) -> N
     assert forebay("profile", "check", str(tmp_path / "none.toml")).code == 2
 
 
-def test_match_finds_by_what_is_known(forebay: Forebay, tmp_path: Path) -> None:
+def test_match_finds_profiles_by_device_facts(forebay: Forebay, tmp_path: Path) -> None:
     own(tmp_path, as_toml(OWN))
     data = ("--data-dir", str(tmp_path / "data"))
     found = forebay("profile", "match", "--topic", "spBv1.0/plant/DBIRTH/press-1/pump", *data)

@@ -27,7 +27,7 @@ def test_bad_arguments_are_named_in_one_line(forebay: Forebay, tmp_path: Path, a
     assert result.err.count("\n") == 1
 
 
-def test_a_state_file_that_is_none_is_named(forebay: Forebay, tmp_path: Path) -> None:
+def test_invalid_state_file_is_named(forebay: Forebay, tmp_path: Path) -> None:
     path = tmp_path / "s"
     for text in ("{", '{"version": 1, "bd_seq": 1, "births": [{"topic": "x", "birth": "", "current": 1, "alive": 1}]}'):
         path.write_text(text)
@@ -37,7 +37,7 @@ def test_a_state_file_that_is_none_is_named(forebay: Forebay, tmp_path: Path) ->
         assert result.err.count("\n") == 1
 
 
-def test_a_destination_that_is_not_there_ends_it_with_3_and_a_summary(forebay: Forebay, tmp_path: Path) -> None:
+def test_unreachable_destination_exits_with_3_and_a_summary(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as here:
         result = forebay(
             "sparkplug", "republish", "Out/a", "--to", "127.0.0.1", "--to-port", str(free_port()), "--port",
@@ -49,7 +49,7 @@ def test_a_destination_that_is_not_there_ends_it_with_3_and_a_summary(forebay: F
     assert json.loads((tmp_path / "s").read_text())["bd_seq"] == 0
 
 
-def test_it_leaves_after_its_time(forebay: Forebay, tmp_path: Path) -> None:
+def test_exits_after_its_time_limit(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "here") as here, Broker(tmp_path / "there") as there:
         result = forebay(
             "sparkplug", "republish", "Out/a", "--to", "127.0.0.1", "--to-port", str(there.port), "--port",

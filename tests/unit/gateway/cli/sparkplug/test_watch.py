@@ -41,7 +41,7 @@ def test_values_have_the_names_of_the_birth(forebay: Forebay, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("node", ["g/+", "a/b/c", "#"])
-def test_a_node_that_is_none(forebay: Forebay, node: str) -> None:
+def test_invalid_node_is_refused(forebay: Forebay, node: str) -> None:
     code, out, err = forebay("sparkplug", "watch", node)
     assert (code, out, err.count("\n")) == (2, "", 1)
 

@@ -9,7 +9,7 @@ from gateway.system.boards import names
 from tests.support.process.command import Forebay
 
 
-def test_this_machine(forebay: Forebay) -> None:
+def test_detects_this_machine(forebay: Forebay) -> None:
     told = json.loads(forebay("board", "--json").out)
     assert told["found"] in {*names(), "none"}
     assert told["board"] == told["found"]
@@ -31,7 +31,7 @@ def test_a_board_that_is_set_gives_its_defaults_and_the_file_wins(forebay: Foreb
     assert "bcm2835_wdt, 15 s at most" in out
 
 
-def test_none_is_a_choice(forebay: Forebay) -> None:
+def test_board_can_be_set_to_none(forebay: Forebay) -> None:
     told = json.loads(forebay("board", "--set", "board=none", "--json").out)
     assert (told["board"], told["profile"], told["settings"]) == ("none", None, {})
     assert "none" in forebay("board", "--set", "board=none").out
@@ -54,7 +54,7 @@ def test_the_list_and_a_wrong_name(forebay: Forebay) -> None:
     assert "board" in err and "pi-4" in err
 
 
-def test_a_disk_that_is_no_ssd_is_not_asked_how_worn_it_is(forebay: Forebay) -> None:
+def test_wear_is_queried_only_for_ssds(forebay: Forebay) -> None:
     """/proc is on no disk at all."""
     code, out, err = forebay("board", "--smart", "--data-dir", "/proc/nowhere")
     assert (code, out, err) == (0, "the data directory is not on an SSD: SMART check skipped\n", "")

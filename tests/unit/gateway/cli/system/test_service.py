@@ -21,14 +21,14 @@ needs_tools = pytest.mark.skipif(
 @pytest.mark.parametrize(
     "words", [("install",), ("uninstall",), ("status",), ("status", "--json"), ("install", "--dry-run")]
 )
-def test_without_systemd_it_says_so_in_one_line(forebay: Forebay, words: tuple[str, ...]) -> None:
+def test_missing_systemd_gives_one_line(forebay: Forebay, words: tuple[str, ...]) -> None:
     code, out, err = forebay("service", *words)
     assert (code, out) == (1, "")
     assert err.startswith("forebay: systemd is not running")
     assert err.count("\n") == 1
 
 
-def test_who_is_not_root_is_told(forebay: Forebay, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_non_root_user_gets_an_error(forebay: Forebay, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     for word in ("install", "uninstall"):
         assert forebay("service", word, "--root", str(tmp_path)) == (
@@ -60,7 +60,7 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @needs_tools
-def test_it_installs_once_and_says_what_it_did(forebay: Forebay, environment: Path) -> None:
+def test_install_is_idempotent_and_reports_its_steps(forebay: Forebay, environment: Path) -> None:
     root = str(environment)
     code, out, err = forebay("service", "install", "--root", root, "--dry-run")
     assert (code, err) == (0, "")

@@ -61,7 +61,7 @@ def refused(forebay: Forebay, root: Path, *words: str) -> str:
     return result.err
 
 
-def test_there_and_back(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_update_and_rollback(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     file = str(bundle(tmp_path / "forebay-1.3.0-test.raucb", tmp_path / "keys", NEW, root=b"new root"))
     assert "version 1.3.0; this system runs 1.2.0" in update(forebay, root, "check", file).out
     assert update(forebay, root, "install", file, "--reboot").out.startswith("version 1.3.0 boots next")
@@ -84,7 +84,7 @@ def test_there_and_back(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     assert (found["boots_next"], found["slot"], found["on_trial"]) == ("a", "b", False)
 
 
-def test_an_unhealthy_one_comes_back_by_itself(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_unhealthy_update_rolls_back_automatically(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     file = str(bundle(tmp_path / "forebay-1.3.0-test.raucb", tmp_path / "keys", NEW))
     update(forebay, root, "install", file)
     (root / "boot/loader/entries/b+3.conf").rename(root / "boot/loader/entries/b+2-1.conf")
@@ -110,7 +110,7 @@ def test_a_version_that_rejects_the_settings_rolls_back(forebay: Forebay, root: 
     assert (root / "systemctl").read_text() == "reboot\n"
 
 
-def test_what_is_refused_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_refusals_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     make = partial(bundle, keys=tmp_path / "keys", version=NEW)
     alien = bundle(tmp_path / "alien.raucb", authority(tmp_path / "theirs"), NEW)
     assert "signature verification failed" in refused(forebay, root, "install", str(alien))
@@ -144,7 +144,7 @@ def test_data_that_only_the_new_version_can_read(forebay: Forebay, root: Path, t
     assert "cannot read the data on this gateway" in refused(forebay, root, "install", str(old), "--no-rollback")
 
 
-def test_an_installation_that_fails_has_a_name(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_failed_installation_reports_its_cause(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     file = bundle(tmp_path / "u.raucb", tmp_path / "keys", NEW)
     (root / "stop-while-writing").touch()
     assert forebay("update", "install", str(file), "--root", str(root)).code == 1
@@ -173,7 +173,7 @@ def test_from_a_web_server(forebay: Forebay, root: Path, tmp_path: Path) -> None
     assert not (root / "data/appliance/update/download.raucb").exists()
 
 
-def test_the_program_that_rauc_calls(root: Path) -> None:
+def test_rauc_backend_command(root: Path) -> None:
     """As RAUC calls it, each in a process of its own."""
 
     def backend(*words: str) -> tuple[int, str]:

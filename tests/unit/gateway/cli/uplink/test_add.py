@@ -11,7 +11,7 @@ from tests.support.process.harness import Broker
 from tests.system.disks import until
 
 
-def test_it_is_appended_to_what_is_there(forebay: Forebay, tmp_path: Path) -> None:
+def test_uplink_is_appended_to_the_file(forebay: Forebay, tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text("# mine\n[mqtt]\nmax_inflight = 7")
     path.chmod(0o640)
@@ -37,7 +37,7 @@ def test_it_is_appended_to_what_is_there(forebay: Forebay, tmp_path: Path) -> No
     assert sorted(file.name for file in tmp_path.iterdir()) == ["forebay.toml", "forebay.toml.history"]
 
 
-def test_a_new_file_is_its_owners_alone(forebay: Forebay, tmp_path: Path) -> None:
+def test_new_file_is_readable_only_by_the_owner(forebay: Forebay, tmp_path: Path) -> None:
     path = tmp_path / "new.toml"
     assert forebay("uplink", "add", "plant", "mqtt://h", "--out", "#", "-c", str(path)).code == 0
     assert path.stat().st_mode & 0o777 == 0o600
@@ -57,7 +57,7 @@ def test_a_new_file_is_its_owners_alone(forebay: Forebay, tmp_path: Path) -> Non
         (("there", "mqtt://h", "--out", "#"), 'uplink[2].name = "there": expected a unique name'),
     ],
 )
-def test_what_is_not_sound_changes_nothing(
+def test_invalid_uplink_changes_nothing(
     forebay: Forebay, tmp_path: Path, arguments: tuple[str, ...], message: str
 ) -> None:
     path = tmp_path / "forebay.toml"
@@ -71,7 +71,7 @@ def test_what_is_not_sound_changes_nothing(
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_it_needs_a_file(forebay: Forebay, tmp_path: Path) -> None:
+def test_add_needs_a_settings_file(forebay: Forebay, tmp_path: Path) -> None:
     code, _, err = forebay("uplink", "add", "a", "mqtt://h", "--out", "#")
     assert code == 2
     assert "expected --config FILE or FOREBAY_CONFIG" in err
@@ -80,7 +80,7 @@ def test_it_needs_a_file(forebay: Forebay, tmp_path: Path) -> None:
     assert "cannot be written: No such file or directory" in err
 
 
-def test_a_running_gateway_takes_it_over(forebay: Forebay, tmp_path: Path) -> None:
+def test_running_gateway_applies_the_uplink(forebay: Forebay, tmp_path: Path) -> None:
     path, data = tmp_path / "forebay.toml", ("--data-dir", str(tmp_path / "data"))
     path.write_text("")
     with Broker(tmp_path / "far") as far, Broker(tmp_path / "data", arguments=["-c", str(path)]):

@@ -38,7 +38,7 @@ def in_state(forebay: Forebay, near: Broker, state: str) -> None:
     until(lambda: rows(forebay, near)[0]["state"] == state, state, 30)
 
 
-def test_list_shows_how_it_goes(forebay: Forebay, pair: Pair) -> None:
+def test_list_shows_state_and_backlog(forebay: Forebay, pair: Pair) -> None:
     near, far = pair
     in_state(forebay, near, "forwarding")
     shown = forebay("uplink", "list", "--data-dir", str(near.data_dir)).out
@@ -49,7 +49,7 @@ def test_list_shows_how_it_goes(forebay: Forebay, pair: Pair) -> None:
     assert "uplink far" in forebay("status", "--data-dir", str(near.data_dir)).out
 
 
-def test_paused_it_keeps_what_comes_and_resumed_it_drains(forebay: Forebay, pair: Pair) -> None:
+def test_paused_uplink_queues_and_resumed_uplink_drains(forebay: Forebay, pair: Pair) -> None:
     near, far = pair
     data = ("--data-dir", str(near.data_dir))
     in_state(forebay, near, "forwarding")
@@ -72,7 +72,7 @@ def test_paused_it_keeps_what_comes_and_resumed_it_drains(forebay: Forebay, pair
     assert (code, out) == (0, "far: empty\n")
 
 
-def test_a_name_that_is_none(forebay: Forebay, pair: Pair) -> None:
+def test_unknown_uplink_name(forebay: Forebay, pair: Pair) -> None:
     data = ("--data-dir", str(pair[0].data_dir))
     for command in ("pause", "resume", "drain"):
         code, out, err = forebay("uplink", command, "other", *data)

@@ -80,7 +80,7 @@ def test_names_stand_for_one_level_and_nothing_more(topic: str, username: str, c
     assert expand(topic, username, client_id) == filter
 
 
-def test_what_no_rule_allows_is_denied_and_reading_is_not_writing() -> None:
+def test_default_is_deny_and_read_does_not_imply_write() -> None:
     made = rights(Rule(True, READ, "a/#"), Rule(True, WRITE, "b/%u"))
     assert made.may_subscribe("a/+", False)
     assert not made.may_write("a/x")
@@ -107,7 +107,7 @@ def test_a_name_that_fits_no_level_gets_nothing() -> None:
     assert not made.may_subscribe("plant/#/#", False)
 
 
-def test_topics_that_stand_for_others() -> None:
+def test_derived_topics_use_the_original_permissions() -> None:
     made = rights(Rule(True, WRITE, "a/#"), Rule(True, READ, "spBv1.0/G/#"))
     assert made.may_write("$delayed/60/a/b")
     assert not made.may_write("$delayed/60/b")
@@ -118,7 +118,7 @@ def test_topics_that_stand_for_others() -> None:
     assert not hidden.may_read("$sparkplug/certificates/spBv1.0/G/NBIRTH/E")
 
 
-def test_whom_a_rule_is_for() -> None:
+def test_rule_subject_matching() -> None:
     acl = Acl(
         [],
         [
@@ -231,7 +231,7 @@ def test_others_may_publish_where_one_may_not() -> None:
     assert [got.payload for got in boss.take_all()] == [b"1", b"3"]
 
 
-def test_what_is_denied_within_a_subscription_is_left_out() -> None:
+def test_denied_topics_are_filtered_from_a_subscription() -> None:
     b = guarded(Rule(False, READ, "open/secret/#", username="anna"))
     anna, berta = connect(b, "a", username="anna"), connect(b, "b", username="berta")
     berta.put("open/secret/kept", b"r", retain=True)
@@ -290,7 +290,7 @@ def test_subscriptions_that_lose_their_right_end(crash: bool) -> None:
     assert [got.topic for got in again.take_all()] == ["in/anna"]
 
 
-def test_rights_go_on_while_the_client_is_away() -> None:
+def test_acl_applies_while_the_client_is_offline() -> None:
     b = guarded(Rule(False, READ, "open/secret", username="anna"))
     client = connect(b, "c", username="anna")
     client.subscribe("open/#", qos=1)
@@ -328,13 +328,13 @@ def test_a_reassigned_session_keeps_what_its_new_user_may_have() -> None:
     assert list(session_of(b, "c").subscriptions) == ["open/#"]
 
 
-def test_nothing_is_asked_without_rules() -> None:
+def test_no_checks_without_rules() -> None:
     b = broker()
     connect(b, "c", username="anna")
     assert session_of(b, "c").rights is None
 
 
-def test_what_was_counted_of_the_time_before_is_what_is_read() -> None:
+def test_replay_count_matches_the_readable_messages() -> None:
     """A collector that starts at the earliest message does not get topics that it may not read."""
 
     rule = ClientRule("late", "", True, earliest=1)

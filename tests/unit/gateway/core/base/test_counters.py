@@ -17,7 +17,7 @@ def test_drops_count_for_the_session_and_in_total() -> None:
     assert (book.dropped(4), book.dropped(6), book.dropped(0)) == (4, 0, 12)
 
 
-def test_what_is_handed_out_is_a_copy() -> None:
+def test_returned_counters_are_a_copy() -> None:
     book = Ledger()
     book.drop(4, counters.DISK)
     book.drops(4).clear()
@@ -26,7 +26,7 @@ def test_what_is_handed_out_is_a_copy() -> None:
     assert book.dropped(4) == book.dropped(0) == book.snapshot()["dropped.disk"] == 1
 
 
-def test_a_message_that_is_nowhere_shows() -> None:
+def test_unaccounted_message_is_detected() -> None:
     book = Ledger()
     book.drop(4, counters.QUEUE_FULL, 3)
     assert unaccounted(book, 4, matched=20, acknowledged=10, held=7) == 0

@@ -15,7 +15,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_it_does_what_a_deque_does(steps: list[tuple[str, int]]) -> None:
+def test_behaves_like_a_deque(steps: list[tuple[str, int]]) -> None:
     ours: Fifo[int] = Fifo()
     model: deque[int] = deque()
     for verb, value in steps:
@@ -42,7 +42,7 @@ def test_it_does_what_a_deque_does(steps: list[tuple[str, int]]) -> None:
             assert ours.head() == model[0]
 
 
-def test_taken_places_are_given_back() -> None:
+def test_popped_slots_are_reused() -> None:
     ours: Fifo[int] = Fifo()
     for n in range(10 * SPARE):
         ours.append(n)
@@ -53,14 +53,14 @@ def test_taken_places_are_given_back() -> None:
     assert len(ours._items) <= 2 * SPARE
 
 
-def test_an_empty_one_says_so() -> None:
+def test_empty_queue_is_reported() -> None:
     with pytest.raises(IndexError):
         Fifo[int]().popleft()
     with pytest.raises(IndexError):
         Fifo[int]().head()
 
 
-def test_what_was_taken_is_let_go_of_at_once() -> None:
+def test_popped_item_is_released_at_once() -> None:
     """Removed items must be released, or a short queue would keep a hundred large messages."""
     ours: Fifo[set[int]] = Fifo([set() for _ in range(10)])
     taken = weakref.ref(ours.popleft())

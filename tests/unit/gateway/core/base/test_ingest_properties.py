@@ -12,7 +12,7 @@ from gateway.mqtt.properties import decode_properties
 
 
 @pytest.mark.parametrize(("qos", "late", "exact"), list(itertools.product((0, 1, 2), (0, 1), (False, True))))
-def test_each_of_them(qos: int, late: int, exact: bool) -> None:
+def test_each_ingest_property(qos: int, late: int, exact: bool) -> None:
     tail = tail_of(qos, late, exact)
     assert 0 <= tail < TAILS
     made = envelope(2**40 + 7, 1_700_000_000_123, tail)
@@ -25,11 +25,11 @@ def test_each_of_them(qos: int, late: int, exact: bool) -> None:
     ]
 
 
-def test_the_tails_are_all_there_are() -> None:
+def test_precomputed_tails_are_complete() -> None:
     assert len({tail_of(*one) for one in itertools.product((0, 1, 2), (0, 1), (False, True))}) == TAILS
 
 
-def test_a_record_keeps_what_the_envelope_is_made_of() -> None:
+def test_record_keeps_the_ingest_fields() -> None:
     m = Message(b"t", b"p", 1, True, b"\x01\x00", 99)
     m.received, m.tail = 1_700_000_000_123, 5
     back = read_message(Reader(pack_message(m)))
@@ -40,7 +40,7 @@ def test_a_record_keeps_what_the_envelope_is_made_of() -> None:
     assert read_message(Reader(pack_message(m))).received == 0
 
 
-def test_a_record_with_an_envelope_that_is_none_is_corrupt() -> None:
+def test_record_with_invalid_ingest_fields_is_corrupt() -> None:
     m = Message(b"t", b"p", 1, False)
     m.received, m.tail = 5, TAILS + 2
     packed = pack_message(m)

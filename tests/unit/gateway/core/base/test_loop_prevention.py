@@ -22,14 +22,14 @@ def test_the_first_gateway_marks_and_the_next_ones_count() -> None:
     assert not is_from(twice, origin_pair("g"))
 
 
-def test_what_looks_like_a_mark_inside_another_property_is_none() -> None:
+def test_marker_inside_another_property_is_ignored() -> None:
     assert find_value(CORRELATION, b"uplink-hops") == (0, 0)
     assert not is_from(CORRELATION, origin_pair("g1"))
     assert hops(CORRELATION) == 0
     assert add_hop(CORRELATION, first_mark("g1")) == CORRELATION + first_mark("g1")
 
 
-def test_a_count_that_is_none_begins_again() -> None:
+def test_invalid_hop_count_restarts() -> None:
     for value in (b"", b"x", b"-1", b"99999"):
         props = encode_pair(b"uplink-hops", value)
         assert hops(props) == 0

@@ -20,7 +20,7 @@ def test_only_stars_and_question_marks_are_special(text: str, pattern: str, fits
     assert matches(text, pattern) is fits
 
 
-def test_what_is_plain() -> None:
+def test_patterns_without_wildcards() -> None:
     assert is_plain("plc-[1]")
     assert not is_plain("plc-*")
     assert not is_plain("plc-?")

@@ -12,7 +12,7 @@ def passes(meter: Meter, now: int) -> bool:
     return True
 
 
-def test_all_of_a_span_may_come_at_once_and_then_at_its_pace() -> None:
+def test_allows_a_full_burst_then_the_rate() -> None:
     meter = Meter([(10, 1)], None, 0)
     assert [passes(meter, 0) for _ in range(11)] == [True] * 10 + [False]
     assert meter.wait(0) == 100

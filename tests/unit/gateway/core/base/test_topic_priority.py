@@ -20,7 +20,7 @@ def test_without_a_table_all_are_equal() -> None:
     assert not table.on and table.of(b"t") == 0 and table.text == ""
 
 
-def test_a_turn_is_ten_for_each_step() -> None:
+def test_quantum_is_ten_per_priority_step() -> None:
     low, high = Priorities([("t", 1)], False), Priorities([("t", 1)], True)
     assert [low.turn(p) for p in (0, 1, 255)] == [10, 20, 2560]
     assert high.turn(0) == (HIGHEST + 1) * 10
@@ -32,7 +32,7 @@ def test_the_text_tells_tables_apart() -> None:
     assert len(texts) == 6
 
 
-def test_what_is_remembered_is_bounded() -> None:
+def test_cache_is_bounded() -> None:
     table = Priorities([("t/+", 3)], False)
     for n in range(CACHE_MAX + 10):
         assert table.of(f"t/{n}".encode()) == 3

@@ -6,7 +6,7 @@ from gateway.core.base.topics import matches, overlap
 from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule, Uplink, looping, renamed, rule_for
 
 
-def test_a_prefix_stands_in_the_place_of_the_other() -> None:
+def test_prefixes_are_remapped() -> None:
     rule = Rule(OUT, "a/#", "line1/", "factory/hall2/")
     assert (rule.here, rule.there) == ("line1/a/#", "factory/hall2/a/#")
     assert renamed("line1/a/b", rule.local, rule.remote) == "factory/hall2/a/b"
@@ -38,7 +38,7 @@ def test_filters_overlap_when_a_topic_matches_both(first: str, second: str) -> N
         assert not overlap(first, second)
 
 
-def test_rules_that_bring_back_what_they_sent_are_named() -> None:
+def test_looping_rules_are_named() -> None:
     assert looping([Rule(BOTH, "a/#")]) == "both a/#"
     assert looping([Rule(OUT, "a/#"), Rule(IN, "a/b")]) == "out a/# and in a/b"
     assert looping([Rule(OUT, "a/#", "", "up/"), Rule(IN, "a/#", "down/", "")]) == ""

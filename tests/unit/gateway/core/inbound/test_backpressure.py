@@ -40,7 +40,7 @@ def test_sparkplug_data_is_kept_when_its_connection_ends():
     assert collect(b, "host") == list(range(110))
 
 
-def test_a_client_that_overruns_the_buffer_is_read_on_and_then_closed():
+def test_buffer_overrun_is_read_and_then_closed():
     b = full()
     b.limits.waiting_bytes_max = 100_000
     client = connect(b, "p", clean=True, keep_alive=10)

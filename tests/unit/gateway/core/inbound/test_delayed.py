@@ -40,7 +40,7 @@ def waiting(b: MemoryBroker) -> Any:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_it_comes_at_its_time_and_not_before(qos: int) -> None:
+def test_delivered_on_time_and_not_before(qos: int) -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t/#", qos=2)
@@ -57,7 +57,7 @@ def test_it_comes_at_its_time_and_not_before(qos: int) -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4])
-def test_it_works_for_old_clients(version: int) -> None:
+def test_works_for_311_clients(version: int) -> None:
     b = broker()
     client = connect(b, "s", version)
     client.subscribe("t", qos=1)
@@ -109,7 +109,7 @@ def test_the_longest_interval() -> None:
     assert waiting(b)["next_ms"] == 4_294_967_000
 
 
-def test_no_interval_at_all_is_at_once() -> None:
+def test_zero_delay_publishes_at_once() -> None:
     b = broker()
     away(b)
     connect(b, "p").put("$delayed/0/t/a", b"x")
@@ -121,14 +121,14 @@ def test_no_interval_at_all_is_at_once() -> None:
 
 
 @pytest.mark.parametrize("topic", ["$SYS/broker/x", "$SYS", "$sparkplug/certificates/spBv1.0/g/NBIRTH/n"])
-def test_a_topic_that_is_not_for_clients_is_not_for_them_later(topic: str) -> None:
+def test_reserved_topics_cannot_be_delayed(topic: str) -> None:
     b = broker()
     client = connect(b, "p")
     direct = client.put(topic, b"x").reason
     assert client.put(f"$delayed/1/{topic}", b"x").reason == direct
 
 
-def test_nobody_hears_of_it_before() -> None:
+def test_subscribers_see_nothing_before_the_due_time() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("$delayed/#", qos=1)
@@ -157,7 +157,7 @@ def test_messages_of_one_moment_keep_their_order_however_many() -> None:
     assert got(b) == expected
 
 
-def test_acknowledged_is_on_disk() -> None:
+def test_acknowledged_message_is_on_disk() -> None:
     b = broker()
     publisher = connect(b, "p")
     b.hold()
@@ -187,7 +187,7 @@ def test_qos_2_is_taken_once() -> None:
     assert got(b) == [b"x"]
 
 
-def test_a_crash_costs_nothing_and_moves_nothing() -> None:
+def test_crash_keeps_messages_and_due_times() -> None:
     b = broker()
     away(b)
     connect(b, "p").put("$delayed/60/t/a", b"late")
@@ -237,7 +237,7 @@ def test_publication_and_removal_are_one_commit() -> None:
     assert got(b) == [b"x"]
 
 
-def test_with_nobody_to_hear_it_it_is_removed_all_the_same() -> None:
+def test_removed_even_without_subscribers() -> None:
     b = broker()
     connect(b, "p").put("$delayed/5/t/a", b"x")
     b.advance(6_000)
@@ -245,7 +245,7 @@ def test_with_nobody_to_hear_it_it_is_removed_all_the_same() -> None:
     assert core_of(b).ledger.no_subscriber == 1
 
 
-def test_it_is_retained_at_its_time() -> None:
+def test_retained_when_published() -> None:
     b = broker()
     connect(b, "p").put("$delayed/5/t", b"x", retain=True)
     b.advance(4_000)
@@ -260,7 +260,7 @@ def test_it_is_retained_at_its_time() -> None:
     assert "t" not in b.store.retained
 
 
-def test_its_expiry_runs_while_it_waits() -> None:
+def test_expiry_runs_during_the_delay() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -274,7 +274,7 @@ def test_its_expiry_runs_while_it_waits() -> None:
     assert drops(b) == {"expired": 1}
 
 
-def test_the_expiry_that_others_are_given_runs_from_its_publication() -> None:
+def test_default_expiry_runs_from_publication() -> None:
     b = broker(message_expiry_s=10)
     away(b)
     connect(b, "p").put("$delayed/60/t/a", b"x")
@@ -282,7 +282,7 @@ def test_the_expiry_that_others_are_given_runs_from_its_publication() -> None:
     assert got(b) == [b"x"]
 
 
-def test_no_local_holds_for_it() -> None:
+def test_no_local_applies() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1, no_local=True)
@@ -303,7 +303,7 @@ def test_a_command_does_not_wait_for_its_node_longer_than_others() -> None:
     assert backlog_of(b, "w").count == 0
 
 
-def test_a_copy_of_a_nodes_message_is_not_the_nodes_word() -> None:
+def test_delayed_sparkplug_copy_is_not_ingested_as_the_nodes() -> None:
     b = broker()
     away(b, "spBv1.0/#")
     connect(b, "p").put("$delayed/5/spBv1.0/g/NDATA/n", b"x")
@@ -312,7 +312,7 @@ def test_a_copy_of_a_nodes_message_is_not_the_nodes_word() -> None:
     assert got(b) == [b"x"]
 
 
-def test_so_many_and_no_more() -> None:
+def test_message_count_is_limited() -> None:
     b = broker(delayed_messages_max=2)
     publisher = connect(b, "p")
     for _ in range(2):
@@ -325,7 +325,7 @@ def test_so_many_and_no_more() -> None:
     assert publisher.put("$delayed/5/t", b"x").reason == 0
 
 
-def test_so_many_bytes_and_no_more() -> None:
+def test_byte_size_is_limited() -> None:
     b = broker(delayed_bytes_max=1000)
     publisher = connect(b, "p")
     assert publisher.put("$delayed/5/t", b"x" * 800).reason == 0
@@ -333,7 +333,7 @@ def test_so_many_bytes_and_no_more() -> None:
     assert publisher.put("$delayed/5/t", b"x" * 10).reason == 0
 
 
-def test_an_old_client_that_cannot_be_told_sends_it_again() -> None:
+def test_311_client_is_disconnected_and_resends() -> None:
     b = broker(delayed_messages_max=1)
     publisher = connect(b, "p", 4)
     publisher.put("$delayed/5/t", b"x")
@@ -341,7 +341,7 @@ def test_an_old_client_that_cannot_be_told_sends_it_again() -> None:
     publisher.expect_closed(silent=True)
 
 
-def test_status_counts_it() -> None:
+def test_status_counts_delayed_messages() -> None:
     b = broker()
     assert waiting(b) == {"messages": 0, "bytes": 0, "next_ms": None}
     publisher = connect(b, "p")
@@ -393,7 +393,7 @@ def room(b: MemoryBroker) -> None:
     b.advance(2_000)
 
 
-def test_without_room_it_is_not_acknowledged_and_not_lost() -> None:
+def test_full_disk_neither_acknowledges_nor_loses() -> None:
     b = broker(error_hold_ms=60_000)
     away(b)
     publisher = connect(b, "p")
@@ -409,7 +409,7 @@ def test_without_room_it_is_not_acknowledged_and_not_lost() -> None:
     assert got(b) == [b"x"]
 
 
-def test_what_is_due_waits_for_room() -> None:
+def test_due_messages_wait_for_disk_space() -> None:
     b = broker(error_hold_ms=60_000)
     away(b)
     publisher = connect(b, "p")
@@ -424,7 +424,7 @@ def test_what_is_due_waits_for_room() -> None:
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_published_without_room_it_stays_on_disk(crash: bool) -> None:
+def test_stays_on_disk_if_published_without_room(crash: bool) -> None:
     """If the commit that publishes it fails, the delayed message must stay stored."""
     b = broker(error_hold_ms=60_000)
     away(b)
@@ -442,7 +442,7 @@ def test_published_without_room_it_stays_on_disk(crash: bool) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_given_back_it_does_not_come_later(version: int) -> None:
+def test_refused_message_is_not_published_later(version: int) -> None:
     b = broker(error_hold_ms=5_000)
     away(b)
     publisher = connect(b, "p", version)
@@ -462,7 +462,7 @@ def test_given_back_it_does_not_come_later(version: int) -> None:
     assert waiting(b) == {"messages": 0, "bytes": 0, "next_ms": None}
 
 
-def test_at_the_budget_its_publishers_wait() -> None:
+def test_publishers_wait_at_the_quota() -> None:
     b = broker(store_bytes_max=1_000_000)
     publisher = connect(b, "p")
     pretend_usage(b, 2_000_000)
@@ -476,13 +476,13 @@ def test_at_the_budget_its_publishers_wait() -> None:
 # what a client is told
 
 
-def test_the_connack_says_that_the_broker_has_it() -> None:
+def test_connack_announces_delayed_publish() -> None:
     b = broker()
     assert connect(b, "new").connack.props["user_property"] == [("forebay-delayed", "1")]
     assert "user_property" not in connect(b, "old", 4).connack.props
 
 
-def test_a_small_client_is_not_told() -> None:
+def test_announcement_is_omitted_for_a_small_packet_limit() -> None:
     """[MQTT-3.2.2-20]"""
     b = broker()
     size = len(connect(b, "whole").connack.raw)

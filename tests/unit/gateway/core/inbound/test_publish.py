@@ -41,7 +41,7 @@ def test_a_publisher_may_be_paused_again_and_again() -> None:
     publisher.expect("PUBACK")
 
 
-def test_who_is_not_read_is_not_silent() -> None:
+def test_paused_client_does_not_time_out() -> None:
     b = broker(store_bytes_max=10_000, waiting_bytes_max=1000)
     connect(b, "s").subscribe("t", qos=1)
     publisher = connect(b, "p", clean=True, keep_alive=10)
@@ -164,7 +164,7 @@ def test_upgraded_messages_are_kept_for_durable_sessions() -> None:
     assert connect(b, "s").take().qos == 1
 
 
-def test_nobody_publishes_what_the_broker_says_of_itself() -> None:
+def test_clients_cannot_publish_to_sys() -> None:
     b = broker()
     publisher = connect(b, "p")
     assert publisher.put("$SYS/x", b"", 1).reason == 0x87

@@ -23,7 +23,7 @@ def waiting(c: Client, type: int, *ids: int) -> list[PendingAck]:
     return made
 
 
-def test_only_the_done_head_leaves() -> None:
+def test_only_completed_head_is_acknowledged() -> None:
     core = Core(Limits(), 0, 1)
     c = Client(None, "", 100, 0)
     c.version = 4
@@ -41,7 +41,7 @@ def test_only_the_done_head_leaves() -> None:
     assert c.unacked == 0
 
 
-def test_a_reason_is_told() -> None:
+def test_reason_code_is_sent() -> None:
     core = Core(Limits(), 0, 1)
     c = Client(None, "", 100, 0)
     c.version = 5
@@ -51,7 +51,7 @@ def test_a_reason_is_told() -> None:
     assert c.take() == b"\x40\x03\x00\x01\x97"
 
 
-def test_nobody_is_answered_who_is_gone() -> None:
+def test_disconnected_publisher_gets_no_acknowledgement() -> None:
     core = Core(Limits(), 0, 1)
     c = Client(None, "", 100, 0)
     waiting(c, PUBACK, 1)[0].done = True
@@ -81,9 +81,7 @@ def collected(**limits: Any) -> MemoryBroker:
         ("$delayed/60/t", False, {}),
     ],
 )
-def test_a_ping_waits_for_what_came_at_qos_0_and_is_to_be_kept(
-    topic: str, retain: bool, limits: dict[str, Any]
-) -> None:
+def test_pingresp_waits_for_stored_qos_0(topic: str, retain: bool, limits: dict[str, Any]) -> None:
     b = collected(**limits)
     node, other = connect(b, "node", 4), connect(b, "other", 4)
     b.hold()
@@ -109,7 +107,7 @@ def test_a_ping_waits_for_nothing_else() -> None:
     node.ping()
 
 
-def test_a_disk_that_takes_nothing_does_not_cut_the_link() -> None:
+def test_failing_disk_does_not_disconnect() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()
@@ -118,7 +116,7 @@ def test_a_disk_that_takes_nothing_does_not_cut_the_link() -> None:
     node.ping()
 
 
-def test_a_disk_that_does_not_answer_does_not_cut_the_link() -> None:
+def test_hanging_disk_does_not_disconnect() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()

@@ -12,7 +12,7 @@ def limited(**limits: object) -> MemoryBroker:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_what_is_too_much_waits_and_none_is_lost(version: int, qos: int) -> None:
+def test_excess_messages_wait_and_none_is_lost(version: int, qos: int) -> None:
     b = limited()
     reader = connect(b, "r")
     reader.subscribe("t", qos=qos)
@@ -30,7 +30,7 @@ def test_what_is_too_much_waits_and_none_is_lost(version: int, qos: int) -> None
     assert core_of(b).log_lines == ["w: publish rate limit exceeded: throttled"]
 
 
-def test_others_go_on_meanwhile_and_keep_alive_does_not_count_against_who_is_held() -> None:
+def test_others_continue_and_paused_client_does_not_time_out() -> None:
     b = limited(client_rate=[(1, 60)])
     writer = connect(b, "w", keep_alive=1)
     for n in range(3):
@@ -43,7 +43,7 @@ def test_others_go_on_meanwhile_and_keep_alive_does_not_count_against_who_is_hel
     assert [got.type for got in writer.drain()] == ["PUBACK"] * 3
 
 
-def test_the_limit_of_all_together() -> None:
+def test_global_limit() -> None:
     b = broker(total_rate_on=True, total_rate=[(6, 1)])
     b.router.reload(b.limits, b.now)
     writers = [connect(b, f"w{i}") for i in range(3)]
@@ -70,7 +70,7 @@ def test_a_limit_that_is_lifted_while_somebody_waits() -> None:
     assert core_of(b).ledger.received_qos0 == 12
 
 
-def test_who_leaves_while_it_waits_leaves_nothing_behind() -> None:
+def test_disconnect_while_paused_leaves_no_state() -> None:
     b = limited()
     writer = connect(b, "w")
     for n in range(12):
@@ -88,7 +88,7 @@ def test_who_leaves_while_it_waits_leaves_nothing_behind() -> None:
     assert len(again.drain()) == 12
 
 
-def test_what_waits_for_the_disk_is_counted_once() -> None:
+def test_message_waiting_for_disk_is_counted_once() -> None:
     b = limited(pending_bytes_max=1)
     reader = connect(b, "r")
     reader.subscribe("t", qos=1)

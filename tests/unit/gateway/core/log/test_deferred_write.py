@@ -158,7 +158,7 @@ def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: Memo
 # The slow flag
 
 
-def test_one_expired_hold_makes_a_session_slow(broker: MemoryBroker) -> None:
+def test_one_missed_window_marks_a_session_slow(broker: MemoryBroker) -> None:
     """A slow subscriber's messages are committed at once, until it has been prompt often enough in a row."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
@@ -286,7 +286,7 @@ def test_the_end_of_a_session_is_a_counted_drop_and_an_answer(
     assert not broker.store.segments
 
 
-def test_a_shutdown_keeps_what_is_held(broker: MemoryBroker) -> None:
+def test_shutdown_stores_deferred_messages(broker: MemoryBroker) -> None:
     receiver(broker)
     sender = publisher(broker)
     sender.publish("t/a", b"x")
@@ -307,17 +307,17 @@ def straight_to_the_commit(broker: MemoryBroker, sender: Station, topic: str = "
     return batches(broker) > before
 
 
-def test_retained_is_not_held(broker: MemoryBroker) -> None:
+def test_retained_message_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
     assert straight_to_the_commit(broker, publisher(broker), retain=True)
 
 
-def test_qos_2_is_not_held(broker: MemoryBroker) -> None:
+def test_qos_2_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker, qos=2)
     assert straight_to_the_commit(broker, publisher(broker), qos=2)
 
 
-def test_a_shared_group_is_not_held_for(broker: MemoryBroker) -> None:
+def test_shared_group_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
     member = Station(broker, "m")
     member.subscribe("$share/g/t/#")
@@ -325,31 +325,31 @@ def test_a_shared_group_is_not_held_for(broker: MemoryBroker) -> None:
 
 
 @pytest.mark.parametrize("broker", [{"mqtt.upgrade_qos": True, "store.qos0_delay_ms": 0}], indirect=True)
-def test_qos_that_is_raised_is_not_held(broker: MemoryBroker) -> None:
+def test_upgraded_qos_is_not_deferred(broker: MemoryBroker) -> None:
     """QoS 0 raised to 1 has a publisher that cannot send again; QoS 1 raised to 2 needs its id on disk."""
     receiver(broker)
     assert straight_to_the_commit(broker, publisher(broker), qos=0)
 
 
 @pytest.mark.parametrize("broker", [{"mqtt.upgrade_qos": True}], indirect=True)
-def test_qos_1_raised_to_2_is_not_held(broker: MemoryBroker) -> None:
+def test_qos_1_upgraded_to_2_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker, qos=2)
     assert straight_to_the_commit(broker, publisher(broker))
 
 
 @pytest.mark.parametrize("broker", [{"store.commit_window_ms": 0}], indirect=True)
-def test_a_window_of_0_is_none(broker: MemoryBroker) -> None:
+def test_window_of_0_disables_deferral(broker: MemoryBroker) -> None:
     receiver(broker)
     assert straight_to_the_commit(broker, publisher(broker))
 
 
-def test_a_receiver_that_is_away_is_not_held_for(broker: MemoryBroker) -> None:
+def test_offline_receiver_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
     receiver(broker, "away").drop()
     assert straight_to_the_commit(broker, publisher(broker))
 
 
-def test_above_the_cap_in_bytes_nothing_is_held(broker: MemoryBroker) -> None:
+def test_nothing_is_deferred_above_the_byte_limit(broker: MemoryBroker) -> None:
     station, sender = receiver(broker), publisher(broker)
     broker.limits.hold_bytes_max = 5000
     before = batches(broker)
@@ -365,7 +365,7 @@ def test_above_the_cap_in_bytes_nothing_is_held(broker: MemoryBroker) -> None:
     assert broker.router.core.log.deferred_bytes == 0
 
 
-def test_a_full_window_is_held_for_only_when_it_empties_fast_enough(broker: MemoryBroker) -> None:
+def test_full_window_defers_only_if_it_drains_fast_enough(broker: MemoryBroker) -> None:
     station = Station(broker, "r", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
     station.subscribe("t/#")
     sender = publisher(broker)
@@ -390,7 +390,7 @@ def test_a_full_window_is_held_for_only_when_it_empties_fast_enough(broker: Memo
 # Beside commits
 
 
-def test_an_answer_behind_the_batch_is_written_behind_it(broker: MemoryBroker) -> None:
+def test_acknowledgement_after_the_batch_is_written_later(broker: MemoryBroker) -> None:
     """Too late to be left out: the row is written, removed by a later commit, and not delivered again after a crash."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
@@ -407,7 +407,7 @@ def test_an_answer_behind_the_batch_is_written_behind_it(broker: MemoryBroker) -
     assert Station(broker, "r").take() == []
 
 
-def test_held_messages_wait_out_a_store_that_fails(broker: MemoryBroker) -> None:
+def test_deferred_messages_survive_a_failing_store(broker: MemoryBroker) -> None:
     """The publisher is acknowledged after the receiver's PUBACK or a successful commit, never a failed one."""
     station, slow, sender = receiver(broker), receiver(broker, "slow"), publisher(broker)
     make_slow(broker, sender, station)
@@ -435,7 +435,7 @@ def test_held_messages_wait_out_a_store_that_fails(broker: MemoryBroker) -> None
     assert acknowledged(sender) == [held]
 
 
-def test_a_held_message_is_answered_by_its_receiver_while_the_store_fails(broker: MemoryBroker) -> None:
+def test_receiver_acknowledges_a_deferred_message_while_the_store_fails(broker: MemoryBroker) -> None:
     station, sender = receiver(broker), publisher(broker)
     broker.hold()
     Station(broker, "other")
@@ -445,7 +445,7 @@ def test_a_held_message_is_answered_by_its_receiver_while_the_store_fails(broker
     assert acknowledged(sender) == [pid]
 
 
-def test_what_needs_no_disk_goes_on_while_the_store_fails(broker: MemoryBroker) -> None:
+def test_non_persistent_traffic_continues_while_the_store_fails(broker: MemoryBroker) -> None:
     """Prompt receivers replace the failed disk. Without them, reading from the publisher pauses."""
     station, sender, other = receiver(broker), publisher(broker), Station(broker, "q", persistent=False)
     broker.hold()
@@ -460,7 +460,7 @@ def test_what_needs_no_disk_goes_on_while_the_store_fails(broker: MemoryBroker) 
     assert len(broker.router.core.paused_clients) == 1
 
 
-def test_order_after_a_crash_when_held_and_other_messages_mix(broker: MemoryBroker) -> None:
+def test_order_after_a_crash_with_deferred_and_written_messages(broker: MemoryBroker) -> None:
     """A commit includes the earlier deferred messages of the same queue, to keep their order."""
     one, two, sender = receiver(broker, "one"), receiver(broker, "two"), publisher(broker)
     two.subscribe("both/#", "two/#", qos=2)
@@ -480,7 +480,7 @@ def test_order_after_a_crash_when_held_and_other_messages_mix(broker: MemoryBrok
     assert Station(broker, "one").take() == [b"1"]
 
 
-def test_what_is_held_for_another_queue_stays_held(broker: MemoryBroker) -> None:
+def test_messages_for_another_queue_stay_deferred(broker: MemoryBroker) -> None:
     one, two, sender = receiver(broker, "one"), Station(broker, "two"), publisher(broker)
     two.subscribe("two/#", qos=2)
     broker.advance(2000)

@@ -14,7 +14,7 @@ def entry(seq: int, segment: Segment | None = None) -> Delivery:
     return Delivery(m, 1, False, None, None)
 
 
-def test_what_comes_back_stands_where_it_stood() -> None:
+def test_requeued_message_keeps_its_position() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     first, third = entry(1), entry(3)
@@ -47,7 +47,7 @@ def test_acknowledged_before_an_older_one_that_came_back() -> None:
     assert b.lowest(3) == 1
 
 
-def test_what_comes_back_to_a_queue_that_was_unloaded_is_read_again() -> None:
+def test_message_requeued_to_an_unloaded_queue_is_reread() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     d = entry(5)

@@ -56,7 +56,7 @@ def test_a_commit_that_failed_goes_on_without_its_messages_and_these_are_tried_a
     assert again.records == first.records
 
 
-def test_what_is_acknowledged_before_its_commit_is_closed_is_not_written() -> None:
+def test_message_acknowledged_before_its_commit_is_not_written() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -77,7 +77,7 @@ def test_what_is_acknowledged_before_its_commit_is_closed_is_not_written() -> No
     assert backlog_of(b, "s").count == 0
 
 
-def test_the_state_row_says_what_is_settled() -> None:
+def test_state_row_records_acknowledgements() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)

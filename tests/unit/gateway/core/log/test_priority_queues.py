@@ -23,13 +23,13 @@ def away(b: MemoryBroker, *filled: tuple[str, int], qos: int = 1) -> None:
         fill(b, topic, count, qos=qos)
 
 
-def test_without_priorities_there_are_no_ranks() -> None:
+def test_no_priority_queues_without_priorities() -> None:
     b = broker()
     connect(b, "s")
     assert session_of(b, "s").ranks is None
 
 
-def test_each_rank_on_the_log_has_its_own_sid_and_cursor() -> None:
+def test_each_priority_queue_has_its_own_sid_and_cursor() -> None:
     b = broker(mqueue_priorities=TABLE)
     b.crash()  # with these limits
     away(b, ("high", 2), ("low", 1), ("none", 3))
@@ -39,7 +39,7 @@ def test_each_rank_on_the_log_has_its_own_sid_and_cursor() -> None:
     assert set(sids(s)) == {s.sid + LANE * n for n in (9, 9 + ZERO, 1, 1 + ZERO, ZERO)}
 
 
-def test_an_ended_session_leaves_no_rank_behind() -> None:
+def test_ended_session_leaves_no_priority_queue() -> None:
     b = broker(mqueue_priorities=TABLE)
     b.crash()
     away(b, ("high", 2), ("low", 1))
@@ -51,7 +51,7 @@ def test_an_ended_session_leaves_no_rank_behind() -> None:
     assert not b.store.segments
 
 
-def test_a_slow_low_rank_holds_no_position_of_a_high_one() -> None:
+def test_slow_low_priority_does_not_hold_the_high_cursor() -> None:
     """With one cursor for both priorities, every acknowledgement past the low one would have to be stored."""
     b = broker(mqueue_priorities=TABLE, max_inflight=2)
     b.crash()
@@ -99,7 +99,7 @@ def test_two_new_tables_in_a_row() -> None:
     assert len(str(b.store.meta[META_CHANGES]).split()) == 1, "changes that nobody has before him are forgotten"
 
 
-def test_without_priorities_again_what_is_queued_still_comes_in_order() -> None:
+def test_removing_priorities_keeps_queue_order() -> None:
     b = broker(mqueue_priorities=TABLE)
     b.crash()
     away(b, ("high", 2), ("low", 2))
@@ -114,7 +114,7 @@ def test_without_priorities_again_what_is_queued_still_comes_in_order() -> None:
     assert idle(session_of(b, "s"))
 
 
-def test_a_reload_sorts_what_waits_in_memory_anew() -> None:
+def test_reload_reorders_the_memory_queue() -> None:
     b = broker()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("#", qos=1)
@@ -144,7 +144,7 @@ def test_qos_0_on_disk_flows_past_a_full_window_and_keeps_its_order() -> None:
     assert [one.qos for one in got].count(1) == 1
 
 
-def test_drops_of_a_rank_are_the_session_s_too() -> None:
+def test_priority_queue_drops_count_for_the_session() -> None:
     b = broker(mqueue_priorities=TABLE, max_mqueue_len=1)
     b.crash()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
@@ -158,12 +158,12 @@ def test_drops_of_a_rank_are_the_session_s_too() -> None:
     assert not core_of(b).ledger._session_drops
 
 
-def test_a_rank_of_a_session_that_is_gone_is_none() -> None:
+def test_priority_queue_of_a_missing_session_is_ignored() -> None:
     b = broker()
     assert restored(core_of(b), 77 + 3 * LANE) is None
 
 
-def test_what_was_there_before_a_session_that_begins_with_the_earliest_is_not_overtaken() -> None:
+def test_replayed_messages_are_not_overtaken() -> None:
     """A message from before the table stays in the first queue; later ones go to their priority's queue."""
     b = broker(client_types=[ClientRule("app*", "", True, 1)], mqueue_priorities=[("t", 9)], sys_interval_ms=0)
     b.crash()

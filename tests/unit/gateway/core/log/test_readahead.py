@@ -44,7 +44,7 @@ def test_a_slow_client_fills_the_window_and_no_more() -> None:
     assert [int(client.take().payload) for _ in range(50)] == list(range(50))
 
 
-def test_the_end_that_is_not_on_disk_yet_is_found_in_ram() -> None:
+def test_uncommitted_tail_is_read_from_ram() -> None:
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -173,7 +173,7 @@ def test_bytes_bound_a_slice_as_well() -> None:
 
 
 @pytest.mark.parametrize("seq", [2, 3, 4])
-def test_what_is_in_flight_is_passed_and_may_still_come_back(seq: int) -> None:
+def test_inflight_messages_are_skipped_and_can_be_requeued(seq: int) -> None:
     """A shared delivery that is requeued after its batch was read keeps its position."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)

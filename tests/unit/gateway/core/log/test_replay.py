@@ -34,7 +34,7 @@ def taken(client: Station) -> list[int]:
     return got
 
 
-def test_it_gets_what_the_log_has_and_then_what_comes_in_one_order() -> None:
+def test_replays_the_log_then_live_messages_in_order() -> None:
     b = rig(window_messages=8)
     away(b, "device")
     fill(b, "t", 50)
@@ -50,7 +50,7 @@ def test_it_gets_what_the_log_has_and_then_what_comes_in_one_order() -> None:
     audit_idle(core_of(b), b.store)
 
 
-def test_others_begin_at_the_end() -> None:
+def test_other_sessions_start_at_the_end() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 5)
@@ -62,7 +62,7 @@ def test_others_begin_at_the_end() -> None:
     assert taken(begun(b, "third")) == list(range(5))
 
 
-def test_only_its_first_subscribe_reaches_back_and_only_for_a_new_session() -> None:
+def test_only_the_first_subscribe_of_a_new_session_replays() -> None:
     b = rig()
     away(b, "device", "#")
     fill(b, "t", 3)
@@ -77,7 +77,7 @@ def test_only_its_first_subscribe_reaches_back_and_only_for_a_new_session() -> N
     assert taken(app) == [6]
 
 
-def test_messages_that_are_not_on_disk_yet_belong_to_it() -> None:
+def test_uncommitted_messages_are_replayed() -> None:
     b = rig(commit_window_ms=20)
     device = Station(b, "device")
     device.subscribe("t")
@@ -124,7 +124,7 @@ def test_a_crash_changes_nothing(when: str) -> None:
     assert backlog_of(b, "app").history is None
 
 
-def test_qos_2_of_the_time_before_keeps_its_id_over_a_crash() -> None:
+def test_replayed_qos_2_keeps_its_id_over_a_crash() -> None:
     b = rig()
     client = connect(b, "device")
     client.subscribe("t", qos=2)
@@ -175,7 +175,7 @@ def test_a_session_that_ends_while_it_is_counted_lets_go_of_the_log() -> None:
     audit_idle(core_of(b), b.store)
 
 
-def test_retention_holds_for_the_time_before_too() -> None:
+def test_retention_applies_to_replayed_messages() -> None:
     b = rig(app_max_bytes=6)
     away(b, "device")
     fill(b, "t", 9)
@@ -189,7 +189,7 @@ def test_retention_holds_for_the_time_before_too() -> None:
     assert unaccounted(core_of(b).ledger, session.sid, session.matched, session.settled, 0) == 0
 
 
-def test_shared_subscriptions_alone_reach_nowhere() -> None:
+def test_shared_subscriptions_do_not_replay() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 3)
@@ -198,7 +198,7 @@ def test_shared_subscriptions_alone_reach_nowhere() -> None:
     assert backlog_of(b, "app").history is None
 
 
-def test_a_full_store_takes_from_the_time_before_too() -> None:
+def test_full_store_evicts_replayed_messages_too() -> None:
     b = rig(max_inflight=10)
     away(b, "device")
     fill(b, "t", 50)
@@ -212,7 +212,7 @@ def test_a_full_store_takes_from_the_time_before_too() -> None:
     audit(core, b.store)
 
 
-def test_retained_messages_that_others_got_are_no_part_of_it() -> None:
+def test_retained_deliveries_to_others_are_not_replayed() -> None:
     b = rig()
     away(b, "device")
     giver = connect(b, "giver", clean=True, expiry=0)

@@ -35,14 +35,14 @@ def earliest(b: MemoryBroker, name: str) -> list[int]:
     return got
 
 
-def test_without_it_what_is_settled_is_gone() -> None:
+def test_acknowledged_messages_are_deleted_by_default() -> None:
     b = rig()
     settle(b, 10)
     assert not b.store.segments
     assert earliest(b, "app") == []
 
 
-def test_settled_messages_stay_for_who_begins_with_them() -> None:
+def test_acknowledged_messages_are_kept_for_replay() -> None:
     b = rig(log_keep_bytes=1_000_000)
     settle(b, 10)
     assert not core_of(b).log.segments
@@ -54,7 +54,7 @@ def test_settled_messages_stay_for_who_begins_with_them() -> None:
     assert b.router.status(b.now)["store"]["kept_bytes"] == core_of(b).log.replayable_bytes  # type: ignore[index]
 
 
-def test_then_prompt_receivers_do_not_spare_the_disk() -> None:
+def test_retention_disables_skipped_writes() -> None:
     b = rig(log_keep_bytes=1_000_000, commit_window_ms=20)
     device = Station(b, "device")
     giver = Station(b, "giver", persistent=False)
@@ -65,7 +65,7 @@ def test_then_prompt_receivers_do_not_spare_the_disk() -> None:
     assert earliest(b, "app") == list(range(5))
 
 
-def test_what_everybody_has_before_its_commit_is_written_all_the_same() -> None:
+def test_message_acknowledged_before_its_commit_is_still_written() -> None:
     b = rig(log_keep_bytes=1_000_000)
     device, giver = Station(b, "device"), Station(b, "giver", persistent=False)
     b.hold()
@@ -101,7 +101,7 @@ def test_the_oldest_go_by_age() -> None:
     assert earliest(b, "app") == [5, 6, 7, 8, 9]
 
 
-def test_it_gives_way_before_publishers_are_held_back() -> None:
+def test_retained_log_is_evicted_before_backpressure() -> None:
     b = rig(log_keep_bytes=1_000_000, store_bytes_max=10_000)
     for turn in range(40):
         settle(b, 20, start=20 * turn)

@@ -25,7 +25,7 @@ def numbers(b: MemoryBroker, name: str) -> list[int]:
     return found
 
 
-def test_the_oldest_above_the_bytes_fall_off_and_are_counted() -> None:
+def test_oldest_above_max_bytes_are_dropped_and_counted() -> None:
     b = rig(app_max_bytes=4 * SIZE)
     away(b, "app")
     away(b, "device")
@@ -43,7 +43,7 @@ def test_the_oldest_above_the_bytes_fall_off_and_are_counted() -> None:
     audit(core_of(b), b.store)
 
 
-def test_what_fell_off_leaves_the_disk_when_nobody_else_needs_it() -> None:
+def test_dropped_messages_leave_the_disk_when_unneeded() -> None:
     b = rig(app_max_bytes=3 * SIZE, store_bytes_max=30_000)  # so that about three commits are one segment
     away(b, "app")
     fill(b, "t", 9)
@@ -68,7 +68,7 @@ def test_age_counts_from_the_commit() -> None:
     assert numbers(b, "app") == [3, 4, 5]
 
 
-def test_what_is_in_flight_stays_and_what_waits_in_ram_goes() -> None:
+def test_inflight_messages_stay_and_queued_ones_are_dropped() -> None:
     b = rig(app_max_bytes=2 * SIZE)
     client = connect(b, "app", receive_maximum=2)
     client.subscribe("t", qos=1)
@@ -83,7 +83,7 @@ def test_what_is_in_flight_stays_and_what_waits_in_ram_goes() -> None:
     assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"retention": 7}
 
 
-def test_a_long_outage_costs_no_memory_for_what_fell_off() -> None:
+def test_dropped_backlog_uses_no_memory() -> None:
     b = rig(app_max_bytes=5 * SIZE)
     away(b, "app")
     away(b, "other")  # so that the segments stay
@@ -95,7 +95,7 @@ def test_a_long_outage_costs_no_memory_for_what_fell_off() -> None:
     audit(core_of(b), b.store)
 
 
-def test_a_damaged_segment_does_not_stop_it() -> None:
+def test_damaged_segment_does_not_stop_retention() -> None:
     b = rig(app_max_bytes=2 * SIZE)
     away(b, "app")
     fill(b, "t", 6)
@@ -107,7 +107,7 @@ def test_a_damaged_segment_does_not_stop_it() -> None:
     assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 3}
 
 
-def test_what_may_stay_of_a_damaged_segment_is_not_written_off() -> None:
+def test_retainable_part_of_a_damaged_segment_is_kept() -> None:
     b = rig(app_max_bytes=3 * SIZE)
     away(b, "app")
     away(b, "device")
@@ -126,7 +126,7 @@ def test_what_may_stay_of_a_damaged_segment_is_not_written_off() -> None:
     assert backlog_of(b, "app").count == 0
 
 
-def test_a_device_keeps_everything() -> None:
+def test_retention_does_not_apply_to_devices() -> None:
     b = rig(app_max_bytes=1, app_max_age_s=1)
     away(b, "device")
     fill(b, "t", 5)

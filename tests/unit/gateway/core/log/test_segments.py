@@ -41,7 +41,7 @@ def test_small_commits_become_one_segment_and_leave_the_disk_together() -> None:
     audit_idle(core, b.store)
 
 
-def test_they_are_one_after_a_start_too() -> None:
+def test_small_commits_are_merged_after_a_restart_too() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 100)
@@ -103,7 +103,7 @@ def test_messages_of_different_queues_share_a_segment() -> None:
         ({"damaged": True}, False),
     ],
 )
-def test_what_joins(change: dict[str, int], joins: bool) -> None:
+def test_conditions_for_merging_segments(change: dict[str, int], joins: bool) -> None:
     before, segment = Segment(5), Segment(7)
     before.upto = 6
     before.since = before.time = segment.time = 1000
@@ -167,7 +167,7 @@ def test_one_reader_leaves_nothing_unpacked_behind() -> None:
     assert not core_of(b).unpacked.found
 
 
-def test_what_is_held_unpacked_is_bounded() -> None:
+def test_unpacked_cache_is_bounded() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "one", "two")
     giver = connect(b, "giver", clean=True, expiry=0)

@@ -77,7 +77,7 @@ def test_a_collector_comes_back_and_drains_while_publishers_wait(broker: MemoryB
     assert drops(broker) == {}
 
 
-def test_those_who_wait_are_stored_in_order_once_there_is_room(broker: MemoryBroker) -> None:
+def test_waiting_messages_are_stored_in_order_once_there_is_room(broker: MemoryBroker) -> None:
     away(broker)
     publishers = [Station(broker, f"p{number}", persistent=False) for number in range(3)]
     broker.hold()
@@ -143,7 +143,7 @@ def test_a_retained_message_waits_too(broker: MemoryBroker) -> None:
     assert error(broker) is None
 
 
-def test_a_session_that_ends_meanwhile_takes_its_share_along(broker: MemoryBroker) -> None:
+def test_ending_a_session_removes_its_waiting_messages(broker: MemoryBroker) -> None:
     station = away(broker)
     publisher = Station(broker, "p", persistent=False)
     broker.hold()
@@ -158,7 +158,7 @@ def test_a_session_that_ends_meanwhile_takes_its_share_along(broker: MemoryBroke
     assert station.client_id not in broker.router.core.sessions or not broker.router.core.log.segments
 
 
-def test_after_the_hold_they_are_given_back_and_the_trouble_is_over(broker: MemoryBroker) -> None:
+def test_waiting_messages_are_refused_after_the_hold_time(broker: MemoryBroker) -> None:
     broker = MemoryBroker({"store.error_hold_s": "5s"})
     away(broker)
     publisher = Station(broker, "p", persistent=False)
@@ -190,7 +190,7 @@ def dead(broker: MemoryBroker, milliseconds: int) -> None:
 
 
 @pytest.mark.parametrize(("version", "code"), [(5, 0x88), (4, 3)])
-def test_who_comes_to_a_dead_disk_is_told_after_the_hold(version: int, code: int) -> None:
+def test_connect_on_a_dead_disk_is_refused_after_the_hold_time(version: int, code: int) -> None:
     broker = MemoryBroker({"store.error_hold_s": "2s"})
     broker.holding = True
     first = Station(broker, "first", version)

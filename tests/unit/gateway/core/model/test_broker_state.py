@@ -13,7 +13,7 @@ def core() -> Core:
     return Core(Limits(), 1000, 1)
 
 
-def test_timers_of_what_has_ended_do_not_pile_up() -> None:
+def test_timers_of_ended_objects_do_not_accumulate() -> None:
     c = core()
     s = Session(7, "s")
     c.by_sid[7] = s
@@ -42,7 +42,7 @@ def test_the_earliest_wake_counts() -> None:
     assert c.wake_at == 20
 
 
-def test_the_driver_is_told_only_what_comes_before_its_next_look() -> None:
+def test_driver_is_woken_only_for_earlier_deadlines() -> None:
     b = broker()
     c = core_of(b)
     due = b.router.on_tick(b.now)
@@ -57,7 +57,7 @@ def test_the_driver_is_told_only_what_comes_before_its_next_look() -> None:
     assert b.router.wake_at() == due - 6
 
 
-def test_a_commit_with_only_what_is_done_is_idle() -> None:
+def test_commit_without_pending_changes_is_idle() -> None:
     from gateway.core.model.session import Client
 
     commit = Commit(1)
@@ -78,7 +78,7 @@ def test_the_row_of_a_stored_will_is_written_only_when_there_is_one() -> None:
     assert not c.stored_wills
 
 
-def test_who_has_too_many_answers_waiting_for_the_disk_is_read_no_further() -> None:
+def test_reading_pauses_with_too_many_pending_acknowledgements() -> None:
     """A flood of PUBRELs of unknown ids while a commit is under way; afterwards it goes on, and all are answered."""
     b = broker()
     client = connect(b, "s")

@@ -53,7 +53,7 @@ def test_message_expiry_and_size() -> None:
     assert 50 < seen.largest < 80
 
 
-def test_a_quarrel_is_a_take_over_soon_after_the_connect() -> None:
+def test_takeover_soon_after_connect_counts_as_a_duplicate_id() -> None:
     b = broker()
     connect(b, "s")
     connect(b, "s")
@@ -81,7 +81,7 @@ def test_a_refused_filter_is_remembered_with_its_reason() -> None:
     assert (asked["a"], asked["b"] >= 0x80) == (1, True)
 
 
-def test_the_caps() -> None:
+def test_history_limits() -> None:
     known: dict[str, ClientHistory] = {}
     for number in range(CLIENTS_MAX + 3):
         remember(known, str(number))
@@ -100,7 +100,7 @@ def test_the_caps() -> None:
     assert module.TAKEOVER_MS == 60_000
 
 
-def test_names_that_are_remembered_are_bounded_whoever_makes_them_up() -> None:
+def test_remembered_names_are_bounded() -> None:
     b = broker()
     client = connect(b, "s", 4, clean=True)
     for number in range(NAMES_MAX + 1):
@@ -117,7 +117,7 @@ def test_names_that_are_remembered_are_bounded_whoever_makes_them_up() -> None:
     assert (long.asked, long.asked_more, long.topics, long.topics_more) == ({}, True, {}, True)
 
 
-def test_many_clients_share_what_is_remembered() -> None:
+def test_many_clients_share_the_history_limit() -> None:
     few = {str(number): ClientHistory("") for number in range(10)}
     many = {str(number): ClientHistory("") for number in range(CLIENTS_MAX)}
     assert (names_each({}), names_each(few)) == (NAMES_MAX, NAMES_MAX)

@@ -13,7 +13,7 @@ def test_captured_topics_are_those_of_the_filters() -> None:
     assert not engine.captures("$SYS/alarm")
 
 
-def test_of_filters_in_a_row_the_last_counts() -> None:
+def test_last_of_consecutive_filter_changes_counts() -> None:
     engine = EngineState()
     engine.tell(FILTERS, "a", ["x"])
     engine.tell(FILTERS, "a", ["x", "y"])
@@ -25,7 +25,7 @@ def test_of_filters_in_a_row_the_last_counts() -> None:
     ]  # fmt: skip
 
 
-def test_it_is_busy_while_something_waits_for_the_driver() -> None:
+def test_busy_while_work_waits_for_the_driver() -> None:
     engine = EngineState()
     assert not engine.busy()
     engine.settled.append(("a", 1))

@@ -18,7 +18,7 @@ def delivery(seq: int) -> Delivery:
 
 
 @given(STEPS)
-def test_it_does_what_a_list_does(steps: list[tuple[str, int]]) -> None:
+def test_behaves_like_a_list(steps: list[tuple[str, int]]) -> None:
     held = QueueInflight()
     model: list[Delivery] = []
     away: list[Delivery] = []
@@ -46,7 +46,7 @@ def test_it_does_what_a_list_does(steps: list[tuple[str, int]]) -> None:
     assert not [d for d in model if d.held]
 
 
-def test_one_that_is_never_settled_keeps_no_others() -> None:
+def test_unacknowledged_delivery_does_not_retain_others() -> None:
     held = QueueInflight()
     held.add(delivery(1))
     for seq in range(2, 10 * SPARE):
@@ -56,7 +56,7 @@ def test_one_that_is_never_settled_keeps_no_others() -> None:
         assert len(held._items) <= SPARE + 3
 
 
-def test_given_back_twice() -> None:
+def test_requeued_twice() -> None:
     held = QueueInflight()
     d = delivery(1)
     held.add(d)
@@ -68,7 +68,7 @@ def test_given_back_twice() -> None:
 
 
 @pytest.mark.parametrize("leave", ["settle", "give_back"])
-def test_what_was_settled_behind_the_first_goes_with_it(leave: str) -> None:
+def test_later_acknowledgements_are_released_with_the_first(leave: str) -> None:
     held = QueueInflight()
     first, second, third = delivery(1), delivery(2), delivery(3)
     for d in (first, second, third):

@@ -25,7 +25,7 @@ def test_messages_with_their_positions_and_targets() -> None:
     assert all(e.message.segment is segment for e in found)
 
 
-def test_one_at_a_time_and_again() -> None:
+def test_unpacks_incrementally_and_repeatably() -> None:
     part = Part(Segment(7), records())
     second = part.entry(1)
     first = part.entry(0)
@@ -48,7 +48,7 @@ def test_a_record_of_an_unknown_target_set_is_damage_that_costs_none_before_it()
     assert part.all() is None
 
 
-def test_what_the_store_could_not_read_is_damaged() -> None:
+def test_unreadable_row_is_damaged() -> None:
     part = Part(Segment(7), b"")
     assert part.damaged
     assert part.entry(0) is None

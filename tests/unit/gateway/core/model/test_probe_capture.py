@@ -15,7 +15,7 @@ def connect(client_id: str, will: bytes = b"") -> Connect:
     return Connect(4, client_id, True, 30, will=Will(will, b"x", 1, False) if will else None)
 
 
-def test_it_fits_by_id_or_by_will() -> None:
+def test_matches_by_client_id_or_will() -> None:
     w = Watch("press", WILL)
     assert w.fits("press", connect("press"))
     assert w.fits("another", connect("another", WILL))
@@ -24,7 +24,7 @@ def test_it_fits_by_id_or_by_will() -> None:
     assert not Watch("", b"").fits("", connect("", b"will")), "nothing fits nobody"
 
 
-def test_what_was_seen_is_taken_once() -> None:
+def test_captured_events_are_returned_once() -> None:
     w, c = Watch("press", WILL), Client(None, "", 100, 0)
     w.client, w.connection = c, 2
     w.note(CONNECTED, 5, connect("press"))
@@ -59,7 +59,7 @@ def test_another_connection_is_not_noted() -> None:
     assert w.client is not None
 
 
-def test_what_nobody_fetches_has_an_end() -> None:
+def test_unfetched_events_are_bounded() -> None:
     w, c = Watch("press", WILL), Client(None, "", 100, 0)
     w.client = c
     half = publish(b"a", b"x" * (BYTES_MAX // 2))

@@ -125,7 +125,7 @@ def test_a_delayed_message() -> None:
     ],
     ids=["message", "state", "targets", "will", "delayed"],
 )
-def test_whatever_is_cut_short_is_corrupt(data: bytes, unpack: Callable[[bytes], object]) -> None:
+def test_truncated_records_are_corrupt(data: bytes, unpack: Callable[[bytes], object]) -> None:
     unpack(data)
     for end in range(len(data)):
         with pytest.raises(Corrupt):

@@ -11,7 +11,7 @@ def message(topic: str, seq: int) -> Message:
     return m
 
 
-def test_its_filters_decide_with_all_that_they_ask_for() -> None:
+def test_filters_select_with_their_options() -> None:
     h = History(10, [Subscription(7, "a/#", 1, identifier=3), Subscription(7, "a/b", 2, retain_as_published=True)])
     found = h.target(message("a/b", 9), 7)
     assert found is not None
@@ -22,7 +22,7 @@ def test_its_filters_decide_with_all_that_they_ask_for() -> None:
     assert h.target(message("b", 1), 7) is None
 
 
-def test_what_came_after_the_subscription_is_not_of_the_time_before() -> None:
+def test_messages_after_the_subscription_are_not_replayed() -> None:
     h = History(10, [Subscription(7, "#", 1)])
     assert h.target(message("a", 10), 7) is None
     assert h.target(message("$SYS/a", 1), 7) is None
@@ -32,7 +32,7 @@ def test_a_subscription_of_qos_0_keeps_nothing() -> None:
     assert History(10, [Subscription(7, "#", 0)]).target(message("a", 1), 7) is None
 
 
-def test_copies_for_one_session_and_qos_0_are_nobody_elses() -> None:
+def test_private_copies_and_qos_0_are_not_replayed() -> None:
     h = History(10, [Subscription(7, "#", 1)])
     copy = message("a", 1)
     copy.single = True

@@ -61,7 +61,7 @@ TOPICS = ["a", "a/b", "a/b/c", "/", "/b", "$SYS/b", "b", "a/", "$SYS", "a/$x"]
         ("a/b/c/+", []),
     ],
 )
-def test_match_in_the_order_of_coming_up(filter: str, found: list[str]) -> None:
+def test_matches_in_insertion_order(filter: str, found: list[str]) -> None:
     assert topics(holding(*TOPICS), filter) == found
 
 
@@ -74,7 +74,7 @@ def test_a_topic_set_again_keeps_its_place_and_one_removed_loses_it() -> None:
     assert topics(retained, "+") == ["a", "c", "b"]
 
 
-def test_bytes_are_those_held() -> None:
+def test_byte_count_matches_the_content() -> None:
     retained = Retained()
     retained.set("ä/b", message("ä/b", b"12345"))
     assert retained.bytes == 4 + 5

@@ -21,7 +21,7 @@ def test_the_lowest_position_that_is_not_settled() -> None:
     assert b.lowest(50) == 15
 
 
-def test_behind_the_window_all_is_owed() -> None:
+def test_everything_beyond_the_window_is_pending() -> None:
     b = Backlog(1, 10)
     b.live = False
     b.loaded = 12

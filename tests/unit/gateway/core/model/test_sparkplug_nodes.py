@@ -59,7 +59,7 @@ def test_messages_are_counted_by_qos() -> None:
     assert (source.qos0, source.qos1, source.qos2) == (1, 2, 3)
 
 
-def test_the_caps_bound_what_a_peer_can_make() -> None:
+def test_node_state_is_bounded() -> None:
     known = Nodes()
     for number in range(sparkplug_nodes.NODES_MAX):
         known.source_of(f"spBv1.0/g/NDATA/e{number}")
@@ -103,7 +103,7 @@ def made(known: Nodes, number: int) -> Source:
     return found
 
 
-def test_at_the_cap_the_silent_ones_make_room_and_none_else() -> None:
+def test_only_silent_nodes_are_evicted_at_the_limit() -> None:
     known = Nodes()
     sources = [made(known, number) for number in range(sparkplug_nodes.NODES_MAX)]
     here = Client(None, "", 100, 0)
@@ -124,7 +124,7 @@ def test_at_the_cap_the_silent_ones_make_room_and_none_else() -> None:
     assert known.source_of("spBv1.0/g/NDATA/e4") is not sources[4]
 
 
-def test_with_nobody_to_forget_it_does_not_look_each_time() -> None:
+def test_full_table_is_not_rescanned_each_time() -> None:
     known = Nodes()
     for number in range(sparkplug_nodes.NODES_MAX):
         made(known, number).node.born = True

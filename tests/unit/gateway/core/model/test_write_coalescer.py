@@ -39,7 +39,7 @@ def test_a_write_between_the_call_for_a_flush_and_the_flush_goes_with_it() -> No
     assert f.run(300) == [c]
 
 
-def test_a_count_of_nothing_flushes_each() -> None:
+def test_count_of_zero_flushes_every_write() -> None:
     f, c = cache(), client(0)
     assert [f.wrote(c, 0), f.wrote(c, 0)] == [True, True]
 
@@ -56,7 +56,7 @@ def test_the_scheduler_runs_only_while_something_waits() -> None:
     assert f.due() == 1000 + EXPIRATION
 
 
-def test_a_flush_long_ago_makes_the_next_look_the_last_one() -> None:
+def test_old_flush_ends_the_polling() -> None:
     f, c = cache(), client()
     f.wrote(c, 0)
     c.take()
@@ -93,7 +93,7 @@ def test_expiry_flushes_and_forgets() -> None:
     assert f.due() == 0
 
 
-def test_the_one_written_to_longest_ago_gives_way() -> None:
+def test_least_recently_written_is_evicted() -> None:
     f, a, b, c = cache(2), client(), client(), client()
     for one in (a, b, a, c):
         f.wrote(one, 0)
@@ -105,7 +105,7 @@ def test_the_one_written_to_longest_ago_gives_way() -> None:
     assert f.everything() == [a, c]
 
 
-def test_a_cache_of_size_nothing_keeps_nobody() -> None:
+def test_cache_of_size_zero_keeps_nothing() -> None:
     f, a = cache(0), client()
     f.wrote(a, 0)
     assert f.overflow() is a
@@ -155,7 +155,7 @@ STEPS = st.lists(
 
 
 @given(STEPS, st.integers(0, 6), st.integers(0, 4), st.sampled_from([150, 350, 5000]))
-def test_as_the_model(steps: list[tuple[str, int]], count: int, size: int, expiration: int) -> None:
+def test_matches_the_reference_model(steps: list[tuple[str, int]], count: int, size: int, expiration: int) -> None:
     """No write waits longer than the idle time plus interval or beyond the count, and every flush has a cause."""
     f, model = FlushCache(size, expiration, INTERVAL, IDLE), Model()
     clients = [client(count) for _ in range(4)]

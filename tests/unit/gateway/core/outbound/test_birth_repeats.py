@@ -72,7 +72,7 @@ def test_births_precede_a_retransmission() -> None:
 
 
 @pytest.mark.parametrize("why", ["filter", "acl", "setting"])
-def test_births_that_are_not_wanted_or_allowed_are_not_repeated(why: str) -> None:
+def test_unsubscribed_or_denied_births_are_not_repeated(why: str) -> None:
     rules = [Rule(True, READ | WRITE, "#"), Rule(False, READ, NBIRTH), Rule(False, READ, DBIRTH)]
     b = broker(acl=Acl(rules, [], {}) if why == "acl" else None, repeat_births=why != "setting")
     edge, _ = born(b, "x")

@@ -53,14 +53,14 @@ def test_a_rule_by_user_name_holds_while_nobody_is_connected_and_after_a_crash()
     assert not core_of(b).apps.bounded
 
 
-def test_a_rule_may_take_back_what_holds_for_all() -> None:
+def test_client_rule_overrides_the_default() -> None:
     b = broker(client_types=[ClientRule("s", "", True, max_bytes=0, drain_rate=9)], app_max_bytes=1, app_drain_rate=5)
     connect(b, "s")
     s = session_of(b, "s")
     assert (s.max_bytes, s.drain_rate) == (0, 9)
 
 
-def test_a_reload_changes_what_holds() -> None:
+def test_reload_changes_the_policy() -> None:
     b = broker(client_types=[ClientRule("s", "", True)], app_max_bytes=1)
     connect(b, "s").drop()
     connect(b, "device")

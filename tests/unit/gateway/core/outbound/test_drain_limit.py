@@ -29,12 +29,12 @@ def test_the_rate_holds_over_time() -> None:
         assert abs(got - 10 * rate) <= 1, rate
 
 
-def test_a_pause_is_made_good_for_a_moment_only() -> None:
+def test_idle_time_earns_only_a_short_burst() -> None:
     core, s = rig(1000)
     assert drained(core, s, 1_000_000) == 1 + BURST_MS
 
 
-def test_who_is_held_back_is_looked_at_again_in_time() -> None:
+def test_throttled_client_is_rescheduled() -> None:
     core, s = rig(3)
     drained(core, s, 1000)
     assert throttled(core, s, 1001)
@@ -45,7 +45,7 @@ def test_who_is_held_back_is_looked_at_again_in_time() -> None:
     assert not throttled(core, s, at)
 
 
-def test_a_rate_that_was_taken_back_asks_for_no_time() -> None:
+def test_removed_rate_needs_no_timer() -> None:
     core, s = rig(1)
     drained(core, s, 0)
     s.drain_limit = None

@@ -34,7 +34,7 @@ def test_a_backlog_is_drained_at_its_rate_and_in_order() -> None:
     assert not core_of(b).apps.paced
 
 
-def test_others_are_not_paced_and_what_comes_live_is_not_either() -> None:
+def test_other_clients_and_live_messages_are_not_rate_limited() -> None:
     b = rig(2)
     fill(b, "t", 5)
     client, other = Station(b, "app"), Station(b, "other")
@@ -66,7 +66,7 @@ def test_the_next_is_due_when_its_credit_is_there() -> None:
     assert client.take() == [b"2"]
 
 
-def test_a_reload_without_a_rate_lets_all_go() -> None:
+def test_reload_without_a_rate_releases_the_backlog() -> None:
     b = rig(1)
     fill(b, "t", 9)
     client = Station(b, "app")
@@ -114,7 +114,7 @@ def test_the_time_that_is_left_follows_from_the_measured_rate() -> None:
     assert drain == {"sessions": 1, "messages_s": row["drained_s"], "eta_s": row["eta_s"]}
 
 
-def test_a_queue_that_grows_has_no_end_in_sight() -> None:
+def test_growing_queue_has_no_time_estimate() -> None:
     b = rig(10)
     fill(b, "t", 100)
     client = Station(b, "app")
@@ -130,7 +130,7 @@ def test_a_queue_that_grows_has_no_end_in_sight() -> None:
     assert drain["eta_s"] is None
 
 
-def test_who_is_gone_is_not_measured() -> None:
+def test_disconnected_client_is_not_measured() -> None:
     b = rig(10)
     fill(b, "t", 100)
     client = Station(b, "app")

@@ -55,7 +55,7 @@ Path = tuple[dict[str, Any], int, bool]
 # Gathering on the direct and the device path
 
 
-def test_what_is_fewer_than_the_count_waits_and_the_count_takes_all(path: Path) -> None:
+def test_messages_wait_until_the_count_is_reached(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
@@ -83,7 +83,7 @@ def test_idle_time_flushes_the_rest_in_idle_time_and_interval(path: Path) -> Non
     assert numbers(c.come()) == [2]
 
 
-def test_another_packet_takes_along_what_waits_in_order(path: Path) -> None:
+def test_another_packet_flushes_buffered_messages_in_order(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
@@ -118,7 +118,7 @@ def test_a_retained_message_that_had_to_wait_for_the_disk_leaves_at_once() -> No
     assert numbers(c.come()) == [7]
 
 
-def test_a_pubrel_leaves_at_once_and_takes_along_what_waits() -> None:
+def test_pubrel_flushes_buffered_messages() -> None:
     for settings, persistent in ((DIRECT, False), (DEVICE, True)):
         b = broker({**settings, "mqtt.buffered-msg-count": 2})
         c, giver = taker(b, "c", 2, persistent=persistent), Station(b, "p", persistent=False)
@@ -144,7 +144,7 @@ def test_a_full_window_flushes_for_nothing_can_follow() -> None:
         assert c.take() == [b"3"]
 
 
-def test_the_cache_evicts_the_least_recently_used_with_a_line(path: Path) -> None:
+def test_cache_evicts_the_least_recently_used_and_logs_it(path: Path) -> None:
     settings, qos, persistent = path
     b = broker({**settings, "mqtt.buffered-delivery.session-cache-max-size": 2})
     takers = [taker(b, f"c{i}", qos, filter=f"t/{i}", persistent=persistent) for i in range(3)]
@@ -173,7 +173,7 @@ def test_expiry_of_an_entry_flushes(path: Path) -> None:
     assert len(flush) == 0
 
 
-def test_shutdown_flushes_all_of_it(path: Path) -> None:
+def test_shutdown_flushes_all_buffers(path: Path) -> None:
     settings, qos, persistent = path
     for version in (4, 5):
         b = broker(settings)
@@ -206,14 +206,14 @@ def test_a_reconnect_leaves_no_dead_entry(path: Path) -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_a_count_of_nothing_or_one_lets_nothing_wait(count: int) -> None:
+def test_count_of_zero_or_one_disables_buffering(count: int) -> None:
     b = broker({**DIRECT, "mqtt.buffered-msg-count": count})
     c, giver = taker(b, "c", 0, persistent=False), Station(b, "p", persistent=False)
     publish(giver, 1)
     assert numbers(c.come()) == [0]
 
 
-def test_what_waits_counts_for_congestion_which_flushes() -> None:
+def test_buffered_bytes_count_towards_congestion() -> None:
     b = broker({**DIRECT, "mqtt.buffered-msg-count": 1000})
     b.limits.out_high_bytes = 2000
     c, giver = taker(b, "c", 0, persistent=False), Station(b, "p", persistent=False)
@@ -377,7 +377,7 @@ def test_an_application_without_a_persistent_session_goes_the_direct_path() -> N
         assert bool(numbers(c.come())) == persistent
 
 
-def test_another_type_keeps_what_is_queued() -> None:
+def test_changing_client_type_keeps_the_queue() -> None:
     b = broker({})
     taker(b, "c", 1).disconnect()
     giver = Station(b, "p", persistent=False)
@@ -421,7 +421,7 @@ def test_a_limit_does_not_count_what_is_in_flight() -> None:
     assert taken == [b"0", b"1", b"2", b"6", b"7"]
 
 
-def test_a_time_to_live_ends_what_has_none_of_its_own() -> None:
+def test_default_expiry_applies_to_messages_without_one() -> None:
     ttl = {"mqtt.persistent-session.device.persisted-messages.ttl": 60}
     for settings, kept in (({}, [1, 2]), (APPLICATIONS, [0, 1, 2])):
         b = broker({**ttl, **settings})

@@ -24,7 +24,7 @@ def test_the_queue_of_a_memory_session_drops_qos_0_first() -> None:
     assert [d.message.payload for d in s.queue.qos12] == [b"8", b"9"]
 
 
-def test_all_queues_in_memory_together_are_bounded_at_the_cost_of_the_long_ones() -> None:
+def test_shared_memory_limit_drops_from_the_longest_queues() -> None:
     """Short queues lose nothing. Long ones lose their oldest messages, which are counted."""
     b = broker(waiting_bytes_max=400_000)
     publisher = connect(b, "p", clean=True, expiry=0)
@@ -75,7 +75,7 @@ def test_subscriptions_of_a_client_are_bounded(version: int) -> None:
     assert client.subscribe("d", qos=1) == [1]
 
 
-def test_what_cannot_push_back_is_bounded_all_the_same() -> None:
+def test_qos_0_is_bounded_despite_push_back() -> None:
     """QoS 0 has no acknowledgement to delay, so a flood must still be bounded."""
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=5, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)

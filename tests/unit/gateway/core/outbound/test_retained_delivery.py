@@ -53,14 +53,14 @@ def test_qos_0_stops_when_the_connection_is_congested(core: Core) -> None:
     assert s.settled == 100
 
 
-def test_nobody_is_fed_who_is_away(core: Core) -> None:
+def test_offline_session_gets_no_retained_delivery(core: Core) -> None:
     s, _ = subscribed(core, 0)
     s.client = None
     retained_delivery.pump_retained(core, s, 0)
     assert s.matched == 0 and s.feeds
 
 
-def test_what_was_replaced_or_cleared_meanwhile_went_out_live(core: Core) -> None:
+def test_replaced_or_cleared_messages_are_not_sent_twice(core: Core) -> None:
     s, _ = subscribed(core, 0)
     core.retained.set("t/0", Message(b"t/0", b"new", 0, True, b"", 0))
     core.retained.remove("t/1")
@@ -68,14 +68,14 @@ def test_what_was_replaced_or_cleared_meanwhile_went_out_live(core: Core) -> Non
     assert s.settled == 98 and not s.feeds
 
 
-def test_the_end_of_the_subscription_ends_it(core: Core) -> None:
+def test_unsubscribe_ends_the_retained_delivery(core: Core) -> None:
     s, _ = subscribed(core, 0)
     del s.subscriptions["t/#"]
     retained_delivery.pump_retained(core, s, 0)
     assert s.matched == 0 and not s.feeds
 
 
-def test_a_repeated_subscription_begins_anew(core: Core) -> None:
+def test_resubscribe_restarts_the_retained_delivery(core: Core) -> None:
     core.limits.out_high_bytes = 1000
     s, c = subscribed(core, 0)
     retained_delivery.pump_retained(core, s, 0)

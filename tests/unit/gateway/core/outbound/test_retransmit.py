@@ -8,7 +8,7 @@ from tests.support.core.core_rig import broker, connect, core_of, fill, session_
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["memory", "persistent"])
-def test_311_is_sent_again_what_it_does_not_acknowledge(clean: bool) -> None:
+def test_311_client_gets_retransmissions(clean: bool) -> None:
     b = broker(retry_ms=5000)
     client = connect(b, "s", 4, clean=clean)
     client.subscribe("t", qos=2)
@@ -33,7 +33,7 @@ def test_311_is_sent_again_what_it_does_not_acknowledge(clean: bool) -> None:
 
 
 @pytest.mark.parametrize(("version", "interval"), [(5, 5000), (4, 0)])
-def test_5_0_never_and_nobody_unless_asked(version: int, interval: int) -> None:
+def test_no_retransmission_for_mqtt_5_or_by_default(version: int, interval: int) -> None:
     """[MQTT-4.4.0-1]"""
     b = broker(retry_ms=interval)
     client = connect(b, "s", version)
@@ -44,7 +44,7 @@ def test_5_0_never_and_nobody_unless_asked(version: int, interval: int) -> None:
     client.expect_nothing()
 
 
-def test_who_has_not_read_the_first_copy_gets_no_second() -> None:
+def test_no_retransmission_while_the_first_copy_is_unread() -> None:
     b = broker(retry_ms=2000)
     client = connect(b, "s", 4)
     client.subscribe("t", qos=1)
@@ -60,7 +60,7 @@ def test_who_has_not_read_the_first_copy_gets_no_second() -> None:
     client.expect("PUBLISH", dup=True)
 
 
-def test_a_new_connection_begins_anew() -> None:
+def test_new_connection_resets_the_timer() -> None:
     b = broker(retry_ms=5000)
     client = connect(b, "s", 4)
     client.subscribe("t", qos=1)
@@ -106,7 +106,7 @@ def test_an_incoming_id_is_given_up_when_its_pubrel_does_not_come(clean: bool) -
     assert session_of(b, "p").awaiting_since == {}
 
 
-def test_ids_of_before_a_restart_have_all_of_their_time_again() -> None:
+def test_restored_ids_get_the_full_timeout() -> None:
     b = broker(await_rel_ms=5000)
     client = connect(b, "p")
     client.publish("t", b"x", 2, pid=7)
@@ -120,7 +120,7 @@ def test_ids_of_before_a_restart_have_all_of_their_time_again() -> None:
     assert awaiting(core_of(b), client) == []
 
 
-def test_without_the_setting_it_is_kept() -> None:
+def test_incoming_id_is_kept_by_default() -> None:
     b = broker()
     client = connect(b, "p")
     client.publish("t", b"x", 2, pid=7)

@@ -40,7 +40,7 @@ def test_a_staged_delivery_goes_out_once_however_the_connection_changes() -> Non
     assert session_of(b, "s").inflight.used == 1
 
 
-def test_congestion_keeps_back_and_goes_on() -> None:
+def test_congestion_pauses_and_resumes_delivery() -> None:
     b = broker(out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0)
     client.subscribe("t", qos=0)
@@ -54,7 +54,7 @@ def test_congestion_keeps_back_and_goes_on() -> None:
     assert session_of(b, "s").queue.bytes == 0
 
 
-def test_what_was_in_flight_before_a_crash_keeps_the_order_of_sending() -> None:
+def test_inflight_order_is_kept_after_a_crash() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)
@@ -72,7 +72,7 @@ def test_what_was_in_flight_before_a_crash_keeps_the_order_of_sending() -> None:
 
 @pytest.mark.parametrize("ranked", [False, True])
 @pytest.mark.parametrize("qos", [0, 1])
-def test_between_the_marks_free_slots_bound_what_goes(ranked: bool, qos: int) -> None:
+def test_free_slots_bound_delivery_between_the_watermarks(ranked: bool, qos: int) -> None:
     """Nothing is sent above the high watermark. Below half of it everything is; between, only for freed slots."""
     b = broker(out_high_bytes=1000, max_inflight=4, mqueue_priorities=[("t", 3)] if ranked else [])
     b.crash()

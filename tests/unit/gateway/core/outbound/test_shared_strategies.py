@@ -81,7 +81,7 @@ def test_hash_topic_passes_a_member_that_has_no_room_and_keeps_each_topic_in_ord
     assert rest == [number for number in range(80) if topics[number] not in mine]
 
 
-def test_hash_topic_reads_on_behind_what_a_stuck_member_is_to_get() -> None:
+def test_hash_topic_reads_past_a_stuck_members_messages() -> None:
     b, members = rig(HASH_TOPIC, 2, receive_maximum=2)
     for member in members:
         member.drop()
@@ -115,7 +115,7 @@ def test_sticky_waits_for_the_one_that_is_full() -> None:
 
 @pytest.mark.parametrize("strategy", [HASH_TOPIC, STICKY])
 @pytest.mark.parametrize("way", ["drop", "end", "unsubscribe", "reload"])
-def test_what_waits_for_a_member_that_goes_is_for_another_at_once(strategy: int, way: str) -> None:
+def test_departing_members_messages_go_to_another_at_once(strategy: int, way: str) -> None:
     """Without an acknowledgement or a message that comes."""
     b, (one, two) = rig(strategy, 2, receive_maximum=2)
     publish(b, [f"t/{number % 8}" for number in range(40)])
@@ -139,7 +139,7 @@ def test_what_waits_for_a_member_that_goes_is_for_another_at_once(strategy: int,
 
 
 @pytest.mark.parametrize("strategy", [HASH_TOPIC, STICKY])
-def test_so_when_the_session_that_ends_is_full_of_its_own(strategy: int) -> None:
+def test_messages_are_reassigned_from_a_full_ended_session(strategy: int) -> None:
     b, (one, two) = rig(strategy, 2, receive_maximum=2)
     one.subscribe("own", qos=1)
     fill(b, "own", 2)

@@ -17,7 +17,7 @@ def books(b: MemoryBroker) -> None:
             ), row
 
 
-def test_what_an_ended_member_had_goes_to_another_in_its_place() -> None:
+def test_ended_members_deliveries_go_to_another_in_order() -> None:
     b = broker()
     one = connect(b, "one", receive_maximum=2)
     one.subscribe(SHARE, qos=1)
@@ -34,7 +34,7 @@ def test_what_an_ended_member_had_goes_to_another_in_its_place() -> None:
     assert not core_of(b).log.segments
 
 
-def test_what_came_back_and_was_acknowledged_out_of_order_comes_no_more() -> None:
+def test_requeued_message_acknowledged_out_of_order_is_not_repeated() -> None:
     b = broker()
     one = connect(b, "one", receive_maximum=1)
     one.subscribe(SHARE, qos=1)
@@ -86,7 +86,7 @@ def test_a_staged_qos_2_message_goes_to_another_member() -> None:
     assert not core_of(b).log.segments
 
 
-def test_who_joins_gets_what_waited_for_the_group() -> None:
+def test_joining_member_gets_the_backlog() -> None:
     b = broker()
     connect(b, "one").subscribe(SHARE, qos=1)
     connect(b, "one").drop()
@@ -110,7 +110,7 @@ def test_members_of_a_memory_group_take_over_what_waits() -> None:
     assert core_of(b).ledger.drops(0) == {}
 
 
-def test_the_last_member_takes_the_group_along() -> None:
+def test_group_ends_with_its_last_member() -> None:
     b = broker()
     one = connect(b, "one")
     one.subscribe(SHARE, qos=1)

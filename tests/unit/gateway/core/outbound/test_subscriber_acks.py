@@ -76,7 +76,7 @@ def test_a_refusal_ends_a_qos_2_message() -> None:
     assert core_of(b).ledger.drops(s.sid) == {"refused": 1}
 
 
-def test_a_refusal_of_what_is_still_to_be_sent_again_after_a_crash() -> None:
+def test_refusal_of_a_message_that_awaits_resending_after_a_crash() -> None:
     b = broker()
     client = connect(b, "s", receive_maximum=2)
     client.subscribe("t", qos=2)

@@ -84,7 +84,7 @@ def test_a_server_that_leaves_for_another_reason_blames_no_message() -> None:
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {}
 
 
-def test_refused_while_it_is_held_back_from_the_disk() -> None:
+def test_refusal_of_a_deferred_message() -> None:
     """Its publisher is answered when the disk has it, and it is sent again."""
     b = gateway(uplink(Rule(OUT, "t")), commit_window_ms=20)
     peer = dial(b)

@@ -42,7 +42,7 @@ def test_qos_is_capped_by_the_rule_and_by_the_remote() -> None:
         assert len(session_of(b, "$uplink/up").inflight) == len([one for one in got if one])
 
 
-def test_the_properties_of_the_publisher_and_the_rest_of_the_expiry_go_along() -> None:
+def test_publisher_properties_and_remaining_expiry_are_forwarded() -> None:
     b, peer = connected(Rule(OUT, "t"))
     connect(b, "p").put("t", b"x", 1, content_type="text", message_expiry_interval=100, user_property=("k", "v"))
     p = peer.take()
@@ -74,7 +74,7 @@ def test_retained_messages_stay_retained_where_that_can_be() -> None:
         assert peer.expect(Publish).retain is kept
 
 
-def test_what_was_retained_before_the_rule_is_sent_once() -> None:
+def test_existing_retained_messages_are_sent_once() -> None:
     b = gateway()
     connect(b, "p").put("t", b"old", 1, retain=True)
     b.router.uplinks.configure([uplink(Rule(OUT, "t"))], "g1", 8, b.now)
@@ -109,7 +109,7 @@ def test_too_large_for_the_remote_by_a_byte() -> None:
         assert s.owed() == 1
 
 
-def test_what_has_come_a_long_way_goes_no_further() -> None:
+def test_message_at_the_hop_limit_is_not_forwarded() -> None:
     b = gateway(uplink(Rule(OUT, "t")), hops_max=2)
     peer = dial(b)
     peer.accept()

@@ -68,7 +68,9 @@ def test_message_stored_without_its_publisher_needs_a_rule_for_someone() -> None
         (UNRECORDED, False, "berta", CERTIFICATE, False),
     ],
 )
-def test_who_resumes_after_a_restart(stored: int, role: bool, user: str, proof: int, admitted: bool) -> None:
+def test_session_owner_is_checked_after_a_restart(
+    stored: int, role: bool, user: str, proof: int, admitted: bool
+) -> None:
     b = broker(acl=Acl([], [], {"anna": "application"} if role else {}))
     b.limits.users.certificates = True
     link = b.open()

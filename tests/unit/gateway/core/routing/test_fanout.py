@@ -33,14 +33,14 @@ def got(clients: dict[str, Client]) -> dict[str, list[tuple[bytes, int]]]:
     return {name: [(p.payload, p.qos) for p in client.take_all()] for name, client in clients.items()}
 
 
-def test_all() -> None:
+def test_all_subscribers_get_the_message() -> None:
     b, clients, route = crowd()
     assert deliver_all(core_of(b), route, Message(TOPIC.encode(), b"x", 1, False), None, False, b.now)
     b.pump()
     assert set(map(tuple, got(clients).values())) == {((b"x", 1),)}
 
 
-def test_kept_and_rest_are_two_halves() -> None:
+def test_durable_and_other_subscribers_are_served_separately() -> None:
     b, clients, route = crowd()
     deliver_durable(core_of(b), route, Message(TOPIC.encode(), b"x", 1, False), None, False, b.now)
     deliver_rest(core_of(b), route, Message(TOPIC.encode(), b"y", 0, False), None, b.now)
@@ -50,7 +50,7 @@ def test_kept_and_rest_are_two_halves() -> None:
     }  # fmt: skip
 
 
-def test_a_message_that_waits_leaves_with_its_commit() -> None:
+def test_waiting_message_is_sent_after_its_commit() -> None:
     b, clients, route = crowd()
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
@@ -64,7 +64,7 @@ def test_a_message_that_waits_leaves_with_its_commit() -> None:
     clients["group kept"].take(payload=b"x")
 
 
-def test_one_that_waits_and_is_put_off_leaves_with_the_commit_that_takes_it() -> None:
+def test_postponed_message_is_sent_after_the_commit_that_stores_it() -> None:
     b, clients, route = crowd()
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
@@ -79,7 +79,7 @@ def test_one_that_waits_and_is_put_off_leaves_with_the_commit_that_takes_it() ->
     clients["kept"].take(payload=b"x")
 
 
-def test_one_that_waits_is_read_back_by_who_comes_after_its_commit() -> None:
+def test_waiting_message_is_read_back_for_a_later_connection() -> None:
     b, clients, route = crowd()
     clients["kept"].drop()
     b.hold()
@@ -92,7 +92,7 @@ def test_one_that_waits_is_read_back_by_who_comes_after_its_commit() -> None:
 
 
 @pytest.mark.parametrize("kept", [True, False])
-def test_nobody_gets_his_own_where_he_does_not_want_it(kept: bool) -> None:
+def test_no_local_skips_the_publisher(kept: bool) -> None:
     b = broker()
     client = connect(b, "c", clean=not kept, expiry=1000 if kept else 0)
     client.subscribe("plant/#", qos=1, no_local=True)
@@ -105,7 +105,7 @@ def test_nobody_gets_his_own_where_he_does_not_want_it(kept: bool) -> None:
     assert own.matched == 0
 
 
-def test_qos_0_that_the_disk_would_have_to_keep_is_given_up_when_it_has_no_room() -> None:
+def test_stored_qos_0_is_dropped_on_a_full_disk() -> None:
     """A will has no publisher to pause, and the RAM for uncommitted messages is bounded."""
     b = broker(mqueue_store_qos0_persistent=True, pending_bytes_max=2000)
     b.crash()

@@ -43,7 +43,7 @@ def test_no_local_only_when_every_subscription_asks_for_it() -> None:
     ("qos", "raised", "store0", "kept"),
     [(1, False, False, True), (0, False, False, False), (0, True, False, True), (0, False, True, True)],
 )
-def test_what_is_kept_on_disk_for_a_durable_session(qos: int, raised: bool, store0: bool, kept: bool) -> None:
+def test_qos_levels_stored_for_a_durable_session(qos: int, raised: bool, store0: bool, kept: bool) -> None:
     core = core_with(Subscription(1, "a", qos, False, False, 0, 0))
     core.by_sid[1].backlog = Backlog(1, 0)
     core.limits.upgrade_qos, core.limits.mqueue_store_qos0_persistent = raised, store0
@@ -109,7 +109,7 @@ def test_a_group_that_becomes_durable_is_seen_by_known_routes() -> None:
     assert route_of(core_of(b), "t").durable
 
 
-def test_a_long_topic_is_not_remembered() -> None:
+def test_long_topic_is_not_cached() -> None:
     core = core_with(Subscription(1, "#", 1, False, False, 0, 0))
     c = Client(None, "", 100, 0)
     for size in (CACHED_TOPIC_BYTES_MAX, CACHED_TOPIC_BYTES_MAX + 1):

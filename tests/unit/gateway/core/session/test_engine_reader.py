@@ -5,7 +5,7 @@ from tests.support.core.core_rig import backlog_of, connect, session_of
 from tests.support.core.engine_rig import application, bring, port_of, taken, with_engine
 
 
-def test_it_gets_captured_topics_from_the_engine_alone() -> None:
+def test_captured_topics_come_only_from_the_engine() -> None:
     broker = with_engine()
     client = application(broker, filter="#")
     publisher = connect(broker, "p", clean=True, expiry=0)
@@ -17,7 +17,7 @@ def test_it_gets_captured_topics_from_the_engine_alone() -> None:
     assert client.take(topic="plant/x").payload == b"7"
 
 
-def test_each_message_is_settled_by_itself_in_any_order() -> None:
+def test_messages_are_acknowledged_individually_in_any_order() -> None:
     broker = with_engine()
     client = application(broker)
     bring(broker, 1, 2, 3)
@@ -28,7 +28,7 @@ def test_each_message_is_settled_by_itself_in_any_order() -> None:
     assert port_of(broker).room("app-1", 10) == 9
 
 
-def test_what_is_not_settled_when_it_goes_is_forgotten_and_comes_again_under_a_new_id() -> None:
+def test_unacknowledged_messages_are_redelivered_with_new_ids() -> None:
     broker = with_engine()
     client = application(broker)
     bring(broker, 1, 2)
@@ -46,7 +46,7 @@ def test_what_is_not_settled_when_it_goes_is_forgotten_and_comes_again_under_a_n
     assert port_of(broker).take_settled() == [("app-1", 1), ("app-1", 2)]
 
 
-def test_what_waits_for_the_window_is_forgotten_too() -> None:
+def test_queued_messages_are_discarded_on_disconnect() -> None:
     broker = with_engine({"mqtt.max_inflight": 2})
     client = application(broker)
     bring(broker, 1, 2, 3, 4)
@@ -56,7 +56,7 @@ def test_what_waits_for_the_window_is_forgotten_too() -> None:
     assert (len(session.queue.qos12), session.queue.bytes, session.matched) == (0, 0, 0)
 
 
-def test_with_priorities_as_well() -> None:
+def test_disconnect_discards_priority_queues_too() -> None:
     broker = with_engine({"mqtt.max_inflight": 2, "mqtt.mqueue_priorities": "plant/x=5"})
     client = application(broker)
     bring(broker, 1, 2, 3, 4)
@@ -67,7 +67,7 @@ def test_with_priorities_as_well() -> None:
     assert (session.queue.prioritized, session.queue.bytes, session.matched) == (0, 0, 4)
 
 
-def test_its_qos_is_at_most_1_and_what_it_did_not_ask_for_is_settled_at_once() -> None:
+def test_qos_is_at_most_1_and_unwanted_messages_are_acknowledged() -> None:
     broker = with_engine()
     client = connect(broker, "app-1")
     assert client.subscribe("plant/x", qos=2) == [1]
@@ -89,7 +89,7 @@ def test_expired_ones_are_dropped_counted_and_settled() -> None:
     assert broker.router.core.ledger.drops(session_of(broker, "app-1").sid) == {"expired": 1}
 
 
-def test_what_waits_in_the_log_here_goes_before_what_the_engine_has() -> None:
+def test_local_backlog_precedes_engine_messages() -> None:
     broker = with_engine({"mqtt.max_inflight": 1})
     client = connect(broker, "app-1")
     client.subscribe("office/#", "plant/#", qos=1)
@@ -104,7 +104,7 @@ def test_what_waits_in_the_log_here_goes_before_what_the_engine_has() -> None:
     assert port_of(broker).room("app-1", 10) == 10
 
 
-def test_a_device_reads_from_the_log_here() -> None:
+def test_device_reads_from_the_local_log() -> None:
     broker = with_engine(up=False)
     device = connect(broker, "device")
     device.subscribe("plant/#", qos=1)
@@ -112,13 +112,13 @@ def test_a_device_reads_from_the_log_here() -> None:
     assert device.take().payload == b"1"
 
 
-def test_one_that_starts_clean_and_for_one_connection_is_forgotten_everywhere() -> None:
+def test_clean_session_is_removed_from_the_engine() -> None:
     broker = with_engine()
     connect(broker, "app-1", clean=True, expiry=0)
     assert [(e.kind, e.client_id, e.fresh) for e in port_of(broker).take_events()] == [(ENDED, "app-1", True)]
 
 
-def test_one_that_reads_at_another_gateway_is_disconnected_here() -> None:
+def test_client_that_moved_to_another_gateway_is_disconnected() -> None:
     broker = with_engine()
     client = application(broker)
     port_of(broker).taken("app-1", broker.now)
@@ -126,7 +126,7 @@ def test_one_that_reads_at_another_gateway_is_disconnected_here() -> None:
     client.expect_closed(0x8E)
 
 
-def test_a_shared_subscription_is_served_from_here() -> None:
+def test_shared_subscription_is_served_locally() -> None:
     broker = with_engine()
     client = connect(broker, "app-1")
     client.subscribe("$share/g/plant/#", qos=1)

@@ -12,7 +12,7 @@ def filters(b: MemoryBroker) -> list[tuple[str, int]]:
     return sorted((sub.filter, sub.qos) for sub in session_of(b, "$own").subscriptions.values())
 
 
-def test_it_is_there_over_a_crash_and_never_expires() -> None:
+def test_survives_a_crash_and_never_expires() -> None:
     b = broker()
     s = ensure_session(core_of(b), "$own")
     assert ensure_session(core_of(b), "$own") is s
@@ -24,7 +24,7 @@ def test_it_is_there_over_a_crash_and_never_expires() -> None:
     assert (session_of(b, "$own").owed(), session_of(b, "$own").expiry_s) == (1, NEVER)
 
 
-def test_subscriptions_become_those_that_are_wanted() -> None:
+def test_subscriptions_follow_the_configuration() -> None:
     b = broker()
     s = ensure_session(core_of(b), "$own")
     set_subscriptions(core_of(b), s, [Filter("a", 1), Filter("b/#", 2)], b.now)
@@ -37,7 +37,7 @@ def test_subscriptions_become_those_that_are_wanted() -> None:
         b.crash()
 
 
-def test_what_is_no_filter_is_named() -> None:
+def test_invalid_filter_is_named() -> None:
     b = broker()
     set_subscriptions(
         core_of(b), ensure_session(core_of(b), "$own"), [Filter("#/x", 1), Filter("$share/g/t", 1)], b.now
@@ -55,7 +55,7 @@ def test_retained_messages_come_for_a_new_filter_once() -> None:
         assert s.owed() == 1
 
 
-def test_a_grave_takes_what_is_published_below_the_dead_topic() -> None:
+def test_dead_letter_session_takes_messages_below_its_topic() -> None:
     b = broker()
     up = Uplink("up", [])
     up.dead_topic = "dead"

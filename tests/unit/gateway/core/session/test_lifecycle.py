@@ -82,7 +82,7 @@ def test_the_end_of_a_memory_session_counts_each_message_once() -> None:
     assert core_of(b).ledger.drops(0) == {"session_end": 3}
 
 
-def test_a_takeover_moves_what_was_in_flight() -> None:
+def test_takeover_moves_inflight_messages() -> None:
     b = broker()
     old = connect(b, "s", receive_maximum=5)
     old.subscribe("t", qos=1)
@@ -96,7 +96,7 @@ def test_a_takeover_moves_what_was_in_flight() -> None:
     assert session_of(b, "s").inflight.used == 0
 
 
-def test_assigned_ids_are_told_and_differ() -> None:
+def test_assigned_ids_are_announced_and_unique() -> None:
     b = broker()
     names = {connect(b, "", clean=True).connack.props["assigned_client_identifier"] for _ in range(20)}
     assert len(names) == 20
@@ -116,7 +116,7 @@ def test_two_clients_with_one_id_are_named_with_both_addresses() -> None:
     assert "twin: 127.0.0.1:6 takes over from 127.0.0.1:5" in b.router.take_log()
 
 
-def test_who_sent_its_connect_first_takes_nothing_over() -> None:
+def test_earlier_connect_does_not_take_over_a_later_one() -> None:
     """Passwords are checked side by side, and one that was hashed before is answered sooner."""
     b = broker()
     b.doubting = True

@@ -26,7 +26,7 @@ def kinds(w: Watch) -> list[int]:
     return [seen.kind for seen in w.take()]
 
 
-def test_what_a_client_does_is_seen_from_its_present_connection_on(broker: MemoryBroker) -> None:
+def test_captures_from_the_current_connection_on(broker: MemoryBroker) -> None:
     press, other = Station(broker, "press"), Station(broker, "other")
     press.publish("before")
     w = watch(broker)
@@ -58,7 +58,7 @@ def test_a_device_with_a_new_id_each_time_is_known_by_its_will(broker: MemoryBro
 
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("kept", [True, False], ids=["for a durable session", "for nobody"])
-def test_acknowledgements_are_kept_back_and_let_go_in_order(broker: MemoryBroker, qos: int, kept: bool) -> None:
+def test_acknowledgements_are_withheld_and_released_in_order(broker: MemoryBroker, qos: int, kept: bool) -> None:
     if kept:
         Station(broker, "collector").subscribe("a", qos=2)
     press = Station(broker, "press")
@@ -108,7 +108,7 @@ def test_a_refused_client_gets_no_answer_and_others_do(broker: MemoryBroker) -> 
     assert kinds(w) == [CONNECTED]
 
 
-def test_unwatch_takes_all_back(broker: MemoryBroker) -> None:
+def test_unwatch_undoes_all_actions(broker: MemoryBroker) -> None:
     press = Station(broker, "press")
     w = watch(broker)
     c = w.client

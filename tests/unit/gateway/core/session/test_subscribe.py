@@ -93,7 +93,7 @@ def test_subscribe_and_unsubscribe_in_one_commit_leave_the_last_word() -> None:
     assert not session_of(b, "s").subscriptions
 
 
-def test_what_waited_when_it_unsubscribed_is_still_delivered() -> None:
+def test_queued_messages_are_delivered_after_unsubscribe() -> None:
     b = broker()
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -120,7 +120,7 @@ def test_asking_again_before_the_answer_brings_retained_messages_once() -> None:
 
 
 @pytest.mark.parametrize("ranked", [False, True])
-def test_who_subscribes_again_and_again_does_not_fill_the_disk(ranked: bool) -> None:
+def test_repeated_subscribes_do_not_fill_the_disk(ranked: bool) -> None:
     b = broker(**({"mqueue_priorities": [("r/1", 9)]} if ranked else {}))
     if ranked:
         b.router.reload(b.limits, b.now)
@@ -147,7 +147,7 @@ def test_who_subscribes_again_and_again_does_not_fill_the_disk(ranked: bool) -> 
     assert not core_of(b).feeding
 
 
-def test_what_was_sent_comes_again_with_the_next_subscribe() -> None:
+def test_retained_messages_are_resent_on_the_next_subscribe() -> None:
     b = broker()
     connect(b, "p").put("r", b"kept", 1, retain=True)
     client = connect(b, "s")

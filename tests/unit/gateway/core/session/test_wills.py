@@ -54,7 +54,7 @@ def test_publication_and_removal_are_one_commit() -> None:
     assert batch.wills == {"s": None}
 
 
-def test_after_a_disconnect_nothing_of_it_is_left() -> None:
+def test_disconnect_removes_the_stored_will() -> None:
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False)).disconnect()
     assert not b.store.wills

@@ -44,7 +44,7 @@ def test_a_birth_is_shown_as_a_retained_certificate_and_is_itself_not_retained()
     late.expect_nothing()
 
 
-def test_who_watches_the_certificates_gets_each_new_one() -> None:
+def test_certificate_subscribers_get_each_new_birth() -> None:
     b = broker()
     watcher = connect(b, "w", clean=True)
     watcher.subscribe("$sparkplug/#", qos=0)
@@ -141,7 +141,7 @@ def test_ids_go_on_behind_the_births_that_are_kept() -> None:
     ("key", "value"),
     [("birth x " + NBIRTH, bytes(8)), ("birth 5 nothing/known", bytes(8)), ("birth 5 " + NBIRTH, b"short")],
 )
-def test_a_row_that_makes_no_sense_is_told_and_removed(key: str, value: bytes) -> None:
+def test_invalid_row_is_reported_and_removed(key: str, value: bytes) -> None:
     b = broker()
     b.store.bridge[key] = value
     b.crash()
@@ -150,7 +150,7 @@ def test_a_row_that_makes_no_sense_is_told_and_removed(key: str, value: bytes) -
     assert b.store.bridge == {}
 
 
-def test_what_is_not_a_birth_is_left_alone() -> None:
+def test_other_messages_are_not_stored_as_births() -> None:
     b = broker()
     b.store.bridge["node g/e"] = b"{}"
     b.crash()
@@ -181,7 +181,7 @@ def certificates(b: MemoryBroker) -> list[str]:
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_with_the_bridge_off_nothing_is_shown_that_nobody_follows(crash: bool) -> None:
+def test_disabled_bridge_shows_no_stale_certificates(crash: bool) -> None:
     b = broker()
     client = edge(b)
     client.put(NBIRTH, nbirth(3), 1)

@@ -37,7 +37,7 @@ def second_collector(plant: Plant) -> None:
     connect(plant.broker, "second").subscribe(NDATA, qos=1)
 
 
-def test_what_a_single_collector_acknowledges_in_time_is_not_written() -> None:
+def test_promptly_acknowledged_data_is_not_written() -> None:
     plant = settled()
     before = commits(plant)
     for number in range(1, 100):
@@ -58,7 +58,7 @@ def test_what_a_single_collector_acknowledges_in_time_is_not_written() -> None:
         ({"bridge_elide": True, "log_keep_bytes": 100_000}, 1, False),
     ],
 )
-def test_who_gets_data_before_its_commit(limits: dict[str, Any], collectors: int, early: bool) -> None:
+def test_which_subscribers_get_data_before_its_commit(limits: dict[str, Any], collectors: int, early: bool) -> None:
     plant = settled(**limits)
     if collectors == 2:
         second_collector(plant)

@@ -12,7 +12,7 @@ from tests.support.sparkplug.memory_plant import TOPIC, Plant, T, envelope, late
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payload
 
 
-def test_the_envelope() -> None:
+def test_ingest_properties() -> None:
     plant = Plant()
     plant.broker.router.bridge.set_utc(T + 5, True, plant.broker.now)
     plant.born()
@@ -29,7 +29,7 @@ def test_the_envelope() -> None:
     assert int(second["forebay-id"]) == int(first["forebay-id"]) + 1
 
 
-def test_what_a_publisher_writes_into_the_envelope_is_taken_out() -> None:
+def test_publisher_supplied_ingest_properties_are_removed() -> None:
     plant = Plant()
     plant.born()
     writer = connect(plant.broker, "w", clean=True)
@@ -60,7 +60,7 @@ def test_a_message_leaves_when_it_is_on_disk_and_not_before() -> None:
     plant.collector.take(payload=data(1))
 
 
-def test_what_waits_for_its_commit_holds_nothing_else_up_and_keeps_its_place() -> None:
+def test_uncommitted_message_blocks_no_others_and_keeps_its_order() -> None:
     plant = Plant(commit_window_ms=20, bridge_elide_single=False)
     plant.collector.subscribe("plain", qos=1)
     plant.born()
@@ -88,7 +88,7 @@ def test_a_crash_before_the_commit_shows_nobody_an_id() -> None:
     assert fresh >= plant.broker.store.meta[IDS_KEY] - ID_BLOCK  # type: ignore[operator]
 
 
-def test_elided_only_with_ids_that_are_safe() -> None:
+def test_writes_are_skipped_only_with_reserved_ids() -> None:
     """Delivered before it is on disk: then a crash must not give its id to another message."""
     plant = Plant(commit_window_ms=20, bridge_elide=True)
     plant.born()
@@ -112,7 +112,7 @@ def test_without_the_bridge_qos_0_is_qos_0() -> None:
     assert core_of(plant.broker).nodes.sources == {}
 
 
-def test_in_order_nothing_is_told_but_the_birth() -> None:
+def test_in_order_data_causes_only_the_birth_event() -> None:
     plant = Plant()
     plant.say("NBIRTH", nbirth(0, 0, T))
     for number in range(1, 300):
@@ -121,7 +121,7 @@ def test_in_order_nothing_is_told_but_the_birth() -> None:
     assert plant.node.expected == 300 % 256
 
 
-def test_a_hole_is_a_gap_and_what_fills_it_is_late() -> None:
+def test_missing_seq_is_a_gap_and_its_filler_is_late() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1))
@@ -158,7 +158,7 @@ def test_an_old_seq_after_a_new_birth_is_late_and_no_gap() -> None:
     assert late(plant.say("NDATA", data(1, time=T + 101))) == "0"
 
 
-def test_the_same_before_the_birth_as_mqtt_js_sends_it() -> None:
+def test_old_seq_before_the_birth_as_mqtt_js_sends_it() -> None:
     plant = Plant()
     plant.born(0, T)
     plant.edge.drop()
@@ -183,7 +183,7 @@ def test_historical_is_late_in_its_order_and_out_of_it() -> None:
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-def test_the_same_seq_and_bytes_again_are_given_to_nobody_but_acknowledged(qos: int) -> None:
+def test_duplicate_is_acknowledged_but_not_delivered(qos: int) -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1), qos)
@@ -202,7 +202,7 @@ def test_the_same_seq_with_other_bytes_is_another_message() -> None:
     assert [kind for kind, *_ in plant.events()] == [sparkplug_nodes.GAP]
 
 
-def test_the_same_bytes_in_order_are_no_repetition() -> None:
+def test_same_bytes_in_order_are_not_a_duplicate() -> None:
     """A device whose clock stands still says the same after 256 messages."""
     plant = Plant()
     plant.born()
@@ -211,7 +211,7 @@ def test_the_same_bytes_in_order_are_no_repetition() -> None:
     assert plant.events() == []
 
 
-def test_a_repetition_over_a_reconnect_although_its_seq_is_the_next() -> None:
+def test_duplicate_across_a_reconnect_with_the_next_seq() -> None:
     """The PUBACK was lost: seq 1 of the old session comes again where seq 1 of the new one is expected."""
     plant = Plant()
     plant.born(0, T)
@@ -225,7 +225,7 @@ def test_a_repetition_over_a_reconnect_although_its_seq_is_the_next() -> None:
     assert plant.events() == []
 
 
-def test_without_a_timestamp_nothing_is_a_repetition() -> None:
+def test_no_duplicate_detection_without_a_timestamp() -> None:
     plant = Plant()
     plant.born()
     body = payload(metric("", 1, 1), time=None, seq=1)
@@ -233,14 +233,14 @@ def test_without_a_timestamp_nothing_is_a_repetition() -> None:
     plant.say("NDATA", body, 1)
 
 
-def test_qos_0_is_never_a_repetition() -> None:
+def test_qos_0_is_never_a_duplicate() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1), 0)
     plant.say("NDATA", data(1, time=T + 1), 0)
 
 
-def test_what_the_disk_refused_is_no_repetition_when_it_comes_again() -> None:
+def test_message_refused_by_the_disk_is_not_a_duplicate_later() -> None:
     plant = Plant(error_hold_ms=1000)
     plant.born()
     sender = connect(plant.broker, "sender", clean=True)
@@ -260,7 +260,7 @@ def test_what_the_disk_refused_is_no_repetition_when_it_comes_again() -> None:
     plant.collector.take(payload=data(1))
 
 
-def test_the_answer_to_a_repetition_waits_for_the_first_one() -> None:
+def test_duplicate_is_acknowledged_after_the_original() -> None:
     plant = Plant()
     plant.born()
     plant.broker.hold()
@@ -273,7 +273,7 @@ def test_the_answer_to_a_repetition_waits_for_the_first_one() -> None:
     plant.collector.expect_nothing()
 
 
-def test_the_answer_to_a_repetition_waits_also_on_another_connection() -> None:
+def test_duplicate_on_another_connection_waits_for_the_original() -> None:
     """On a new connection, only the original's commit delays the duplicate's acknowledgement."""
     plant = Plant()
     plant.born()
@@ -313,7 +313,7 @@ def test_a_death_of_another_session_is_stale() -> None:
     assert late(plant.say("NDATA", data(1))) == "0"
 
 
-def test_a_death_that_comes_twice_is_one() -> None:
+def test_repeated_death_counts_once() -> None:
     plant = Plant()
     plant.born(0)
     plant.say("NDEATH", ndeath(0), 1)
@@ -406,7 +406,7 @@ def test_a_birth_that_cannot_be_read_is_late_and_the_one_in_force_stays(topic: s
     assert late(plant.say("NDATA", data(2, time=T + 2))) == "0"
 
 
-def test_data_without_seq_is_counted_by_nobody() -> None:
+def test_data_without_seq_is_not_sequenced() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", payload(metric("", 1, 1), time=T + 1))
@@ -414,7 +414,7 @@ def test_data_without_seq_is_counted_by_nobody() -> None:
     assert plant.node.expected == 1
 
 
-def test_a_disk_that_is_behind_holds_the_node_back() -> None:
+def test_slow_disk_pauses_the_node() -> None:
     """QoS 0 cannot be refused, so reading from the node pauses at the start of a disk failure."""
     plant = Plant(error_hold_ms=10_000)
     plant.born()
@@ -464,7 +464,7 @@ def test_a_memory_session_gets_the_message_as_it_was() -> None:
     viewer.expect("PUBLISH", payload=data(2), qos=1)
 
 
-def test_a_command_does_not_wait_for_long() -> None:
+def test_queued_command_expires() -> None:
     b = broker(command_expiry_ms=5000)
     node = connect(b, "node", clean=False)
     node.subscribe("spBv1.0/g/NCMD/e", qos=1)

@@ -13,7 +13,7 @@ def test_events_are_taken_once() -> None:
     assert b.router.bridge.take_events() == []
 
 
-def test_the_driver_is_told_of_events() -> None:
+def test_events_wake_the_driver() -> None:
     b = broker()
     connect(b, "e", version=4, clean=True).publish(TOPIC.format("NBIRTH"), nbirth(3))
     assert b.router.busy(b.now)
@@ -81,7 +81,7 @@ def test_utc() -> None:
     assert b.router.bridge.utc_ms(b.now + 5) == T + 5
 
 
-def test_healthy_is_what_the_disk_is() -> None:
+def test_health_follows_the_disk() -> None:
     b = broker()
     assert b.router.bridge.healthy()
     b.hold()

@@ -38,7 +38,7 @@ def test_without_a_connect_since_the_start_no_rate_is_known() -> None:
     assert rows(b, "clients") == {}
 
 
-def test_topics_lead_where_they_lead_now_and_also_those_of_who_has_left() -> None:
+def test_routes_are_current_and_include_departed_publishers() -> None:
     b = broker()
     fill(b, "a/1", 1)
     connect(b, "s").subscribe("a/#", qos=2)
@@ -70,7 +70,7 @@ def test_each_publisher_has_its_share_of_the_topics() -> None:
     assert {row["publisher"] for row in flows} == set(core.seen)
 
 
-def test_who_goes_while_the_rows_are_made_is_left_out() -> None:
+def test_client_that_leaves_during_the_report_is_skipped() -> None:
     b = broker()
     for name in ("a", "b", "c"):
         connect(b, name, 4, clean=False).subscribe(f"$share/{name}/t", qos=1)

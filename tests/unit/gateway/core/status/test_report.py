@@ -7,7 +7,7 @@ from tests.support.core.core_rig import broker, connect, core_of, fill
 from tests.support.core.pressure_rig import offline, status
 
 
-def test_status_counts_what_is_there() -> None:
+def test_status_counts_current_state() -> None:
     b = broker()
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -72,9 +72,7 @@ def test_a_group_is_listed_beside_the_sessions() -> None:
 
 @pytest.mark.parametrize("share", ["", "$share/g/"])
 @pytest.mark.parametrize("priorities", [[], [("t", 9)]])
-def test_bytes_are_those_of_what_is_queued_without_what_is_in_flight(
-    share: str, priorities: list[tuple[str, int]]
-) -> None:
+def test_queued_bytes_exclude_inflight_messages(share: str, priorities: list[tuple[str, int]]) -> None:
     b = broker(mqueue_priorities=priorities)
     b.router.reload(b.limits, b.now)
     client = connect(b, "s", receive_maximum=1)

@@ -29,7 +29,7 @@ def refuse_until_the_last_time(b: MemoryBroker, peer: Peer, code: int) -> int:
     return peer.expect(Publish).packet_id
 
 
-def test_the_copy_is_kept_for_who_comes_for_it() -> None:
+def test_dead_letter_is_kept_for_a_later_reader() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept()
@@ -71,7 +71,7 @@ def test_the_original_stays_until_the_copy_is_on_disk() -> None:
     assert (session_of(b, SESSION).owed(), backlog_of(b, "$dead/up").count) == (0, 1)
 
 
-def test_too_large_and_without_a_rule_are_kept_too() -> None:
+def test_oversized_and_unmatched_messages_are_dead_lettered() -> None:
     b = gateway(with_dead_letter())
     connect(b, "p").put("t/big", b"x" * 500, 1)
     fill(b, "t/1", 1)

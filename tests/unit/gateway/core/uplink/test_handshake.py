@@ -89,7 +89,7 @@ def test_refused(version: int, code: int, text: str) -> None:
     assert b.router.core.clients == {}
 
 
-def test_a_remote_that_cannot_keep_the_promise_is_none() -> None:
+def test_remote_that_cannot_keep_a_session_is_refused() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(maximum_qos=0)
@@ -99,7 +99,7 @@ def test_a_remote_that_cannot_keep_the_promise_is_none() -> None:
     assert kinds(b) == [CONNECTED]
 
 
-def test_the_first_word_is_connack() -> None:
+def test_first_packet_must_be_connack() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.expect(Connect)
@@ -121,7 +121,7 @@ def test_no_answer() -> None:
 
 
 @pytest.mark.parametrize("packet", [Pingreq(), Connect(5, "x", True, 0), Connack(False, 0)])
-def test_what_a_server_must_not_send_ends_the_connection(packet: Pingreq) -> None:
+def test_forbidden_packets_end_the_connection(packet: Pingreq) -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept()
@@ -153,7 +153,7 @@ def test_the_window_is_the_smaller_one() -> None:
         assert len(peer.publishes()) == window, (asked, own)
 
 
-def test_subscribes_to_what_it_is_to_bring() -> None:
+def test_subscribes_to_the_inbound_rules() -> None:
     b = gateway(uplink(Rule(OUT, "o"), Rule(IN, "i/#", "l/", "r/", 2), Rule(BOTH, "b")))
     peer = dial(b)
     peer.accept()
@@ -253,7 +253,7 @@ def test_heartbeats_come_back_as_events_and_go_nowhere_else() -> None:
     peer.nothing()
 
 
-def test_the_remote_says_why_it_leaves() -> None:
+def test_remote_disconnect_reason_is_reported() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept()
@@ -276,7 +276,7 @@ def test_closing_leaves_the_will_to_the_remote() -> None:
         assert kinds(b) == [CONNECTED, LOST]
 
 
-def test_another_connection_takes_the_place_of_the_first() -> None:
+def test_new_connection_replaces_the_first() -> None:
     b = gateway(uplink(ALL))
     first = dial(b)
     first.accept()
@@ -290,7 +290,7 @@ def test_another_connection_takes_the_place_of_the_first() -> None:
     assert kinds(b) == [CONNECTED, LOST, CONNECTED, LOST, CONNECTED]
 
 
-def test_what_was_in_flight_goes_again_with_its_id() -> None:
+def test_inflight_messages_are_resent_with_their_ids() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(receive_maximum=2)
@@ -311,7 +311,7 @@ def test_what_was_in_flight_goes_again_with_its_id() -> None:
     assert session_of(b, SESSION).owed() == 0
 
 
-def test_acknowledgements_of_a_gateway_that_brings() -> None:
+def test_acknowledgements_for_inbound_messages() -> None:
     """Nobody subscribes: a client has no reason code for that."""
     b = gateway(uplink(Rule(IN, "#", "l/")))
     peer = dial(b)
@@ -323,7 +323,7 @@ def test_acknowledgements_of_a_gateway_that_brings() -> None:
 
 
 @pytest.mark.parametrize("version", [5, 4])
-def test_what_has_too_many_levels_for_here_does_not_end_the_connection(version: int) -> None:
+def test_topic_with_too_many_levels_does_not_end_the_connection(version: int) -> None:
     """The remote would resend it on every connection."""
     b = gateway(uplink(Rule(IN, "r/#")), max_topic_levels=4)
     peer = dial(b, version=version)
@@ -336,7 +336,7 @@ def test_what_has_too_many_levels_for_here_does_not_end_the_connection(version: 
     assert b.router.core.ledger.drops(0) == {"too_large": 2}
 
 
-def test_by_3_1_1_a_gateway_is_no_remote_of_its_own() -> None:
+def test_311_uplink_to_itself_is_refused() -> None:
     b = gateway(uplink(Rule(OUT, "a/#")))
     joined = Joined(b, b, login(version=4))
     settle(joined)

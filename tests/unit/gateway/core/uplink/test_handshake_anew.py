@@ -14,7 +14,7 @@ SESSION = "$uplink/up"
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("elsewhere", [False, True])
-def test_what_was_in_flight_goes_again_as_new(qos: int, elsewhere: bool, crash: bool) -> None:
+def test_inflight_messages_are_resent_as_new(qos: int, elsewhere: bool, crash: bool) -> None:
     """This also holds after a failover to a broker with an older session of that client id."""
     up = uplink(Rule(OUT, "t", qos=2))
     b = gateway(up)
@@ -72,7 +72,7 @@ def test_each_state_of_a_qos_2_delivery() -> None:
     assert (s.settled, s.matched) == (0, 2)
 
 
-def test_staged_when_the_connection_went() -> None:
+def test_delivery_staged_at_the_disconnect() -> None:
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
     peer.accept()
@@ -111,7 +111,7 @@ def test_nothing_overtakes_a_delivery_that_was_staged_on_the_last_connection(win
     assert [p.payload for p in peer.publishes()] == [b"0", b"1", b"2"][:window]
 
 
-def test_ids_that_came_from_the_remote_mean_nothing_any_more() -> None:
+def test_inbound_packet_ids_are_forgotten() -> None:
     b = gateway(uplink(Rule(IN, "t")))
     reader = connect(b, "r")
     reader.subscribe("t", qos=2)

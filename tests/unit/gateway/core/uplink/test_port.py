@@ -57,7 +57,7 @@ def test_limits_are_those_of_the_session() -> None:
     assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit) == (0, 0, 0, None)
 
 
-def test_a_crash_repeats_what_was_settled_last_and_the_window() -> None:
+def test_crash_repeats_recent_acknowledgements_and_the_window() -> None:
     """A reconfiguration must not refill the rate limit."""
     up = uplink(Rule(OUT, "t"))
     b = gateway(up)
@@ -79,7 +79,7 @@ def test_a_crash_repeats_what_was_settled_last_and_the_window() -> None:
     assert 57 - again[0] <= 16
 
 
-def test_what_waits_too_long_falls_off_and_is_counted() -> None:
+def test_old_messages_expire_and_are_counted() -> None:
     up = uplink(Rule(OUT, "t"))
     up.max_age_s = 10
     b = gateway(up)
@@ -93,7 +93,7 @@ def test_what_waits_too_long_falls_off_and_is_counted() -> None:
 
 
 @pytest.mark.parametrize("online", [False, True])
-def test_what_comes_is_dropped_when_that_is_asked_for(online: bool) -> None:
+def test_drop_newest_policy(online: bool) -> None:
     up = uplink(Rule(OUT, "t"))
     up.max_bytes, up.drop_newest = 1000, True
     b = gateway(up)
@@ -136,7 +136,7 @@ def test_bytes_per_second_of_the_queue() -> None:
     assert 9 <= later <= 11
 
 
-def test_what_comes_overtakes_what_waits_where_the_rule_says_so() -> None:
+def test_live_messages_overtake_the_backlog_if_configured() -> None:
     rules = [Rule(OUT, "now/#", live_first=True), Rule(OUT, "t")]
     b = gateway(uplink(*rules))
     s = session_of(b, SESSION)
@@ -175,7 +175,7 @@ def test_a_changed_rule_ends_the_connection_a_changed_limit_does_not() -> None:
     assert kinds(b) == [CONNECTED, LOST]
 
 
-def test_an_uplink_that_is_configured_no_more() -> None:
+def test_uplink_removed_from_the_settings() -> None:
     b = gateway(uplink(Rule(OUT, "t")), uplink(Rule(OUT, "t"), name="idle"))
     fill(b, "t", 1)
     peer = dial(b, "idle")
@@ -198,7 +198,7 @@ def test_an_uplink_that_is_configured_no_more() -> None:
     assert peer.take().payload == b"0"
 
 
-def test_a_session_that_was_removed_begins_anew_at_once() -> None:
+def test_removed_session_is_recreated_at_once() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     peer = dial(b)
     peer.accept()
@@ -213,7 +213,7 @@ def test_a_session_that_was_removed_begins_anew_at_once() -> None:
     assert peer.take().payload == b"1"
 
 
-def test_nobody_comes_in_with_the_client_id_of_an_uplink() -> None:
+def test_uplink_client_id_is_reserved() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     client = Client(b.open(), 5)
     client.send_connect(SESSION)
@@ -223,7 +223,7 @@ def test_nobody_comes_in_with_the_client_id_of_an_uplink() -> None:
 # what it brings
 
 
-def test_what_a_rule_brings_is_kept_before_it_is_acknowledged() -> None:
+def test_inbound_message_is_stored_before_its_acknowledgement() -> None:
     b = gateway(uplink(Rule(IN, "c/#", "l/", "r/", 2)))
     reader = connect(b, "r")
     reader.subscribe("l/c/#", qos=2)
@@ -246,7 +246,7 @@ def test_what_a_rule_brings_is_kept_before_it_is_acknowledged() -> None:
     assert late.take(topic="l/c/3", retain=True).payload == b"z"
 
 
-def test_what_no_rule_brings_is_turned_away() -> None:
+def test_inbound_message_without_a_rule_is_refused() -> None:
     b = gateway(uplink(Rule(IN, "c", "l/")))
     reader = connect(b, "r")
     reader.subscribe("#", qos=2)
@@ -260,7 +260,7 @@ def test_what_no_rule_brings_is_turned_away() -> None:
     assert b.router.core.ledger.drops(0) == {"acl": 2}
 
 
-def test_a_rule_cannot_bring_what_is_the_brokers_own() -> None:
+def test_inbound_rule_cannot_write_reserved_topics() -> None:
     b = gateway(uplink(Rule(IN, "#", "$SYS/")))
     peer = dial(b)
     peer.accept()
@@ -269,7 +269,7 @@ def test_a_rule_cannot_bring_what_is_the_brokers_own() -> None:
     assert peer.expect(Ack).reason == 0x87
 
 
-def test_both_ways_nothing_goes_back_where_it_came_from() -> None:
+def test_two_way_rule_does_not_echo() -> None:
     for prefix in ("", "r/"):
         b = gateway(uplink(Rule(BOTH, "t", "", prefix)))
         reader = connect(b, "reader")
@@ -294,7 +294,7 @@ def ends(b: MemoryBroker, topic: str) -> Client:
     return reader
 
 
-def test_two_gateways_hand_on_and_pick_up_where_they_were() -> None:
+def test_two_gateways_forward_and_resume() -> None:
     here, there = gateway(uplink(Rule(OUT, "t", "", "site/", 2))), broker()
     reader = ends(there, "site/#")
     one = Joined(here, there, login())
@@ -325,7 +325,7 @@ def ring(count: int, rule: Rule) -> tuple[list[MemoryBroker], list[Joined]]:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("count", [2, 3])
-def test_a_ring_of_gateways_does_not_turn(count: int, qos: int) -> None:
+def test_ring_of_gateways_does_not_loop(count: int, qos: int) -> None:
     gateways, joined = ring(count, Rule(OUT, "t/#", qos=2))
     readers = [ends(b, "t/#") for b in gateways]
     connect(gateways[0], "p").put("t/1", b"x", qos)
@@ -347,7 +347,7 @@ def test_a_ring_of_both_ways_uplinks_ends(count: int, qos: int) -> None:
     assert all(1 <= n <= 2 for n in got[1:]), got
 
 
-def test_uplinks_of_one_gateway_share_what_is_on_disk() -> None:
+def test_uplinks_share_stored_messages() -> None:
     sizes = []
     for count in (1, 3):
         b = gateway(*[uplink(Rule(OUT, "t"), name=f"u{n}") for n in range(count)])
@@ -366,7 +366,7 @@ def test_names_of_sessions() -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_what_a_3_1_1_remote_sends_above_our_limit_is_set_aside_and_told(qos: int) -> None:
+def test_oversized_311_message_is_skipped_and_reported(qos: int) -> None:
     """The remote cannot learn the limit, so closing the connection would cause endless retransmission."""
     b = gateway(uplink(Rule(IN, "c/#", "l/")), max_packet_bytes=1000)
     reader = connect(b, "r")

@@ -64,7 +64,7 @@ def test_one_alarm_and_one_recovery(bad: Observed, key: tuple[str, str], raised_
     assert changes == [(raised_at, key, True), (21, key, False)]
 
 
-def test_what_is_no_alarm() -> None:
+def test_conditions_that_raise_no_alarm() -> None:
     calm = [
         seen({"used_bytes": 900, "kept_bytes": 500}), seen(uplinks=[UPLINK | {"state": "paused"}]),
         seen(certificates=[{"name": "tls.cert", "expires_in_s": 31 * 86_400}]),

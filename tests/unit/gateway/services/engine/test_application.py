@@ -43,7 +43,7 @@ async def come(gateway: EngineGateway, client: Client, count: int) -> list[bytes
     return [client.take().payload for _ in range(count)]
 
 
-async def test_it_gets_what_the_engine_has_and_what_is_settled_goes_back(gateway: EngineGateway) -> None:
+async def test_delivers_engine_messages_and_returns_acknowledgements(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     put(gateway, 3)
     assert await come(gateway, client, 3) == [b"0", b"1", b"2"]
@@ -52,9 +52,7 @@ async def test_it_gets_what_the_engine_has_and_what_is_settled_goes_back(gateway
     assert cursor.settled == {1, 2, 3}
 
 
-async def test_no_more_than_it_can_have_in_hand_is_read(
-    gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_reading_is_bounded_by_the_window(gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(application, "UNSETTLED_MAX", 5)
     client = await reader(gateway, "plant/#")
     put(gateway, 12)
@@ -64,7 +62,7 @@ async def test_no_more_than_it_can_have_in_hand_is_read(
     await gateway.until(lambda: cursor.at == 12)
 
 
-async def test_a_new_connection_goes_on_behind_what_is_settled(gateway: EngineGateway) -> None:
+async def test_reconnect_resumes_after_acknowledged_messages(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     put(gateway, 3)
     assert await come(gateway, client, 1) == [b"0"]
@@ -75,7 +73,7 @@ async def test_a_new_connection_goes_on_behind_what_is_settled(gateway: EngineGa
     assert await come(gateway, client, 2) == [b"1", b"2"]
 
 
-async def test_what_it_had_elsewhere_is_waited_for_before_anything_is_passed_over(gateway: EngineGateway) -> None:
+async def test_waits_for_resubscription_before_skipping_messages(gateway: EngineGateway) -> None:
     await gateway.engine.open("app-1", ["plant/a", "plant/b"], False, False)
     put(gateway, 1, "plant/b")
     client = connect(gateway.broker, "app-1")
@@ -85,14 +83,14 @@ async def test_what_it_had_elsewhere_is_waited_for_before_anything_is_passed_ove
     assert await come(gateway, client, 1) == [b"0"]
 
 
-async def test_what_it_does_not_ask_for_again_is_let_go_after_a_while(gateway: EngineGateway) -> None:
+async def test_unrestored_filters_are_dropped_after_a_while(gateway: EngineGateway) -> None:
     await gateway.engine.open("app-1", ["plant/a", "plant/b"], False, False)
     client = connect(gateway.broker, "app-1")
     client.subscribe("plant/a", qos=1)
     await gateway.until(lambda: gateway.engine.cursors["app-1"].filters == ["plant/a"])
 
 
-async def test_one_that_reads_at_another_gateway_is_closed_here(gateway: EngineGateway) -> None:
+async def test_client_that_moved_to_another_gateway_is_closed(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     gateway.engine.cursors["app-1"].taken = True
     gateway.engine.came.set()
@@ -100,7 +98,7 @@ async def test_one_that_reads_at_another_gateway_is_closed_here(gateway: EngineG
     client.expect_closed(0x8E)
 
 
-async def test_after_trouble_it_reads_on(gateway: EngineGateway) -> None:
+async def test_reading_resumes_after_an_error(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     gateway.engine.fall()
     await gateway.until(lambda: gateway.state == "down")
@@ -109,7 +107,7 @@ async def test_after_trouble_it_reads_on(gateway: EngineGateway) -> None:
     assert await come(gateway, client, 2) == [b"0", b"1"]
 
 
-async def test_one_that_moved_while_the_engine_was_away_is_closed_here(gateway: EngineGateway) -> None:
+async def test_client_that_moved_during_an_engine_outage_is_closed(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     gateway.engine.fall()
     gateway.engine.cursors["app-1"].taken = True
@@ -118,7 +116,7 @@ async def test_one_that_moved_while_the_engine_was_away_is_closed_here(gateway: 
     client.expect_closed(0x8E)
 
 
-async def test_one_whose_place_is_refused_for_a_while_reads_on(
+async def test_reading_resumes_after_a_refused_consumer(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = await reader(gateway, "plant/#")
@@ -139,7 +137,7 @@ async def test_one_whose_place_is_refused_for_a_while_reads_on(
     assert "app-1: not allowed" in gateway.text.getvalue()
 
 
-async def test_what_could_not_be_committed_is_committed_though_nothing_more_is_settled(
+async def test_failed_commit_is_retried_without_new_acknowledgements(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = await reader(gateway, "plant/#")
@@ -159,7 +157,7 @@ async def test_what_could_not_be_committed_is_committed_though_nothing_more_is_s
     await gateway.until(lambda: cursor.committed_n == 3)
 
 
-async def test_its_end_is_told_and_so_is_a_fresh_start(gateway: EngineGateway) -> None:
+async def test_session_end_and_clean_start_reach_the_engine(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.drop()
     gateway.broker.router.remove_session("app-1", gateway.broker.now)
@@ -168,7 +166,7 @@ async def test_its_end_is_told_and_so_is_a_fresh_start(gateway: EngineGateway) -
     await gateway.until(lambda: ("open", "app-1", ("plant/#",), True) in gateway.engine.calls)
 
 
-async def test_without_a_filter_it_has_no_place_in_the_log(gateway: EngineGateway) -> None:
+async def test_no_consumer_without_a_filter(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.unsubscribe("plant/#")
     await gateway.until(lambda: ("forget", "app-1", True) in gateway.engine.calls)
@@ -176,7 +174,7 @@ async def test_without_a_filter_it_has_no_place_in_the_log(gateway: EngineGatewa
     await gateway.until(lambda: ("open", "app-1", ("plant/b",), False) in gateway.engine.calls)
 
 
-async def test_one_that_is_away_at_the_start_is_declared(gateway: EngineGateway) -> None:
+async def test_offline_application_is_declared_at_start(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.drop()
     await gateway.until(lambda: ("declare", "app-1", ("plant/#",)) in gateway.engine.calls)
@@ -190,7 +188,7 @@ async def test_expired_ones_are_settled_unread(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.engine.cursors["app-1"].settled == {1, 2})
 
 
-async def test_who_subscribes_while_another_is_opened_misses_nothing_that_is_published_after(
+async def test_subscription_during_another_open_misses_nothing(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calls = gateway.engine.calls
@@ -218,7 +216,7 @@ async def test_who_subscribes_while_another_is_opened_misses_nothing_that_is_pub
     assert [one[:2] for one in calls] == [("open", "app-1"), ("open", "app-2"), ("append",)]
 
 
-async def test_one_whose_place_is_refused_keeps_nobody_else_waiting(
+async def test_refused_consumer_blocks_no_other_application(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(driver, "AGAIN_S", 0.01)

@@ -30,7 +30,7 @@ def publisher(gateway: EngineGateway) -> Station:
     return Station(gateway.broker, "p", persistent=False)
 
 
-async def test_a_publisher_hears_when_the_engine_has_it(gateway: EngineGateway) -> None:
+async def test_publisher_is_acknowledged_after_the_append(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
     gateway.engine.go.clear()
@@ -47,7 +47,7 @@ async def test_a_publisher_hears_when_the_engine_has_it(gateway: EngineGateway) 
     assert record.expires_ms > 0
 
 
-async def test_while_it_is_down_all_waits_here_and_then_goes_in_order(gateway: EngineGateway) -> None:
+async def test_messages_queue_locally_during_an_outage_and_drain_in_order(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
     for n in range(50):
@@ -74,7 +74,7 @@ async def test_a_lost_connection_is_noticed_though_nothing_is_appended(gateway: 
     await gateway.until(lambda: gateway.state == "up")
 
 
-async def test_what_is_refused_is_shown_and_tried_again(gateway: EngineGateway) -> None:
+async def test_refusal_is_shown_and_retried(gateway: EngineGateway) -> None:
     gateway.engine.refusal = "version 1 is too old"
     gateway.engine.fall()
     await gateway.until(lambda: gateway.state == "refused")
@@ -84,7 +84,7 @@ async def test_what_is_refused_is_shown_and_tried_again(gateway: EngineGateway) 
     assert gateway.driver.view(0)["error"] is None
 
 
-async def test_a_defect_of_the_engine_is_told_and_not_the_end(
+async def test_engine_exception_is_logged_and_not_fatal(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await gateway.until(lambda: gateway.state == "up")
@@ -111,7 +111,7 @@ async def test_qos_0_needs_no_answer(gateway: EngineGateway) -> None:
     assert gateway.engine.log == [Record("plant/a", b"0", 0, False, b"", 0)]
 
 
-async def test_at_the_end_what_is_not_kept_stays_here(gateway: EngineGateway) -> None:
+async def test_unappended_messages_stay_local_at_shutdown(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
     gateway.engine.go.clear()
@@ -123,7 +123,7 @@ async def test_at_the_end_what_is_not_kept_stays_here(gateway: EngineGateway) ->
     assert gateway.broker.store.segments
 
 
-async def test_nothing_is_appended_before_everybody_who_wants_it_is_known(
+async def test_append_waits_until_subscribers_are_declared(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client subscribes and gets a message while the engine is still busy with another."""
@@ -154,7 +154,7 @@ async def test_nothing_is_appended_before_everybody_who_wants_it_is_known(
     assert known == ["app-1", "app-2"]
 
 
-async def test_a_message_with_the_packet_id_of_one_that_is_gone_is_another(gateway: EngineGateway) -> None:
+async def test_reused_packet_id_is_a_new_record(gateway: EngineGateway) -> None:
     """An engine that deduplicates by number must not take it for a stored record."""
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
@@ -176,7 +176,7 @@ async def test_a_message_with_the_packet_id_of_one_that_is_gone_is_another(gatew
     assert gateway.engine.numbers == [4]
 
 
-async def test_what_a_crash_would_repeat_is_bounded_however_slow_the_disk_here(
+async def test_crash_duplicates_are_bounded_on_a_slow_disk(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(driver, "REPEATS_MAX", 20)

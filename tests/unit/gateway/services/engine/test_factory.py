@@ -24,7 +24,7 @@ def test_a_gateway_keeps_its_identity(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("engine", ["nats", "kafka"])
-def test_an_engine_is_made_whatever_its_files_are(tmp_path: Path, engine: str) -> None:
+def test_engine_is_created_despite_unreadable_files(tmp_path: Path, engine: str) -> None:
     """They are read at each connection."""
     pytest.importorskip({"nats": "nats", "kafka": "aiokafka"}[engine])
     given = settings(tmp_path, "engine_user=u", f"engine_password_file={tmp_path}/there-is-none", engine=engine)

@@ -20,7 +20,7 @@ from tests.support.core.memory_engine import MemoryEngine
 from tests.support.core.timed_client import Station
 
 
-async def test_the_log_here_is_no_engine() -> None:
+async def test_sqlite_log_has_no_engine() -> None:
     router = Router(Limits(), None, 1, 1)
     turn = Turn(router, lambda: 1, lambda f: f(), lambda now: None, lambda peer, e: None)
     engine = LazyEngine(turn, Log(sys.stderr), load(Sources(), {}), False)
@@ -30,7 +30,7 @@ async def test_the_log_here_is_no_engine() -> None:
     assert not router.core.engine.on
 
 
-async def test_one_that_is_held_is_not_dialled_and_all_waits_here(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_held_engine_does_not_connect_and_messages_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     """In safe mode, or on a disk that cannot be written."""
     engine = MemoryEngine()
     monkeypatch.setattr(driver, "make", lambda settings, lost: engine)
@@ -52,7 +52,9 @@ async def test_one_that_is_held_is_not_dialled_and_all_waits_here(monkeypatch: p
 
 
 @pytest.mark.parametrize("held", [False, True])
-async def test_one_that_cannot_be_made_is_told_and_all_waits_here(monkeypatch: pytest.MonkeyPatch, held: bool) -> None:
+async def test_failed_engine_creation_is_reported_and_messages_queue(
+    monkeypatch: pytest.MonkeyPatch, held: bool
+) -> None:
     def refused(*_: object) -> MemoryEngine:
         raise EngineRefused("another package is needed")
 

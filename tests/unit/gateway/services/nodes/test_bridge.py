@@ -46,7 +46,7 @@ class Bridged(Plant):
         return sorted(key for key in self.broker.store.bridge if key.startswith("node "))
 
 
-def test_what_is_known_of_a_node_is_on_disk_soon_after_it_changed() -> None:
+def test_node_facts_are_stored_soon_after_a_change() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on(3)
@@ -119,7 +119,7 @@ def test_the_report_lists_all_by_name_also_those_that_are_silent() -> None:
     assert {"node g/a", "node g/z"} <= set(plant.rows())
 
 
-def test_a_row_that_makes_no_sense_is_a_note() -> None:
+def test_invalid_row_gives_a_warning() -> None:
     plant = Bridged()
     plant.broker.store.bridge["node g/e"] = b"{"
     plant.restart()
@@ -180,7 +180,7 @@ def test_totals_of_all_nodes() -> None:
     assert (plant.bridge.totals()["nodes"], plant.bridge.totals()["online"]) == (1, 0)
 
 
-def test_values_begin_with_the_births_and_go_on_with_what_is_said() -> None:
+def test_values_start_with_the_births_then_follow_data() -> None:
     plant = Bridged()
     bridge = plant.bridge
     birth = nbirth(0)
@@ -198,7 +198,7 @@ def test_values_begin_with_the_births_and_go_on_with_what_is_said() -> None:
     assert (third["fresh"], third["said"]) == (False, [])
 
 
-def test_two_who_look_each_get_all() -> None:
+def test_two_viewers_each_get_all_values() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     one = plant.bridge.values("g/e", 0, plant.broker.now)
@@ -213,7 +213,7 @@ def tapped(plant: Bridged) -> bool:
     return plant.node.tap is not None
 
 
-def test_nothing_is_kept_once_nobody_looks_any_more() -> None:
+def test_values_are_not_buffered_without_viewers() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     number = plant.bridge.values("g/e", 0, plant.broker.now)["number"]
@@ -227,7 +227,7 @@ def test_nothing_is_kept_once_nobody_looks_any_more() -> None:
         plant.bridge.values("g/nobody", 0, plant.broker.now)
 
 
-def test_names_without_end_leave_room_for_nodes() -> None:
+def test_unlimited_names_do_not_crowd_out_nodes() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     stranger = connect(plant.broker, "stranger", clean=True, expiry=0)

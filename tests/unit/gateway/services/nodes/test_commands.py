@@ -47,13 +47,13 @@ def test_without_a_birth_by_name() -> None:
         ("QoS", "Int32", [1], "expected the name of a metric"),
     ],
 )
-def test_what_cannot_be_written_is_one_line(name: object, datatype: object, value: object, said: str) -> None:
+def test_invalid_write_gives_one_line(name: object, datatype: object, value: object, said: str) -> None:
     with pytest.raises(WriteError, match=said) as caught:
         write(node(metric("QoS", 0)), name, datatype, value, 9)
     assert "\n" not in str(caught.value)
 
 
-def test_a_birth_that_cannot_be_read_is_told() -> None:
+def test_unreadable_birth_is_reported() -> None:
     broken = node()
     broken.sources[0].births[0] = Birth(1, 0, b"\xff\xff")
     with pytest.raises(WriteError, match="g/e: not a Sparkplug B payload"):

@@ -55,7 +55,7 @@ def test_online_as_soon_as_it_serves_retained_and_in_both_forms() -> None:
     assert all(one.retain and one.qos == 1 for one in got)
 
 
-def test_it_is_said_once() -> None:
+def test_state_is_published_once() -> None:
     station = Station()
     station.tick()
     device = station.device()
@@ -81,7 +81,7 @@ def test_offline_while_the_disk_fails_so_that_the_device_stores_by_itself() -> N
     assert (found[NEW]["online"], found[OLD]) == (True, b"ONLINE")
 
 
-def test_a_stale_state_of_before_a_crash_is_replaced_by_a_newer_one() -> None:
+def test_stale_state_from_before_a_crash_is_replaced() -> None:
     """Devices compare timestamps: the fresh one must not be older than what they may have seen."""
     station = Station()
     station.tick()
@@ -92,7 +92,7 @@ def test_a_stale_state_of_before_a_crash_is_replaced_by_a_newer_one() -> None:
     assert state["timestamp"] > before
 
 
-def test_the_word_of_2_2_has_no_time_and_is_that_of_this_session_alone() -> None:
+def test_legacy_state_has_no_timestamp() -> None:
     """It goes offline before the connections close, so that no stale online STATE stays retained."""
     station = Station()
     station.tick()
@@ -103,7 +103,7 @@ def test_the_word_of_2_2_has_no_time_and_is_that_of_this_session_alone() -> None
     assert said(device.take_all())[OLD] == b"OFFLINE"
 
 
-def test_nobody_else_says_it() -> None:
+def test_clients_cannot_publish_the_state() -> None:
     station = Station()
     station.tick()
     for topic in (NEW, OLD):
@@ -133,7 +133,7 @@ def test_another_id_takes_the_place_of_the_last_one() -> None:
     assert KEY not in station.broker.store.bridge
 
 
-def test_without_an_id_nothing_is_said() -> None:
+def test_no_state_without_a_host_id() -> None:
     b = broker()
     host = HostState(b.router.bridge, "")
     host.configure("", b.now)
@@ -143,5 +143,5 @@ def test_without_an_id_nothing_is_said() -> None:
 
 
 @pytest.mark.parametrize(("id", "topics"), [("", []), ("forebay", [NEW, OLD])])
-def test_the_topics(id: str, topics: list[str]) -> None:
+def test_state_topics(id: str, topics: list[str]) -> None:
     assert state_topics(id) == topics

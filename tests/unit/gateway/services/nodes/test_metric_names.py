@@ -43,7 +43,7 @@ def test_node_and_device_have_names_of_their_own_and_a_new_birth_its_own() -> No
     assert said(names, NDATA, payload(metric("", 5, 7))) == [("renamed", 5)]
 
 
-def test_what_no_birth_names_keeps_its_alias() -> None:
+def test_unknown_alias_is_kept() -> None:
     names = Names()
     assert said(names, NDATA, payload(metric("", 5, 7))) == [(None, 5)]
     said(names, NBIRTH, nbirth(0))

@@ -48,7 +48,7 @@ class Watched(Plant):
         self.collector.take_all()
 
 
-def test_how_it_connects() -> None:
+def test_connection_facts() -> None:
     plant = Watched()
     will = (TOPIC.format("NDEATH"), ndeath(7), 1, False)
     edge = connect(plant.broker, "press-4", version=4, clean=True, keep_alive=30, will=will)
@@ -166,7 +166,7 @@ def test_data_of_qos_1_has_no_loss_window() -> None:
     assert plant.tell()["loss_windows"] == []
 
 
-def test_a_node_that_says_goodbye_loses_nothing() -> None:
+def test_clean_disconnect_has_no_loss_window() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1))
@@ -178,7 +178,7 @@ def test_a_node_that_says_goodbye_loses_nothing() -> None:
     assert plant.tell()["loss_windows"] == []
 
 
-def test_a_half_open_link_that_a_new_one_takes_the_place_of() -> None:
+def test_half_open_link_replaced_by_a_new_one() -> None:
     """Another client id, so the old connection still stands when the new birth comes."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
@@ -244,7 +244,7 @@ def test_historical_and_late_are_counted() -> None:
     assert (found["historical"], found["late"]) == (1, 1)
 
 
-def test_a_hole_is_a_window_with_a_number() -> None:
+def test_sequence_gap_is_a_window_with_a_count() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.observer.hole(plant.node, 5, 9, 3)
@@ -267,7 +267,7 @@ def test_a_gap_that_may_be_filled_is_a_window_when_the_gateway_is_killed_before(
     assert plant.tell()["seq_gaps"] == 1
 
 
-def test_a_gap_that_was_filled_or_is_told_is_none_after_a_kill() -> None:
+def test_filled_or_recorded_gap_adds_no_window_after_a_kill() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.tell()
@@ -295,7 +295,7 @@ def test_rebirths_asked_and_answered() -> None:
 @pytest.mark.parametrize(
     "row", [b"", b"[]", b"{}", b'{"facts":{},"counts":{},"connected":false}', b'{"facts":3,"counts":{}}', b"\xff"]
 )
-def test_a_row_that_makes_no_sense_is_told(row: bytes) -> None:
+def test_invalid_row_is_reported(row: bytes) -> None:
     observer = Observer()
     (line,) = observer.load([("node g/e", row), ("birth 1 x", b"")], 0)
     assert "g/e" in line

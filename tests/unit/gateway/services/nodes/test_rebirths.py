@@ -51,7 +51,7 @@ class Asked(Plant):
         return self.observer.report(self.node)
 
 
-def test_a_hole_that_stays_is_recorded_and_asked_for_once() -> None:
+def test_open_gap_is_recorded_and_triggers_one_rebirth() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     first = plant.broker.now
@@ -75,7 +75,7 @@ def test_a_hole_that_stays_is_recorded_and_asked_for_once() -> None:
     assert (plant.facts()["rebirths_asked"], plant.facts()["rebirths_answered"]) == (1, 1)
 
 
-def test_a_hole_that_is_filled_in_time_is_none() -> None:
+def test_gap_filled_in_time_is_ignored() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on()
@@ -97,7 +97,7 @@ def test_a_hole_that_is_filled_in_time_is_none() -> None:
     assert plant.observer.changed == {"g/e"}
 
 
-def test_of_a_hole_that_is_filled_in_part_the_rest_is_recorded() -> None:
+def test_rest_of_a_partly_filled_gap_is_recorded() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(5, time=T + 5))
@@ -175,7 +175,7 @@ def test_a_stale_death_asks_for_nothing_but_a_birth_in_doubt_does() -> None:
     assert plant.commands() == 1
 
 
-def test_a_node_whose_holes_never_end_is_left_in_peace() -> None:
+def test_node_with_endless_gaps_is_backed_off() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     asked = 0
@@ -205,7 +205,7 @@ def test_the_budget_of_all_nodes_bounds_a_storm() -> None:
     assert sum(plant.commands(client) for client in clients) == 6
 
 
-def test_without_a_budget_nobody_is_asked_and_holes_are_still_recorded() -> None:
+def test_gaps_are_recorded_without_a_rebirth_budget() -> None:
     plant = Asked(per_minute=0)
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(4, time=T + 4))

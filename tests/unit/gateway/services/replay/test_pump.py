@@ -88,7 +88,7 @@ async def test_a_node_that_raises_is_aborted_and_the_others_are_served(rig: Rig)
     assert (rig.log.defect.called, rig.pump.error) == (True, "")
 
 
-async def test_what_is_not_repeated_is_counted_and_logged(rig: Rig) -> None:
+async def test_unrepeated_messages_are_counted_and_logged(rig: Rig) -> None:
     rig.pump.replay.nodes[NodeId("g", "n")].unrepeated = 4
     await rig.until(lambda: rig.log.noise.called)
     assert "node g/n; it may have missed up to 4 messages" in rig.log.noise.call_args.args[1]

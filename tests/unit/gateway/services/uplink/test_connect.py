@@ -77,7 +77,7 @@ async def test_tcp(start: Start) -> None:
     await exchanged(held)
 
 
-async def test_what_came_before_it_was_taken_is_not_lost(start: Start) -> None:
+async def test_early_input_is_not_lost(start: Start) -> None:
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"early")
 
@@ -91,14 +91,14 @@ async def test_what_came_before_it_was_taken_is_not_lost(start: Start) -> None:
     assert user.ended.is_set()
 
 
-async def test_nobody_listens() -> None:
+async def test_connection_refused() -> None:
     port = free_port()
     error = await failure(f"mqtt://127.0.0.1:{port}")
     assert str(error) == f"TCP: 127.0.0.1 port {port}: Connection refused"
     assert not error.refused
 
 
-async def test_a_name_that_is_none() -> None:
+async def test_unresolvable_name() -> None:
     error = await failure("mqtt://no-such-host.invalid")
     assert error.step == "DNS"
     assert not error.refused, "the name server may be what is missing"
@@ -112,7 +112,7 @@ async def test_tls_tells_version_and_name(start: Start, ca: trustme.CA, tmp_path
     await exchanged(held)
 
 
-async def test_a_certificate_of_somebody_else_is_refused(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
+async def test_untrusted_certificate_is_refused(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
     port = await start(echo, server_tls(ca, "other.example"))
     error = await failure(f"mqtts://localhost:{port}", ca=str(tmp_path / "ca.pem"))
     assert error.step == "TLS"

@@ -26,7 +26,7 @@ async def tried(remote: FakeRemote, **keys: object) -> list[str]:
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-async def test_all_of_it(version: str) -> None:
+async def test_all_steps_succeed(version: str) -> None:
     async with FakeRemote() as remote:
         steps = await tried(remote, version=version, user="u", password="p")
         assert steps == ["DNS", "TCP", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status"]

@@ -69,7 +69,7 @@ def test_a_password_file_is_read_each_time(tmp_path: Path) -> None:
         assert login_of(made, made.addresses[0], "me").password == expected
 
 
-def test_what_a_connack_says() -> None:
+def test_connack_refusals_are_described() -> None:
     assert refusal(0x87, 5) == ("not authorized (0x87)", True)
     assert not refusal(0x88, 5)[1]
     assert refusal(5, 4) == ("not authorized (return code 5)", True)

@@ -32,7 +32,7 @@ WAITING = Activity(waiting=True, pongs=1)
         "black hole", "large incoming message",
     ],
 )  # fmt: skip
-def test_a_minute(sample, most_s: int) -> None:
+def test_time_without_progress_over_a_minute(sample, most_s: int) -> None:
     health = Health(0)
     for second in range(61):
         health.observe(1000 * second, *sample(second))

@@ -13,7 +13,7 @@ from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.services.uplink.test_supervisor import Gateway
 
 
-async def test_without_one(tmp_path: Path) -> None:
+async def test_without_an_uplink(tmp_path: Path) -> None:
     here = Gateway()
     uplinks = LazyUplinks(here.turn, here.log, tmp_path)
     uplinks.configure([], here.now())
@@ -25,7 +25,7 @@ async def test_without_one(tmp_path: Path) -> None:
         uplinks.command("uplink_pause", "x")
 
 
-async def test_once_there_is_one(tmp_path: Path) -> None:
+async def test_with_an_uplink(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Gateway()
         uplinks = LazyUplinks(here.turn, here.log, tmp_path)

@@ -25,7 +25,7 @@ def test_two_gateways_differ(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"{", b"[]", b'{"id": "", "paused": []}', b'{"id": "a", "paused": 1}', b"\xff"])
-async def test_a_damaged_file_is_set_aside_and_told(tmp_path: Path, text: bytes) -> None:
+async def test_damaged_file_is_set_aside_and_reported(tmp_path: Path, text: bytes) -> None:
     (tmp_path / FILE).write_bytes(text)
     found = SavedState(tmp_path)
     assert "set aside" in found.note
@@ -34,7 +34,7 @@ async def test_a_damaged_file_is_set_aside_and_told(tmp_path: Path, text: bytes)
     assert SavedState(tmp_path).gateway_id == found.gateway_id
 
 
-async def test_what_could_not_be_remembered_is_tried_again(tmp_path: Path) -> None:
+async def test_failed_save_is_retried(tmp_path: Path) -> None:
     found = SavedState(tmp_path)
     (tmp_path / "uplinks.json").mkdir()
     found.pause("plant", True)
@@ -46,7 +46,7 @@ async def test_what_could_not_be_remembered_is_tried_again(tmp_path: Path) -> No
     assert SavedState(tmp_path).paused == {"plant"}
 
 
-async def test_what_was_subscribed_to_where(tmp_path: Path) -> None:
+async def test_remote_subscriptions_are_stored(tmp_path: Path) -> None:
     found = SavedState(tmp_path)
     assert found.asked("up", "a:1883") == set()
     found.ask("up", "a:1883", {"x/#", "y"})
@@ -65,7 +65,7 @@ async def test_what_was_subscribed_to_where(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("asked", ["1", "[]", '{"up a": 1}', '{"up a": [1, "x"]}'])
-def test_what_is_no_list_of_filters_is_none(tmp_path: Path, asked: str) -> None:
+def test_invalid_filter_list_is_ignored(tmp_path: Path, asked: str) -> None:
     (tmp_path / FILE).write_text(f'{{"id": "a", "paused": ["p"], "asked": {asked}}}')
     found = SavedState(tmp_path)
     assert (found.gateway_id, found.paused) == ("a", {"p"})

@@ -73,7 +73,7 @@ def test_the_next_addresses_come_quickly_and_each_round_waits_longer() -> None:
     assert seen == [0, 100, 1, 100, 2, 100, 0, 100, 1, 100, 2, 200, 0, 100]
 
 
-def test_a_refusal_of_all_is_slowed_and_one_alone_is_not() -> None:
+def test_backoff_is_long_only_if_all_addresses_refuse() -> None:
     made = begun(2)
     now = down(made, 0, refused=True)
     assert made.address == 1
@@ -86,7 +86,7 @@ def test_a_refusal_of_all_is_slowed_and_one_alone_is_not() -> None:
     assert made.state == WAITING
 
 
-def test_a_connection_that_does_not_last_is_a_failure_and_one_that_did_is_dialled_at_once() -> None:
+def test_short_connection_counts_as_a_failure_and_a_stable_one_reconnects_at_once() -> None:
     made = begun()
     now, pauses = 0, []
     for lasts in (1000, 1000, 1000, STEADY_MS, 1000):
@@ -141,7 +141,7 @@ def test_only_a_session_that_was_left_subscribed_is_visited() -> None:
     assert attempts(made, 100, unvisited=2) == [(60, 2)]
 
 
-def test_paused_it_dials_no_more_until_it_is_resumed() -> None:
+def test_no_attempts_while_paused() -> None:
     made = begun()
     made.pause(5)
     assert (made.state, made.due, made.linked) == (PAUSED, FAR, False)

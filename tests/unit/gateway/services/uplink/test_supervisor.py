@@ -102,7 +102,7 @@ async def gateway() -> AsyncIterator[Gateway]:
             await made.site.save_soon()  # no write may outlast the folder
 
 
-async def test_it_connects_and_shows_that_the_broker_forwards() -> None:
+async def test_connects_and_verifies_forwarding() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"])
         await here.is_in(state_machine.FORWARDING)
@@ -114,7 +114,7 @@ async def test_it_connects_and_shows_that_the_broker_forwards() -> None:
     assert here.retained("$SYS/broker/connection/forebay-gw-u/state") == b"0"
 
 
-async def test_a_broken_link_is_made_anew() -> None:
+async def test_reconnects_after_a_broken_link() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"])
         for times in range(1, 4):
@@ -124,7 +124,7 @@ async def test_a_broken_link_is_made_anew() -> None:
         await here.is_in(state_machine.FORWARDING)
 
 
-async def test_nobody_there_then_somebody() -> None:
+async def test_connects_once_the_remote_is_up() -> None:
     port = free_port()
     async with gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{port}"])
@@ -146,7 +146,7 @@ async def test_the_next_address_and_back_to_the_first() -> None:
             await here.is_in(state_machine.FORWARDING)
 
 
-async def test_a_refusal_is_named_and_not_hammered() -> None:
+async def test_refusal_is_named_and_backed_off() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.connack = 0x87
         here.begin([f"mqtt://127.0.0.1:{remote.port}"])
@@ -156,7 +156,7 @@ async def test_a_refusal_is_named_and_not_hammered() -> None:
         assert remote.dials == 1
 
 
-async def test_who_acknowledges_and_does_not_forward_is_left_for_the_next() -> None:
+async def test_fails_over_when_the_remote_does_not_forward() -> None:
     async with FakeRemote() as first, FakeRemote() as second, gateway() as here:
         first.forwards = False
         addresses = [f"mqtt://127.0.0.1:{one.port}" for one in (first, second)]
@@ -240,7 +240,7 @@ async def test_a_renewed_certificate_is_used_at_once(
         assert (here.state(), remote.dials) == (state_machine.FORWARDING, dials)
 
 
-async def test_no_answer_to_the_connect_is_given_up() -> None:
+async def test_connack_timeout() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.silent = True
         here.begin([f"mqtt://127.0.0.1:{remote.port}"], connack_timeout=1)

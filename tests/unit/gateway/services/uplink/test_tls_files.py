@@ -5,7 +5,7 @@ from pathlib import Path
 from gateway.services.uplink.tls_files import Files
 
 
-def test_a_replaced_file_is_told_once(tmp_path: Path) -> None:
+def test_replaced_file_is_reported_once(tmp_path: Path) -> None:
     cert, key = tmp_path / "cert", tmp_path / "key"
     cert.write_text("1")
     key.write_text("1")
@@ -18,7 +18,7 @@ def test_a_replaced_file_is_told_once(tmp_path: Path) -> None:
     assert not files.changed()
 
 
-def test_a_file_that_is_missing_says_nothing_until_it_is_there(tmp_path: Path) -> None:
+def test_missing_file_is_ignored_until_it_returns(tmp_path: Path) -> None:
     cert = tmp_path / "cert"
     cert.write_text("1")
     files = Files([cert])

@@ -43,7 +43,7 @@ class Site(Gateway):
         await self.until(lambda: not self.turn.open_connections, "the end of the connections")
 
 
-async def test_what_did_not_change_goes_on_undisturbed(tmp_path: Path) -> None:
+async def test_unchanged_uplinks_are_not_interrupted(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Site(tmp_path)
         one, two = row(remote, "one"), row(remote, "two")
@@ -76,14 +76,14 @@ async def test_a_pause_is_remembered(tmp_path: Path) -> None:
         await again.stop()
 
 
-async def test_a_name_that_is_none(tmp_path: Path) -> None:
+async def test_unknown_uplink_name(tmp_path: Path) -> None:
     here = Site(tmp_path)
     for name in ("x", None, 5):
         with pytest.raises(CommandError, match=f"no uplink {name}: expected one of none"):
             here.uplinks.command("uplink_pause", name)
 
 
-async def test_whoever_takes_any_certificate_is_warned(tmp_path: Path) -> None:
+async def test_disabled_certificate_verification_is_warned_of(tmp_path: Path) -> None:
     here = Site(tmp_path)
     rules = [{"direction": "out", "filter": "t/#"}]
     here.uplinks.configure(
@@ -93,7 +93,7 @@ async def test_whoever_takes_any_certificate_is_warned(tmp_path: Path) -> None:
     await here.stop()
 
 
-async def test_what_no_rule_asks_for_any_more_is_unsubscribed_over_a_restart(tmp_path: Path) -> None:
+async def test_removed_rules_are_unsubscribed_after_a_restart(tmp_path: Path) -> None:
     def rules(*filters: str) -> dict[str, Any]:
         return {"rules": [{"direction": "in", "filter": name} for name in filters], "heartbeat": 0}
 
@@ -122,7 +122,7 @@ async def test_what_no_rule_asks_for_any_more_is_unsubscribed_over_a_restart(tmp
         await here.stop()
 
 
-async def test_a_broker_that_knows_nothing_has_nothing_to_forget(tmp_path: Path) -> None:
+async def test_no_unsubscribe_for_a_new_remote_session(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         for filter in ("a/#", "b/#"):
             here = Site(tmp_path)

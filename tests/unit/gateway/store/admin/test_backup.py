@@ -26,7 +26,7 @@ def test_a_backup_is_private_and_holds_database_and_files(data: Path, tmp_path: 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["backup", "data"], "nothing else is left"
 
 
-def test_it_is_one_moment_of_a_database_that_is_written_to(data: Path, tmp_path: Path) -> None:
+def test_consistent_while_the_database_is_written(data: Path, tmp_path: Path) -> None:
     filler = sqlite3.connect(data / DATABASE, isolation_level=None)
     filler.execute("PRAGMA journal_mode = WAL")
     filler.execute("CREATE TABLE filler (n INTEGER, data BLOB)")
@@ -74,7 +74,7 @@ def test_a_flipped_byte_is_found(data: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("what", ["the database", "the settings", "another tar", "a pipe", "a link to nowhere"])
-def test_it_takes_the_place_of_nothing_but_a_backup(data: Path, tmp_path: Path, what: str) -> None:
+def test_overwrites_only_a_backup(data: Path, tmp_path: Path, what: str) -> None:
     target = tmp_path / "target"
     if what == "the database":
         target = data / DATABASE
@@ -99,7 +99,7 @@ def test_it_takes_the_place_of_nothing_but_a_backup(data: Path, tmp_path: Path, 
     assert seen() == before
 
 
-def test_it_takes_the_place_of_one_of_another_version_even_if_that_is_cut(data: Path, tmp_path: Path) -> None:
+def test_overwrites_a_truncated_backup_of_another_version(data: Path, tmp_path: Path) -> None:
     target = tmp_path / "backup"
     taken(data, target)
     with_manifest(target, lambda text: text.replace('"format": 2', '"format": 1'))
@@ -146,20 +146,20 @@ def test_a_member_larger_than_any_file(data: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"hello", b"SQLite format 3\0" + bytes(4080)])
-def test_another_file_is_none(tmp_path: Path, content: bytes) -> None:
+def test_other_file_is_not_a_backup(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "other").write_bytes(content)
     with pytest.raises(BackupError, match="other: not a backup"):
         check(tmp_path / "other")
 
 
-def test_another_tar_is_none(tmp_path: Path) -> None:
+def test_other_tar_is_not_a_backup(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "other", "w") as tar:
         tar.add(__file__, "x.py")
     with pytest.raises(BackupError, match="not a backup: it does not begin with a manifest"):
         check(tmp_path / "other")
 
 
-def test_of_a_newer_version(data: Path, tmp_path: Path) -> None:
+def test_backup_of_a_newer_version(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "good")
     with_meta(data / DATABASE, KEY_MIN_READER, SCHEMA + 1)
     with pytest.raises(VersionError, match=f"newer version .*supports {SCHEMA}"):
@@ -167,17 +167,17 @@ def test_of_a_newer_version(data: Path, tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data", "good"]
 
 
-def test_without_a_database_there_is_none(tmp_path: Path) -> None:
+def test_no_backup_without_a_database(tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="no database to back up"):
         take(tmp_path, {}, tmp_path / "backup", "", "", quiet)
 
 
-def test_no_room_is_one_line(data: Path, tmp_path: Path) -> None:
+def test_full_disk_gives_one_line(data: Path, tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="nowhere"):
         taken(data, tmp_path / "nowhere" / "backup")
 
 
-def test_it_does_not_fill_the_disk_of_the_store(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_does_not_fill_the_disk_of_the_store(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     free = 2 * (data / DATABASE).stat().st_size
     monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1, 1, 10 * free, free, free, 0, 0, 0, 0, 255)))
     with pytest.raises(BackupError, match="write it to another disk"):

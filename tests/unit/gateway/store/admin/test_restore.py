@@ -59,7 +59,7 @@ def test_without_another_folder_the_database_goes_to_where_it_was(data: Path, tm
     assert {path.name for path in data.iterdir()} == {DATABASE, "passwd", "forebay.lock"}
 
 
-def test_who_may_read_a_file_is_as_it_was(data: Path, tmp_path: Path) -> None:
+def test_file_permissions_are_restored(data: Path, tmp_path: Path) -> None:
     (data / "passwd").chmod(0o600)
     shared = tmp_path / "system" / "certificates" / "authorities.pem"
     shared.parent.mkdir(parents=True)
@@ -74,7 +74,7 @@ def test_who_may_read_a_file_is_as_it_was(data: Path, tmp_path: Path) -> None:
     assert {path.stat().st_uid for path in (shared, *shared.parents[:2])} == {data.stat().st_uid}
 
 
-def test_a_log_of_before_does_not_get_into_what_was_restored(data: Path, tmp_path: Path) -> None:
+def test_old_write_ahead_log_is_not_applied_to_the_restored_database(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     (data / f"{DATABASE}-wal").write_bytes(b"of another database")
     restore(tmp_path / "backup", data, "old", True)
@@ -82,7 +82,7 @@ def test_a_log_of_before_does_not_get_into_what_was_restored(data: Path, tmp_pat
     assert [path.read_bytes() for path in data.glob("*.damaged-*-wal")] == [b"of another database"]
 
 
-def test_not_while_a_gateway_serves_it(data: Path, tmp_path: Path) -> None:
+def test_refused_while_a_gateway_runs(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     lock = DirectoryLock(data / "forebay.lock")
     with pytest.raises(StoreError, match="in use"):
@@ -134,7 +134,7 @@ def test_a_file_that_cannot_be_swapped_leaves_all_as_it_was(data: Path, tmp_path
     assert contents(data) == before
 
 
-def test_killed_at_any_step_it_leaves_the_old_database_or_the_new_one(
+def test_kill_at_any_step_leaves_the_old_or_new_database(
     data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     taken(data, tmp_path / "backup")
@@ -181,7 +181,7 @@ def test_where_there_are_no_links_the_old_files_are_renamed(
     assert [(data / name).read_text() for name in ("passwd", "passwd.old")] == ["someone:hash\n", "later"]
 
 
-def test_not_under_a_program_that_has_the_old_database_open(data: Path, tmp_path: Path) -> None:
+def test_refused_while_the_old_database_is_open(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with closing(sqlite3.connect(data / DATABASE)) as other:
         other.execute("PRAGMA journal_mode = WAL")
@@ -252,7 +252,7 @@ def test_two_files_that_would_be_one_are_refused(data: Path, tmp_path: Path) -> 
     assert contents(data) == before
 
 
-def test_elsewhere_only_the_database_while_a_gateway_serves_where_it_came_from(data: Path, tmp_path: Path) -> None:
+def test_database_can_be_restored_elsewhere_while_the_gateway_runs(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     (data / "passwd").write_text("later")
     lock = DirectoryLock(data / "forebay.lock")

@@ -26,7 +26,7 @@ def failure(code: int, text: str = "no\nway") -> sqlite3.Error:
     return error
 
 
-def test_damage_is_told_from_trouble() -> None:
+def test_corruption_is_told_from_other_errors() -> None:
     damage = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT_INDEX)
     trouble = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY,
                sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_READ)  # fmt: skip

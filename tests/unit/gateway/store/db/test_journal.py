@@ -236,7 +236,7 @@ def test_records_stay_while_a_reader_blocks_the_checkpoint(store: Opened, path: 
         assert after.read(*range(1, 101)) == [(id, readings(id).records) for id in range(1, 101)]
 
 
-def test_it_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*_: object) -> None:
         error = sqlite3.OperationalError("database or disk is full")
         error.sqlite_errorcode = sqlite3.SQLITE_FULL

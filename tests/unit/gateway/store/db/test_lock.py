@@ -38,7 +38,7 @@ def test_another_process_is_named_and_its_death_frees_the_lock(tmp_path: Path) -
     lock.release()
 
 
-def test_a_longer_pid_of_before_leaves_no_digits(tmp_path: Path) -> None:
+def test_shorter_pid_overwrites_a_longer_one(tmp_path: Path) -> None:
     path = tmp_path / "forebay.lock"
     path.write_text("9" * 30)
     DirectoryLock(path).release()

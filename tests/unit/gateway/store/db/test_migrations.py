@@ -45,7 +45,7 @@ def test_a_second_start_migrates_nothing(opened: Open, path: Path) -> None:
     assert path.read_bytes() == before
 
 
-def test_a_newer_schema_that_shuts_us_out_is_one_line_and_stays_as_it_is(opened: Open, path: Path) -> None:
+def test_incompatible_newer_schema_is_refused_and_unchanged(opened: Open, path: Path) -> None:
     opened().close()
     set_versions(path, SCHEMA + 5, SCHEMA + 2)
     before = path.read_bytes()
@@ -60,7 +60,7 @@ def test_a_newer_schema_that_shuts_us_out_is_one_line_and_stays_as_it_is(opened:
     opened()  # the lock was given back
 
 
-def test_a_newer_schema_that_lets_us_in_opens_and_keeps_its_version(opened: Open, path: Path) -> None:
+def test_compatible_newer_schema_opens_and_keeps_its_version(opened: Open, path: Path) -> None:
     opened().close()
     set_versions(path, SCHEMA + 5, SCHEMA)
     connection = sqlite3.connect(path)
@@ -92,7 +92,7 @@ def test_a_migration_that_fails_leaves_nothing_behind(path: Path, monkeypatch: p
     connection.close()
 
 
-def test_a_new_one_made_ahead_opens_without_a_migration(
+def test_precreated_database_opens_without_a_migration(
     opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create(path)
@@ -100,7 +100,7 @@ def test_a_new_one_made_ahead_opens_without_a_migration(
     assert opened().snapshot.meta == {KEY_SCHEMA: SCHEMA, KEY_MIN_READER: 3}
 
 
-def test_one_that_is_there_is_not_touched_when_made_ahead(path: Path) -> None:
+def test_create_leaves_an_existing_database_alone(path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(b"damaged")
     create(path)
@@ -108,7 +108,7 @@ def test_one_that_is_there_is_not_touched_when_made_ahead(path: Path) -> None:
     assert sorted(found.name for found in path.parent.iterdir()) == [path.name]
 
 
-def test_making_ahead_leaves_trouble_to_the_start(path: Path) -> None:
+def test_create_leaves_errors_to_the_start(path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = DirectoryLock(path.parent / "forebay.lock")
     create(path)

@@ -9,7 +9,7 @@ from gateway.store.db.rows import BridgeRows, SegmentRows
 ROWS = [(1, 3, b"ab"), (2**40, 2**41, b""), (2**40 + 1, 2**41 + 5, b"cde")]
 
 
-def test_what_goes_in_comes_out() -> None:
+def test_rows_round_trip() -> None:
     rows = SegmentRows()
     assert rows == []
     for row in ROWS:

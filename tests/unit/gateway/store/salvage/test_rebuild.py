@@ -112,7 +112,7 @@ def pages_of(path: Path, table: str, pagetype: str) -> list[int]:
 
 
 @pytest.mark.parametrize("content", [bytes(400_000), b"This is a text file.\n" * 900, b"x", os.urandom(70_000)])
-def test_what_is_no_database_is_set_aside_untouched(opened: Open, path: Path, content: bytes) -> None:
+def test_non_database_file_is_set_aside_untouched(opened: Open, path: Path, content: bytes) -> None:
     path.parent.mkdir()
     path.write_bytes(content)
     one = opened()

@@ -13,7 +13,7 @@ def test_leaps_over_numbers_double() -> None:
     assert all(isinstance(leap, int) and 2**62 < leap < 2**63 for leap in _leaps(2**62, "i"))
 
 
-def test_leaps_over_text_let_go_of_one_more_character_each_time() -> None:
+def test_text_skips_drop_one_more_character_each_time() -> None:
     leaps = list(_leaps(b"ab\xff", "t"))
     assert leaps[:3] == [b"ac", b"b", b"b"]
     assert leaps[-1] == b"\xff"
@@ -21,7 +21,7 @@ def test_leaps_over_text_let_go_of_one_more_character_each_time() -> None:
     assert next(iter(_leaps(None, "t"))) == b"\x01"
 
 
-def test_a_row_of_the_wrong_kinds_is_none() -> None:
+def test_row_with_wrong_column_types_is_rejected() -> None:
     assert _checked((1, b"caf\xc3\xa9", b"\xff"), "itb") == (1, "caf\u00e9", b"\xff")
     assert _checked((b"k", 5), "tv") == ("k", 5)
     assert _checked((b"k", b"v"), "tv") == ("k", "v")
@@ -45,7 +45,7 @@ def test_keys_compare_by_their_common_head() -> None:
     assert _compare((b"1",), (1,)) is None
 
 
-def test_what_the_new_database_says_of_its_schema_stands() -> None:
+def test_new_database_keeps_its_schema_versions() -> None:
     source, target = (sqlite3.connect(":memory:", isolation_level=None) for _ in range(2))
     for connection in (source, target):
         migrate(connection, Path("x"))

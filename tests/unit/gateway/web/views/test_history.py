@@ -4,7 +4,7 @@ from gateway.web.views.history import POINTS, SERIES_MAX, STEP_S_MAX, History, S
 from tests.unit.gateway.web.reports import report, session
 
 
-def test_a_point_a_second_until_it_is_full() -> None:
+def test_one_point_per_second_until_full() -> None:
     series = Series()
     for second in range(POINTS):
         series.add(second, 100.0 + second)
@@ -31,7 +31,7 @@ def test_after_an_hour_the_oldest_goes() -> None:
     assert series.points[0] > 3600
 
 
-def test_within_a_step_the_highest_counts_and_what_was_not_asked_is_as_before() -> None:
+def test_step_keeps_its_maximum_and_gaps_repeat_the_last_value() -> None:
     series = Series()
     series.add(3.0, 0.0)
     series.add(9.0, 0.4)
@@ -39,7 +39,7 @@ def test_within_a_step_the_highest_counts_and_what_was_not_asked_is_as_before() 
     assert list(series.points) == [9.0, 9.0, 9.0, 9.0, 1.0]
 
 
-def test_rates_are_what_came_between_two_reports() -> None:
+def test_rates_come_from_consecutive_reports() -> None:
     history = History()
     history.take(report(), 10.0)
     assert history.rates["in"] == 0
@@ -54,7 +54,7 @@ def test_rates_are_what_came_between_two_reports() -> None:
     assert history.sessions["collector"].points[-1] == 12
 
 
-def test_another_broker_process_begins_anew() -> None:
+def test_new_broker_process_resets_the_rates() -> None:
     history = History()
     history.take(report(), 10.0)
     history.take(report(pid=2, status=report()["status"] | {"drops": {}}), 11.0)

@@ -36,7 +36,7 @@ def test_a_long_list_is_cut() -> None:
     assert found["more"] == 7
 
 
-def test_a_node_says_what_may_be_lost_and_how_it_connects() -> None:
+def test_node_shows_loss_risk_and_connection_facts() -> None:
     found = nodes.node(row(), {}, "", NodeValues("presses/p7"))
     assert found["verdict"] in nodes.VERDICTS.values()
     assert found["step"] in nodes.STEPS.values()

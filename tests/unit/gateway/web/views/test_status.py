@@ -39,11 +39,11 @@ def test_no_broker_is_bad() -> None:
         ({"used_bytes": 850_000}, "warn", "Disk quota 85 % used"),
     ],
 )
-def test_the_state_is_the_worst_that_is(store: dict[str, Any], level: str, text: str) -> None:
+def test_state_shows_the_worst_condition(store: dict[str, Any], level: str, text: str) -> None:
     assert status.state(with_store(**store), "") == {"level": level, "text": text}
 
 
-def test_what_was_lost_is_said_but_not_what_nobody_was_promised() -> None:
+def test_losses_are_shown_except_best_effort_drops() -> None:
     given = with_store()
     assert status.lost(given) == 0
     given["status"]["drops"]["expired"] = 5
@@ -51,7 +51,7 @@ def test_what_was_lost_is_said_but_not_what_nobody_was_promised() -> None:
     assert status.state(given, "") == {"level": "warn", "text": "3 messages dropped since the start"}
 
 
-def test_an_uplink_that_is_stuck_is_said_once_it_is_no_longer_news() -> None:
+def test_stuck_uplink_is_shown_after_a_delay() -> None:
     given = with_store()
     for since_s, state, level in ((5, "waiting", "good"), (90, "waiting", "warn"), (90, "paused", "good")):
         given["status"]["uplinks"] = [uplink(since_s=since_s, state=state)]
@@ -60,7 +60,7 @@ def test_an_uplink_that_is_stuck_is_said_once_it_is_no_longer_news() -> None:
     assert status.state(given, "")["text"] == "Uplink cloud is not forwarding: stalled"
 
 
-def test_all_delivered_is_said() -> None:
+def test_all_delivered_is_shown() -> None:
     given = with_store()
     given["status"]["queue"]["messages"] = 0
     assert status.state(given, "")["text"] == "All delivered, none lost"
@@ -86,7 +86,7 @@ def test_how_long_the_buffer_lasts(lasts_s: int | None, text: str | None) -> Non
     assert status.overview(given, taken(given))["lasts"] == text
 
 
-def test_a_fuller_basin_is_drawn_fuller_and_one_that_holds_something_is_not_empty() -> None:
+def test_fill_gauge_follows_the_usage_and_is_never_falsely_empty() -> None:
     def surface(used: int, messages: int) -> float:
         given = with_store(used_bytes=used)
         given["status"]["queue"]["messages"] = messages
@@ -96,7 +96,7 @@ def test_a_fuller_basin_is_drawn_fuller_and_one_that_holds_something_is_not_empt
     assert surface(1_000_000, 1) == surface(2_000_000, 1)
 
 
-def test_flash_wear_is_what_was_written_in_the_time_seen() -> None:
+def test_flash_wear_comes_from_observed_writes() -> None:
     history = History()
     for second in range(3):
         given = report()
@@ -133,7 +133,7 @@ def test_how_long_a_queue_takes() -> None:
     assert status.session_row(session(drained_s=None), EMPTY)["eta"] == ""
 
 
-def test_a_group_has_what_a_group_has() -> None:
+def test_group_row_has_the_group_fields() -> None:
     row = session("$share/g/t", kind="group", peer=None, version="", expiry_s=0)
     for key in ("path", "drain_rate", "drained_s", "eta_s", "matched", "acknowledged", "will_pending", "priorities"):
         del row[key]
@@ -142,7 +142,7 @@ def test_a_group_has_what_a_group_has() -> None:
     assert (found["state"], found["matched"], found["filters"][0]["members"]) == ("group", "", ["a", "b"])
 
 
-def test_uplinks_with_what_waits_for_them() -> None:
+def test_uplinks_show_their_backlog() -> None:
     (found,) = status.uplinks(report())["uplinks"]
     assert (found["level"], found["error"]) == ("warn", "refused: not authorised")
     assert dict(found["facts"])["queued"] == "12, 2.0 KiB"

@@ -9,5 +9,5 @@ def test_a_moment_is_a_date_and_a_time() -> None:
     assert re.fullmatch(r"2023-11-1[45] \d\d:\d\d:20", clock_of(1_700_000_000_000))
 
 
-def test_what_no_calendar_has_is_a_number() -> None:
+def test_out_of_range_timestamp_is_shown_as_a_number() -> None:
     assert clock_of(10**18) == str(10**18)

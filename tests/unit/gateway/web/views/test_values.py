@@ -42,7 +42,7 @@ def test_devices_stand_below_their_node() -> None:
     assert [row["device"] for row in values.rows()] == ["", "tank"]
 
 
-def test_a_fresh_answer_forgets_what_was_before() -> None:
+def test_fresh_response_resets_the_values() -> None:
     values = NodeValues("g/e")
     values.take(answer(1, said("NBIRTH", BIRTH), fresh=True))
     values.take(answer(5, said("NBIRTH", spb.nbirth(1, 0)), fresh=True))
@@ -50,7 +50,7 @@ def test_a_fresh_answer_forgets_what_was_before() -> None:
     assert values.number == 5
 
 
-def test_what_cannot_be_read_is_counted_and_the_rest_goes_on() -> None:
+def test_undecodable_messages_are_counted_and_skipped() -> None:
     values = NodeValues("g/e")
     values.take(answer(1, said("NBIRTH", b"\xff\xff"), said("NDATA", BIRTH), ["NDATA", "", "?"], fresh=True))
     assert values.unreadable >= 1

@@ -10,7 +10,7 @@ def made(*rules: Rule) -> Remote:
     return Remote(login(), list(rules), "g1", 8)
 
 
-def test_names_there_and_here() -> None:
+def test_local_and_remote_topic_names() -> None:
     r = made(Rule(OUT, "a/#", "x/", "y/"), Rule(BOTH, "b", "", "z/"), Rule(IN, "c/+"))
     for _ in range(2):
         assert r.name(b"x/a/1") == b"y/a/1"
@@ -30,7 +30,7 @@ def test_no_topic_becomes_longer_than_it_may_be() -> None:
     assert r.local("t" * 65_526) == ""
 
 
-def test_what_is_remembered_has_a_bound() -> None:
+def test_topic_cache_is_bounded() -> None:
     r = made(Rule(OUT, "#", "", "p/"))
     for n in range(peer.NAMES_MAX + 5):
         assert r.name(b"%d" % n) == b"p/%d" % n

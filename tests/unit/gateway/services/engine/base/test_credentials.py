@@ -9,11 +9,11 @@ from gateway.services.engine.base.credentials import Files, Login
 from gateway.services.engine.base.protocol import EngineRefused
 
 
-def test_nothing_of_it() -> None:
+def test_no_credentials() -> None:
     assert Files()() == Login()
 
 
-def test_it_is_read_each_time(tmp_path: Path) -> None:
+def test_files_are_read_each_time(tmp_path: Path) -> None:
     secret = tmp_path / "password"
     files = Files(user="u", password=secret)
     for word in ("one", "two"):
@@ -34,7 +34,7 @@ def test_tls(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("key", ["password", "creds", "ca", "cert"])
 @pytest.mark.parametrize("content", [None, b"\xfc\xfe", b"nonsense"])
-def test_what_cannot_be_used_is_one_line(tmp_path: Path, key: str, content: bytes | None) -> None:
+def test_unusable_credentials_give_one_line(tmp_path: Path, key: str, content: bytes | None) -> None:
     path = tmp_path / "file"
     if content is not None:
         path.write_bytes(content)

@@ -9,5 +9,5 @@ def test_a_topic_is_wanted_when_one_of_the_filters_matches() -> None:
     assert not wanted([], "a")
 
 
-def test_what_can_go_wrong_is_one_kind() -> None:
+def test_engine_errors_share_a_base_class() -> None:
     assert all(issubclass(one, EngineError) for one in (CursorTaken, EngineDown, EngineRefused))

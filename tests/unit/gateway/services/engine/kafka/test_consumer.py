@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from gateway.services.engine.kafka.consumer import Uncommitted
 
 
-def test_the_offset_moves_only_over_what_is_settled_in_a_row() -> None:
+def test_offset_advances_only_over_consecutive_acknowledgements() -> None:
     given_ = Uncommitted(1)
     positions = [given_.add(offset) for offset in (10, 11, 15, 16)]
     assert positions == [1, 2, 3, 4]
@@ -29,7 +29,7 @@ def test_positions_of_another_cursor_settle_nothing() -> None:
 
 
 @given(st.lists(st.integers(1, 5), min_size=1, max_size=30), st.randoms())
-def test_whatever_the_order_of_settling(steps: list[int], chance: object) -> None:
+def test_acknowledgements_in_any_order(steps: list[int], chance: object) -> None:
     given_ = Uncommitted(7)
     offsets: list[int] = []
     at = 0

@@ -12,7 +12,7 @@ from gateway.services.engine.kafka.options import KafkaOptions
     ("user", "tls", "protocol"),
     [("", False, "PLAINTEXT"), ("", True, "SSL"), ("u", False, "SASL_PLAINTEXT"), ("u", True, "SASL_SSL")],
 )
-def test_how_the_servers_are_reached(user: str, tls: bool, protocol: str) -> None:
+def test_connection_options(user: str, tls: bool, protocol: str) -> None:
     context = ssl.create_default_context() if tls else None
     login = Login(user, "p", context)
     told = KafkaOptions(servers=["k:9092"], mechanism="SCRAM-SHA-512", login=lambda: login).link()
@@ -22,13 +22,13 @@ def test_how_the_servers_are_reached(user: str, tls: bool, protocol: str) -> Non
     assert told.get("sasl_mechanism", "") == ("SCRAM-SHA-512" if user else "")
 
 
-def test_a_record_is_kept_by_all_that_are_in_sync_in_one_order() -> None:
+def test_producer_requires_all_replicas_and_keeps_order() -> None:
     told = KafkaOptions(servers=["k:9092"]).writing()
     assert told["acks"] == "all"
     assert told["enable_idempotence"] is True
 
 
-def test_offsets_are_committed_by_us_alone_and_what_was_forgotten_comes_again() -> None:
+def test_offsets_are_committed_manually_and_reset_to_earliest() -> None:
     told = KafkaOptions(servers=["k:9092"], prefix="p.").reading("app")
     assert told["group_id"] == "p.application-persisted-msg-consumer-group-app"
     assert told["enable_auto_commit"] is False
@@ -36,7 +36,7 @@ def test_offsets_are_committed_by_us_alone_and_what_was_forgotten_comes_again() 
 
 
 @pytest.mark.parametrize("packet", [1, 1_048_576, 20_000_000])
-def test_every_publish_fits_wherever_it_goes(packet: int) -> None:
+def test_size_limits_fit_every_publish(packet: int) -> None:
     options = KafkaOptions(servers=["k:9092"], packet_bytes=packet)
     assert options.record_bytes >= max(packet + 65_536, 1_048_588)
     assert options.writing()["max_request_size"] >= options.record_bytes

@@ -15,7 +15,7 @@ TOPICS = st.text(st.characters(exclude_characters="+#\0", exclude_categories=["C
         Record, TOPICS, st.binary(), st.integers(0, 2), st.booleans(), st.binary(), st.just(0) | st.integers(1, 2**63)
     )
 )
-def test_everything_comes_back(record: Record) -> None:
+def test_record_round_trip(record: Record) -> None:
     key, value, headers = pack(record)
     assert unpack(key, value, headers) == record
 
@@ -53,7 +53,7 @@ def test_headers_of_others_do_not_matter() -> None:
         (b"a\0", [(HEADER, b"\x01")]),
     ],
 )
-def test_what_no_gateway_wrote_is_recognised(key: bytes | None, headers: list[tuple[str, bytes]]) -> None:
+def test_foreign_records_are_recognised(key: bytes | None, headers: list[tuple[str, bytes]]) -> None:
     assert unpack(key, b"", headers) is None
 
 

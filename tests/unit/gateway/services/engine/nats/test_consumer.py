@@ -40,7 +40,7 @@ async def got(cursor: Cursor, count: int) -> list[tuple[int, int]]:
     return found
 
 
-async def test_another_gateway_goes_on_behind_what_is_settled_and_in_order(
+async def test_another_gateway_resumes_after_the_acknowledged_messages(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
     here, there = engines
@@ -63,7 +63,7 @@ async def test_another_gateway_goes_on_behind_what_is_settled_and_in_order(
         await cursor.read(10, 1)
 
 
-async def test_a_new_one_begins_at_the_end_or_with_the_earliest(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_new_consumer_starts_at_the_end_or_earliest(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, _ = engines
     await put(here, 1, 3)
     late = await here.open("late", ["#"], False, False)
@@ -73,7 +73,7 @@ async def test_a_new_one_begins_at_the_end_or_with_the_earliest(engines: tuple[N
     assert [n for _, n in await got(early, 4)] == [1, 2, 3, 4]
 
 
-async def test_one_that_is_declared_gets_what_comes_before_it_is_opened(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_declared_consumer_gets_messages_from_before_it_is_opened(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, there = engines
     await here.declare("a", ["plant/#"], False)
     await put(here, 1, 3)
@@ -81,7 +81,7 @@ async def test_one_that_is_declared_gets_what_comes_before_it_is_opened(engines:
     assert [n for _, n in await got(await there.open("a", ["plant/#"], False, False), 3)] == [1, 2, 3]
 
 
-async def test_fresh_ones_and_forgotten_ones_have_nothing_of_before(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_fresh_and_forgotten_consumers_have_no_backlog(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, there = engines
     await here.declare("a", ["#"], False)
     await put(here, 1, 3)
@@ -95,7 +95,7 @@ async def test_fresh_ones_and_forgotten_ones_have_nothing_of_before(engines: tup
     assert await here._consumers.of("a") == []
 
 
-async def test_filters_of_before_are_kept_until_they_are_narrowed(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_previous_filters_stay_until_narrowed(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, there = engines
     await here.declare("a", ["x", "y"], False)
     cursor = await there.open("a", ["x"], False, False)
@@ -108,7 +108,7 @@ async def test_filters_of_before_are_kept_until_they_are_narrowed(engines: tuple
     assert [n for _, n in await got(cursor, 1)] == [3]
 
 
-async def test_after_a_lost_connection_nothing_is_read_twice_and_what_was_settled_is_told_again(
+async def test_reconnect_rereads_nothing_and_resends_acknowledgements(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
     here, there = engines
@@ -131,7 +131,7 @@ async def test_after_a_lost_connection_nothing_is_read_twice_and_what_was_settle
     assert [n for _, n in await got(other, 2)] == [7, 8]
 
 
-async def test_one_that_somebody_deletes_is_made_again_where_it_stood(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_deleted_consumer_is_recreated_at_its_position(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, _ = engines
     cursor = await here.open("a", ["#"], False, False)
     await put(here, 1, 4)
@@ -146,13 +146,13 @@ async def test_one_that_somebody_deletes_is_made_again_where_it_stood(engines: t
     assert [n for _, n in await got(other, 4)] == [2, 3, 4, 5]
 
 
-def test_names_of_consumers_are_such() -> None:
+def test_consumer_names_are_valid() -> None:
     assert base("historian-1") == "historian-1"
     assert base("a/b c") != base("a/b_c")
     assert all(char.isalnum() or char in "-_" for char in base("a/b c.*>"))
 
 
-def test_what_others_have_made_is_read_with_care() -> None:
+def test_foreign_consumers_are_parsed_defensively() -> None:
     assert floor({"ack_floor": {"stream_seq": 7}, "config": {}}) == 7
     assert floor({"ack_floor": {"stream_seq": 0}, "config": {"opt_start_seq": 5}}) == 4
     assert filters_of({"config": {}}) == []
@@ -160,7 +160,7 @@ def test_what_others_have_made_is_read_with_care() -> None:
     assert filters_of({"config": {"metadata": {"filters": '["a", 1]'}}}) == ["a"]
 
 
-async def test_opened_again_here_what_was_settled_ahead_of_others_does_not_come_again(
+async def test_reopening_skips_out_of_order_acknowledgements(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
     here, _ = engines
@@ -177,7 +177,7 @@ async def test_opened_again_here_what_was_settled_ahead_of_others_does_not_come_
     assert [n for _, n in await got(again, 3)] == [2, 4, 6]
 
 
-async def test_a_stream_that_was_made_anew_is_read_from_its_beginning(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_recreated_stream_is_read_from_its_start(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, _ = engines
     cursor = await here.open("a", ["#"], True, False)
     await put(here, 1, 5)

@@ -57,7 +57,7 @@ async def read_all(engine: NatsEngine, count: int, filters: list[str], applicati
     return found
 
 
-async def test_what_is_appended_is_kept_in_order_as_it_was(server: NatsServer) -> None:
+async def test_appended_records_are_stored_in_order_unchanged(server: NatsServer) -> None:
     long = "x/" + "é" * 2000
     records = [
         record(1), Record("$a/./ x", b"", 0, True, b"\x26\x00\x01a\x00\x01b", 1_900_000_000_000),
@@ -72,7 +72,7 @@ async def test_what_is_appended_is_kept_in_order_as_it_was(server: NatsServer) -
             assert await read_all(engine, len(records), ["#", "$a/#"]) == records
 
 
-async def test_what_is_given_again_is_not_stored_twice(server: NatsServer) -> None:
+async def test_retried_record_is_not_stored_twice(server: NatsServer) -> None:
     with server:
         async with connected(server) as engine:
             await engine.append(1, [record(n) for n in range(5)], lambda n: None)
@@ -92,7 +92,7 @@ async def test_two_gateways_append_at_once_each_in_its_order(server: NatsServer)
         assert [int(r.payload) for r in found if r.topic == name] == list(range(600))
 
 
-async def test_a_full_stream_takes_nothing_and_what_it_took_is_told(server: NatsServer) -> None:
+async def test_full_stream_refuses_and_reports_what_it_stored(server: NatsServer) -> None:
     with server:
         async with connected(server, max_bytes=20_000) as engine:
             kept: list[int] = []
@@ -102,7 +102,7 @@ async def test_a_full_stream_takes_nothing_and_what_it_took_is_told(server: Nats
             assert (await engine.stats())["messages"] == kept[-1]
 
 
-async def test_what_every_application_has_is_deleted(server: NatsServer) -> None:
+async def test_messages_acknowledged_by_all_are_deleted(server: NatsServer) -> None:
     with server:
         async with connected(server) as engine:
             await engine.declare("slow", ["#"], False)
@@ -119,7 +119,7 @@ async def test_what_every_application_has_is_deleted(server: NatsServer) -> None
             assert (await engine.stats())["messages"] == 10 - len(entries)
 
 
-async def test_the_end_of_the_connection_is_told_and_connect_makes_another(server: NatsServer) -> None:
+async def test_lost_connection_is_reported_and_reconnects(server: NatsServer) -> None:
     ended = asyncio.Event()
     with server:
         engine = NatsEngine(options(server), ended.set)
@@ -137,7 +137,7 @@ async def test_the_end_of_the_connection_is_told_and_connect_makes_another(serve
         await engine.close()
 
 
-async def test_a_stream_that_is_another_is_refused(server: NatsServer) -> None:
+async def test_incompatible_stream_is_refused(server: NatsServer) -> None:
     with server:
         async with connected(server) as engine:
             await engine._api(
@@ -162,7 +162,7 @@ async def test_a_server_that_is_too_old_is_refused_by_name(tmp_path: Path) -> No
             await NatsEngine(options(server), lambda: None).connect()
 
 
-async def test_a_credentials_file_lets_in_and_is_read_at_each_connection(tmp_path: Path) -> None:
+async def test_credentials_file_is_read_at_each_connection(tmp_path: Path) -> None:
     binary, why = nats_binary()
     if not binary:
         pytest.skip(why)
@@ -189,10 +189,10 @@ async def test_a_credentials_file_lets_in_and_is_read_at_each_connection(tmp_pat
         Record("t", b"", 1, True, b"", 7),
     ],
 )
-def test_what_goes_along_comes_back(one: Record) -> None:
+def test_metadata_round_trip(one: Record) -> None:
     assert described("t", one.payload, describe(one)) == one
 
 
-def test_what_another_program_has_published_is_a_plain_message() -> None:
+def test_foreign_message_is_read_as_plain() -> None:
     assert described("t", b"p", "q=x;e=soon;p=###;z") == Record("t", b"p", 0, False, b"", 0)
     assert described("t", b"p", "") == Record("t", b"p", 1, False, b"", 0)

@@ -41,7 +41,7 @@ async def test_the_worst_of_all_servers_counts() -> None:
         assert await syncs([good, bad]) == "not always"
 
 
-async def test_who_does_not_say_is_unknown() -> None:
+async def test_missing_sync_setting_is_unknown() -> None:
     assert await syncs([]) == "unknown"
     assert await syncs([f"http://127.0.0.1:{free_port()}"]) == "unknown"
     with saying({"config": None}) as odd:
@@ -50,7 +50,7 @@ async def test_who_does_not_say_is_unknown() -> None:
         assert await syncs([deep, text]) == "unknown"
 
 
-async def test_who_speaks_no_http_is_unknown() -> None:
+async def test_non_http_server_is_unknown() -> None:
     async def talk(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"220 mail\r\n")
         writer.close()

@@ -40,13 +40,13 @@ def heard(pattern: str, name: str) -> bool:
 
 
 @given(TOPICS)
-def test_a_topic_comes_back_as_it_was(name: str) -> None:
+def test_topic_round_trip(name: str) -> None:
     made = subject("LOG", name)
     assert topic("LOG", made) == name
 
 
 @given(TOPICS)
-def test_a_subject_is_one_for_a_server(name: str) -> None:
+def test_subjects_are_valid_for_nats(name: str) -> None:
     tokens = subject("LOG", name).split(".")
     assert tokens[0] == "LOG"
     assert all(tokens)
@@ -58,14 +58,14 @@ def test_two_topics_have_two_subjects(first: str, second: str) -> None:
     assert (subject("LOG", first) == subject("LOG", second)) == (first == second)
 
 
-def test_what_a_plant_calls_its_topics_stays_readable() -> None:
+def test_ordinary_topics_stay_readable() -> None:
     assert subject("LOG", "plant/line 1/temp.in") == "LOG.plant.line%20;1.temp%2E;in"
     assert subject("LOG", "/a//b/") == "LOG.%.a.%.b.%"
     assert subject("LOG", "$SYS/x") == "LOG.%24;SYS.x"
     assert (token("$a", False), level("%24;a")) == ("$a", "$a")
 
 
-def test_a_topic_that_is_too_long_is_told_from_all_others() -> None:
+def test_overlong_topics_get_unique_subjects() -> None:
     name = "a/" + "é" * SUBJECT_BYTES_MAX
     made = subject("LOG", name)
     assert is_long("LOG", made)
@@ -75,7 +75,7 @@ def test_a_topic_that_is_too_long_is_told_from_all_others() -> None:
 
 
 @given(st.lists(FILTERS, min_size=1, max_size=6), SMALL_TOPICS)
-def test_what_a_filter_matches_is_heard(filters: list[str], name: str) -> None:
+def test_subjects_cover_the_filter(filters: list[str], name: str) -> None:
     made = cover("LOG", filters)
     if any(matches(one, name) for one in filters):
         assert any(heard(one, subject("LOG", name)) for one in made)
