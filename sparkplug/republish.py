@@ -14,10 +14,10 @@ from sparkplug._cache.last_values import Budget
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._codec.compression import uncompressed
 from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of
-from sparkplug._republish.destination import Outflow, sayable
+from sparkplug._republish.destination import Destination, encodable
 from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
-from sparkplug._republish.device_values import Latest
-from sparkplug._republish.sources import Entry, Kept, Kind, Node, Target, Told, ToSource, shape
+from sparkplug._republish.device_values import DeviceValues
+from sparkplug._republish.sources import Kind, Node, Output, QueuedPart, StoredBirth, Target, ToSource, shape
 from sparkplug.actions import Command, Connect, Publish
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
@@ -69,7 +69,7 @@ class Republisher:
             values_of=self._values_of,
         )
         self._budget = Budget()
-        self._out = Outflow(self.node, rate, replay_window_ms)
+        self._out = Destination(self.node, rate, replay_window_ms)
         self.births_changed = False  # set here, cleared by whoever has written the snapshot down
         self.rate_limited = rate > 0
         self._live_ms, self._settle_ms, self._commands = live_ms, settle_ms, commands
@@ -105,7 +105,7 @@ class Republisher:
     def take(
         self, key: Hashable, topic: str, data: bytes, now: int, *, late: bool = False, received: int | None = None,
         repeated: bool = False, qos: int = 0,
-    ) -> list[Told]:  # fmt: skip
+    ) -> list[Output]:  # fmt: skip
         """Accept a source message. ``key`` identifies it permanently; duplicates are ignored.
 
         ``late``: not part of the live stream. ``received``: its arrival time at the gateway. ``repeated``: a late
@@ -113,7 +113,7 @@ class Republisher:
         source has published it.
         """
         new = self._out.begin(key)
-        actions: list[Told] = []
+        actions: list[Output] = []
         try:
             kept = topic.startswith(CERTIFICATES)
             found = parse(topic.removeprefix(CERTIFICATES))
@@ -132,7 +132,7 @@ class Republisher:
         """Return the keys of the messages that became safe to acknowledge since the last call."""
         return self._out.settled()
 
-    def ask_all(self, now: int) -> list[Told]:
+    def ask_all(self, now: int) -> list[Output]:
         """Request rebirths from all online nodes, because restored births may be outdated."""
         return [action for node in self._nodes.values() if node.alive for action in self._ask(node, now)]
 
@@ -141,7 +141,7 @@ class Republisher:
         if self._behind and self.node.phase is Phase.BORN:
             self._out.earned = min(self._out.earned + 1, _EARNED_MAX)
 
-    def gateway_lost(self, now: int) -> list[Told]:
+    def gateway_lost(self, now: int) -> list[Output]:
         """Report all sources as dead. Each returns with its next birth or live value."""
         for target in self._out.targets.values():
             if target.alive:
@@ -154,7 +154,7 @@ class Republisher:
     def connect(self, now: int) -> Connect:
         return self.node.connect(now)
 
-    def connected(self, now: int) -> list[Told]:
+    def connected(self, now: int) -> list[Output]:
         self._flag_outdated()
         return [*self.node.connected(now), *self._out.advance(now)]
 
@@ -167,7 +167,7 @@ class Republisher:
         """Record that the destination has received everything up to ``mark``, an earlier value of ``sent``."""
         self._out.confirmed(mark)
 
-    def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Told]:
+    def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Output]:
         """Handle a command or the primary host's STATE from the destination."""
         if self.node.phase is Phase.WAITING:
             self._flag_outdated()
@@ -179,9 +179,9 @@ class Republisher:
             self._out.repeat()
         return [*actions, *self._out.advance(now)]
 
-    def tick(self, now: int) -> list[Told]:
+    def tick(self, now: int) -> list[Output]:
         """Drain the backlog, time out devices without a new birth, and refresh births after the backlog."""
-        actions: list[Told] = [*self.node.tick(now), *self._publish_definitions(now)]
+        actions: list[Output] = [*self.node.tick(now), *self._publish_definitions(now)]
         for target in self._out.targets.values():
             if target.doubt_since is not None and due(target.doubt_since, _BORN_AGAIN_MS, now):
                 self._die(target, None)
@@ -195,12 +195,12 @@ class Republisher:
                         actions += self._out.announce(target, now)
         return actions
 
-    def leave(self, now: int) -> list[Told]:
+    def leave(self, now: int) -> list[Output]:
         return [*self.node.leave(now)]
 
     # What outlives a restart
 
-    def snapshot(self) -> list[Kept]:
+    def snapshot(self) -> list[StoredBirth]:
         """Return the stored births, with each source's current birth last."""
         kept = []
         for node in self._nodes.values():
@@ -208,10 +208,10 @@ class Republisher:
                 target = self._target(node, birth.source.device)
                 current = birth is node.epochs.current(birth.source.device)
                 alive = target is not None and (target.alive or target.unheard)
-                kept.append(Kept(birth.topic, birth.data, current, alive))
+                kept.append(StoredBirth(birth.topic, birth.data, current, alive))
         return kept
 
-    def restore(self, births: Iterable[Kept], now: int) -> None:
+    def restore(self, births: Iterable[StoredBirth], now: int) -> None:
         """Load the births of a snapshot; call this first. Raises TopicError or PayloadError."""
         for kept in births:
             topic = parse(kept.topic)
@@ -233,7 +233,7 @@ class Republisher:
     def _take(
         self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, kept: bool,
         repeated: bool, qos: int,
-    ) -> list[Told]:  # fmt: skip
+    ) -> list[Output]:  # fmt: skip
         if topic.id == self.node.id:
             return []  # source and destination are one broker
         if topic.type not in COMMANDS:
@@ -293,7 +293,7 @@ class Republisher:
 
     def _birth(
         self, key: Hashable | None, topic: Topic, data: bytes, now: int, received: int | None, current: bool
-    ) -> list[Told]:
+    ) -> list[Output]:
         """Handle a birth. One that is not ``current`` only supplies metric names for late data."""
         payload = decode(data)
         at = payload.timestamp or received or now
@@ -309,7 +309,7 @@ class Republisher:
         self.births_changed = True
         if not current:
             return []
-        actions: list[Told] = []
+        actions: list[Output] = []
         if topic.device is None:
             node.alive, node.asked_at = True, None
             node.bd_seq = bd_seq_of(payload.metrics)
@@ -326,35 +326,35 @@ class Republisher:
             new = [metric for name, metric in metrics.items() if _differs(metric, latest[name])]
             if all((metric.timestamp or 0) >= (latest[metric.name or ""].timestamp or 0) for metric in new):
                 return actions + (self._values(key, target, new, now, False, received) if new else [])
-        target.latest, target.alive, target.restate = Latest(metrics.values(), self._budget), True, False
-        self._out.queue(Entry(Kind.BIRTH, target, key, []))
+        target.latest, target.alive, target.restate = DeviceValues(metrics.values(), self._budget), True, False
+        self._out.queue(QueuedPart(Kind.BIRTH, target, key, []))
         return actions
 
-    def _own(self, topic: Topic, source: Source) -> tuple[dict[str, Metric], list[Told]]:
+    def _own(self, topic: Topic, source: Source) -> tuple[dict[str, Metric], list[Output]]:
         """Convert a source birth's metrics, and report those that cannot be republished."""
         metrics: dict[str, Metric] = {}
-        refused: list[Told] = []
+        refused: list[Output] = []
         for name, metric in source.metrics.items():
             if is_definition(metric) or (topic.device is None and name in (BD_SEQ, REBIRTH)):
                 continue
-            own = sayable(replace(to_own(metric, topic.id), alias=None, is_historical=False))
+            own = encodable(replace(to_own(metric, topic.id), alias=None, is_historical=False))
             if own is None:
                 refused.append(self._out.refuse(str(topic), f"metric {name!r} cannot be republished unchanged"))
             else:
                 metrics[name] = own
         return metrics, refused
 
-    def _define(self, id: NodeId, metrics: Iterable[Metric], now: int) -> list[Told]:
+    def _define(self, id: NodeId, metrics: Iterable[Metric], now: int) -> list[Output]:
         """Add template definitions to our NBIRTH."""
         found = [replace(to_own(metric, id), timestamp=None) for metric in metrics if is_definition(metric)]
-        new = {metric.name: metric for metric in found if metric.name and sayable(metric) is not None}
+        new = {metric.name: metric for metric in found if metric.name and encodable(metric) is not None}
         if all(self._definitions.get(name) == metric for name, metric in new.items()):
             return []
         self._definitions |= new
         self._out.blocked.add(id)
         return self._publish_definitions(now)
 
-    def _publish_definitions(self, now: int) -> list[Told]:
+    def _publish_definitions(self, now: int) -> list[Output]:
         born = self.node.phase is Phase.BORN
         if not self._out.blocked or (
             born and self._defined_at is not None and not due(self._defined_at, _DEFINE_MS, now)
@@ -374,7 +374,7 @@ class Republisher:
     def _data(
         self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, sequence: Sequence,
         in_order: bool,
-    ) -> list[Told]:  # fmt: skip
+    ) -> list[Output]:  # fmt: skip
         """``in_order``: it belongs to the last birth in the stream. Otherwise, all births that may apply must agree."""
         node = self._node(topic.id)
         rivals: list[Source] = []
@@ -396,19 +396,19 @@ class Republisher:
             return [self._out.refuse(str(topic), "no known birth defines its metrics"), *self._ask(node, now)]
         payload = decode(node.epochs.completed(source, data), types=source.types)
         target = self._target(node, topic.device)
-        actions: list[Told] = []
+        actions: list[Output] = []
         node.alive = node.alive or not late
         if target is None:
             target = self._new_target(topic)
             born, actions = self._own(topic, source)
-            target.latest = Latest(born.values(), self._budget)
+            target.latest = DeviceValues(born.values(), self._budget)
             target.alive = not late
-            self._out.queue(Entry(Kind.BIRTH, target, None, []))
+            self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))
             if target.alive:
                 actions += self._out.advance(now)
         elif target.unheard and not late and not self._behind:
             target.alive, target.unheard = True, False
-            self._out.queue(Entry(Kind.BIRTH, target, None, []))
+            self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))
             actions += self._out.advance(now)
         values = []
         for metric in payload.metrics:
@@ -432,7 +432,7 @@ class Republisher:
 
     def _values(
         self, key: Hashable | None, target: Target, metrics: list[Metric], now: int, late: bool, received: int | None
-    ) -> list[Told]:
+    ) -> list[Output]:
         """Publish live values at once and queue historical ones.
 
         Timestamps decide the order only for a source broker that does not tell which messages are late.
@@ -449,7 +449,7 @@ class Republisher:
             else:
                 metric.is_historical = True
         latest.update(live)
-        entry = Entry(Kind.DATA, target, key, metrics)
+        entry = QueuedPart(Kind.DATA, target, key, metrics)
         if direct:
             return self._out.say(self._out.counted(entry), now)
         self._out.queue(entry)
@@ -462,7 +462,7 @@ class Republisher:
         target = self._out.targets.get(device)
         return {} if target is None or target.announced is None else target.announced.metrics()
 
-    def _death(self, key: Hashable, topic: Topic, data: bytes) -> list[Told]:
+    def _death(self, key: Hashable, topic: Topic, data: bytes) -> list[Output]:
         node = self._nodes.get(topic.id)
         if node is None:
             return []
@@ -481,9 +481,9 @@ class Republisher:
 
     def _die(self, target: Target, key: Hashable | None) -> None:
         target.alive, target.restate, target.doubt_since = False, False, None
-        self._out.queue(Entry(Kind.DEATH, target, key, []))
+        self._out.queue(QueuedPart(Kind.DEATH, target, key, []))
 
-    def _command(self, command: Command, topic: str, now: int) -> Told:
+    def _command(self, command: Command, topic: str, now: int) -> Output:
         """Forward a command, using the source's metric name and alias."""
         target = self._out.targets.get(command.device or "")
         birth = None if target is None else self._nodes[target.id].epochs.current(target.device)
@@ -499,7 +499,7 @@ class Republisher:
         type = MessageType.NCMD if target.device is None else MessageType.DCMD
         return ToSource(str(Topic(type, target.id, target.device)), payload)
 
-    def _ask(self, node: Node, now: int) -> list[Told]:
+    def _ask(self, node: Node, now: int) -> list[Output]:
         if node.asked_at is not None and not due(node.asked_at, _ASK_MS, now):
             return []
         node.asked_at = now
@@ -511,7 +511,7 @@ class Republisher:
 
     def _new_target(self, topic: Topic) -> Target:
         build(MessageType.DBIRTH, self.node.id, own_device(topic.id, topic.device))  # raises when it is too long
-        target = Target(own_device(topic.id, topic.device), topic.id, topic.device, Latest((), self._budget))
+        target = Target(own_device(topic.id, topic.device), topic.id, topic.device, DeviceValues((), self._budget))
         self._out.targets[target.name] = target
         return target
 

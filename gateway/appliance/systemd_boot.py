@@ -22,7 +22,7 @@ class LoaderError(Exception):
     """A boot loader operation is not possible. The message is one line for the user."""
 
 
-class Entry(NamedTuple):
+class BootEntry(NamedTuple):
     """A boot entry. ``left`` is the number of remaining attempts, or None if they are not counted."""
 
     slot: str
@@ -47,7 +47,7 @@ class SystemdBoot:
         self._boot = boot
         self._booted = booted
 
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[BootEntry]:
         """List the entries, starting with the one that boots next."""
         found = []
         for path in (self._boot / FOLDER).glob("*.conf"):
@@ -55,8 +55,8 @@ class SystemdBoot:
             if name is not None:
                 version = _VERSION.search(path.read_text(errors="replace"))
                 left = None if name[2] is None else int(name[2])
-                found.append(Entry(name[1], left, version[1] if version is not None else "", path))
-        return sorted(found, key=Entry.rank, reverse=True)
+                found.append(BootEntry(name[1], left, version[1] if version is not None else "", path))
+        return sorted(found, key=BootEntry.rank, reverse=True)
 
     def primary(self) -> str:
         """The slot that boots next."""
@@ -117,7 +117,7 @@ class SystemdBoot:
             else:
                 remove(entry.path)
 
-    def _entry(self, slot: str) -> Entry | None:
+    def _entry(self, slot: str) -> BootEntry | None:
         return next((entry for entry in self.entries() if entry.slot == slot), None)
 
     def _put(self, name: str, text: str) -> None:

@@ -42,7 +42,7 @@ class Pending:
 
 @final
 @dataclass(frozen=True)
-class Ended:
+class FinishedUpdate:
     """A finished update: its result, the reason, and the time in UTC."""
 
     version: str
@@ -53,18 +53,18 @@ class Ended:
 
 @final
 @dataclass
-class Journal:
+class UpdateHistory:
     """``slots``: the version in each slot, if known. ``ended``: the finished updates, newest last."""
 
     folder: Path
     slots: dict[str, Version] = field(default_factory=dict)
     pending: Pending | None = None
-    ended: list[Ended] = field(default_factory=list)
+    ended: list[FinishedUpdate] = field(default_factory=list)
 
     def end(self, version: str, outcome: str, reason: str, at: str) -> None:
         """Record a finished update and clear the pending one."""
         self.pending = None
-        self.ended = [*self.ended, Ended(version, outcome, reason, at)][-HISTORY_MAX:]
+        self.ended = [*self.ended, FinishedUpdate(version, outcome, reason, at)][-HISTORY_MAX:]
 
     def write(self) -> None:
         """Write the history atomically and durably. Raises OSError."""
@@ -73,20 +73,20 @@ class Journal:
             replace(self.folder / FILE, text.encode())
 
 
-def read_journal(folder: Path) -> Journal:
+def read_history(folder: Path) -> UpdateHistory:
     """Read the history. A missing or unreadable file counts as empty, so that it cannot block an update."""
     try:
         told = json.loads((folder / FILE).read_text())
-        return Journal(
+        return UpdateHistory(
             folder,
             {slot: Version(**version) for slot, version in told["slots"].items()},
             Pending(**told["pending"]) if told["pending"] is not None else None,
-            [Ended(**row) for row in told["ended"]],
+            [FinishedUpdate(**row) for row in told["ended"]],
         )
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
-        return Journal(folder)
+        return UpdateHistory(folder)
 
 
-def plain(journal: Journal) -> dict[str, Any]:
+def plain(journal: UpdateHistory) -> dict[str, Any]:
     """Convert to JSON values."""
     return {name: value for name, value in dataclasses.asdict(journal).items() if name != "folder"}

@@ -20,10 +20,10 @@ from gateway.appliance.update_history import (
     FAILED,
     KEPT,
     ROLLED_BACK,
-    Journal,
     Pending,
+    UpdateHistory,
     Version,
-    read_journal,
+    read_history,
 )
 
 DONE: Final = "done"
@@ -65,7 +65,7 @@ class Updates:
         self.where = where
         self.own = own
         self.loader = loader_of(where)
-        self.journal: Journal = read_journal(where.state_dir)
+        self.journal: UpdateHistory = read_history(where.state_dir)
         self._now = now
 
     def require_ready(self) -> None:
@@ -90,11 +90,11 @@ class Updates:
         self.journal.slots = {self.where.slot: self.own, slot: bundle.holds}
         self.journal.pending = Pending(slot, bundle.holds.version, self.where.boot_id, no_rollback)
         self.journal.write()
-        self._last_words()
+        self._take_failure_reason()
         try:
             rauc.install(bundle.path, conf, progress)
         except BundleError as error:
-            why = self._last_words()
+            why = self._take_failure_reason()
             told = BundleError(f"{bundle.path}: {why}") if why else error
             self._failed(bundle.holds.version, str(told))
             raise told from None
@@ -123,7 +123,7 @@ class Updates:
         if pending is not None and pending.slot != slot:
             if pending.boot_id == self.where.boot_id:
                 return Verdict(NOTHING, f"version {pending.version} boots next")
-            return self._came_back(pending)
+            return self._record_failed_boot(pending)
         if pending is None and not self.loader.is_on_trial(slot):
             return Verdict(NOTHING)
         reason = problem()
@@ -187,7 +187,7 @@ class Updates:
         self.journal.end(version, FAILED, reason, self._now())
         self.journal.write()
 
-    def _last_words(self) -> str:
+    def _take_failure_reason(self) -> str:
         """Return and clear the failure reason that the trial boot left."""
         path = self.where.state_dir / LAST_WORDS
         try:
@@ -214,12 +214,12 @@ class Updates:
             self.loader.set_bad(self.where.slot)
         return Verdict(LEAVE, reason)
 
-    def _came_back(self, pending: Pending) -> Verdict:
+    def _record_failed_boot(self, pending: Pending) -> Verdict:
         """Record a trial that failed before it could report a reason."""
         if not self.loader.is_there(pending.slot):
             self._failed(pending.version, "the installation was interrupted")
             return Verdict(DONE, f"version {pending.version}: the installation was interrupted")
-        words = self._last_words()
+        words = self._take_failure_reason()
         tried = f"it could not be confirmed: {words}" if words else "every boot attempt failed"
         self.journal.end(pending.version, ROLLED_BACK, tried, self._now())
         self.journal.write()

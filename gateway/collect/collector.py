@@ -32,7 +32,7 @@ class Totals:
 
 
 @final
-class Identity:
+class ClientIdFile:
     """The client id of an output file. It is stored in a file beside it, which stays locked while in use."""
 
     def __init__(self, output: Path) -> None:
@@ -128,7 +128,7 @@ class Collector:
                     return
                 self._came.clear()
                 await self._came.wait()
-            await self._gathered()
+            await self._wait_for_batch()
             taken, self._waiting = self._waiting[: self._batch], self._waiting[self._batch :]
             await self._store([_row(one) for one in taken])
             for one in taken:
@@ -138,7 +138,7 @@ class Collector:
             if self._left == 0 and not self._waiting:
                 self.ended.set()
 
-    async def _gathered(self) -> None:
+    async def _wait_for_batch(self) -> None:
         """Wait until the batch is complete."""
         is_late = False
         if len(self._waiting) < self._goal and not self.ended.is_set():

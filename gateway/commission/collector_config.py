@@ -4,7 +4,7 @@ import json
 import zlib
 from typing import Any, Final
 
-from gateway.commission.collector_presets import Wanted
+from gateway.commission.collector_presets import CollectorSpec
 from gateway.settings.collector import PRODUCTS, WINDOW, is_sparkplug
 from gateway.settings.kinds import quoted
 
@@ -12,12 +12,12 @@ PAYLOADS: Final = ("json", "number", "text")
 WITHOUT_SPARKPLUG: Final = ("telegraf", "node-red", "redpanda")  # they cannot decode it by themselves
 
 
-def client_config(wanted: Wanted, password: str) -> list[str]:
+def client_config(wanted: CollectorSpec, password: str) -> list[str]:
     """Return the lines to enter on the collector. For Telegraf and Redpanda Connect they are a valid file."""
     return _LINES[wanted.product](wanted, password)
 
 
-def _trust(wanted: Wanted) -> list[str]:
+def _trust(wanted: CollectorSpec) -> list[str]:
     if not wanted.tls:
         return []
     if not wanted.ca_pem:
@@ -29,7 +29,7 @@ def _comments(lines: list[str]) -> list[str]:
     return [f"# {line}" for line in lines]
 
 
-def _factry(wanted: Wanted, password: str) -> list[str]:
+def _factry(wanted: CollectorSpec, password: str) -> list[str]:
     return [
         "Factry MQTT collector, settings of the collector:",
         f"  broker             {wanted.url}",
@@ -44,7 +44,7 @@ def _factry(wanted: Wanted, password: str) -> list[str]:
     ]
 
 
-def _telegraf(wanted: Wanted, password: str) -> list[str]:
+def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
     """Telegraf discards what an input cannot parse, so the input reads text and a processor parses that."""
     binary = any(map(is_sparkplug, wanted.topics))
     return [
@@ -73,7 +73,7 @@ def _telegraf(wanted: Wanted, password: str) -> list[str]:
     ]
 
 
-def _telegraf_parsers(wanted: Wanted) -> list[str]:
+def _telegraf_parsers(wanted: CollectorSpec) -> list[str]:
     start = ["[[processors.parser]]", f"  namepass = [{quoted(wanted.name)}]", '  parse_fields = ["payload"]']
     as_json = ['  data_format = "json"', '  json_string_fields = ["*"]']
     decoded = f"{{ topic = [{quoted(wanted.decoded_prefix + '/*')}] }}"
@@ -104,7 +104,7 @@ def _telegraf_parsers(wanted: Wanted) -> list[str]:
     return lines
 
 
-def _ignition(wanted: Wanted, password: str) -> list[str]:
+def _ignition(wanted: CollectorSpec, password: str) -> list[str]:
     server = f"  server             {wanted.url}, user {wanted.name}, password {password}"
     custom = [topic for topic in wanted.topics if not (wanted.host_id and is_sparkplug(topic))]
     lines = ["Ignition, MQTT Engine:", server]
@@ -125,7 +125,7 @@ def _ignition(wanted: Wanted, password: str) -> list[str]:
     return [*lines, *_trust(wanted), *(_acknowledges_early("A custom namespace", wanted) if custom else [])]
 
 
-def _acknowledges_early(title: str, wanted: Wanted) -> list[str]:
+def _acknowledges_early(title: str, wanted: CollectorSpec) -> list[str]:
     lines = [f"Warning: {title} acknowledges a message before it is stored, so a crash loses what it holds in memory."]
     if not wanted.drains_at:
         return [*lines, "While it catches up, that can be most of the backlog. Limit this with --drain-rate."]
@@ -136,7 +136,7 @@ def _acknowledges_early(title: str, wanted: Wanted) -> list[str]:
     ]
 
 
-def _node_red(wanted: Wanted, password: str) -> list[str]:
+def _node_red(wanted: CollectorSpec, password: str) -> list[str]:
     return [
         "Node-RED, mqtt-broker node:",
         f"  Server             {wanted.host}, port {wanted.port}{', Use TLS ticked' if wanted.tls else ''}",
@@ -154,7 +154,7 @@ def _node_red(wanted: Wanted, password: str) -> list[str]:
     ]
 
 
-def _node_red_nodes(wanted: Wanted, password: str) -> list[dict[str, Any]]:
+def _node_red_nodes(wanted: CollectorSpec, password: str) -> list[dict[str, Any]]:
     stem = f"forebay{zlib.crc32(f'{wanted.url} {wanted.name}'.encode()):08x}"
     broker = {
         "id": f"{stem}broker", "type": "mqtt-broker", "name": wanted.name, "broker": wanted.host,
@@ -177,7 +177,7 @@ def _node_red_nodes(wanted: Wanted, password: str) -> list[dict[str, Any]]:
     return [*inputs, broker, *([tls] if wanted.tls else [])]
 
 
-def _redpanda(wanted: Wanted, password: str) -> list[str]:
+def _redpanda(wanted: CollectorSpec, password: str) -> list[str]:
     return [
         "# Redpanda Connect:",
         *_comments(_trust(wanted)),
@@ -196,7 +196,7 @@ def _redpanda(wanted: Wanted, password: str) -> list[str]:
     ]
 
 
-def _other(wanted: Wanted, password: str) -> list[str]:
+def _other(wanted: CollectorSpec, password: str) -> list[str]:
     return [
         f"  address            {wanted.host}, port {wanted.port}",
         f"  client id          {wanted.client_id} (must be unique)",

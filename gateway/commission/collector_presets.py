@@ -10,7 +10,7 @@ DRAIN_RATES: Final = {"node-red": 100}  # messages/s for products that would mov
 
 @final
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class CollectorSpec:
     """A collector to set up. ``client_id`` is a pattern if the product generates its own."""
 
     product: str
@@ -43,7 +43,7 @@ class Wanted:
         return f"{'ssl' if self.tls else 'tcp'}://{host}:{self.port}"
 
 
-def rows(wanted: Wanted) -> dict[str, list[Mapping[str, Any]]]:
+def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
     """The rows of the settings file, by table."""
     own = {"max_inflight": wanted.max_inflight, "drain_rate": wanted.drains_at}
     return {

@@ -50,7 +50,7 @@ class Advice:
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
-class Standing:
+class NodeLevel:
     """A node's guarantee level. ``why`` gives the reason for each higher level that it does not reach."""
 
     step: Step
@@ -61,7 +61,7 @@ class Standing:
     advice: tuple[Advice, ...]
 
 
-def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | None, host_id: str = "") -> Standing:
+def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | None, host_id: str = "") -> NodeLevel:
     """Return a node's guarantee level. ``host_id`` is the gateway's own STATE id, for the advice."""
     why: list[str] = []
     verdict, source = _verdict(profile, facts, probed, why)
@@ -80,7 +80,7 @@ def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | Non
     if source in ("profile", "nothing"):
         node = facts.node if facts is not None else "GROUP/NODE"
         advice.append(Advice(Step.DEVICE, f"run the probe: forebay sparkplug probe {node}"))
-    return Standing(step, verdict, source, tuple(why), _remains(step, verdict, profile, facts), tuple(advice))
+    return NodeLevel(step, verdict, source, tuple(why), _remains(step, verdict, profile, facts), tuple(advice))
 
 
 def _verdict(

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Iterable
 
-from gateway.commission.guarantee_levels import Probed, Standing, stand
+from gateway.commission.guarantee_levels import NodeLevel, Probed, stand
 from gateway.commission.profiles import Profile, match
 from gateway.services.nodes.facts import NodeFacts
 
@@ -25,7 +25,7 @@ def known(profiles: Iterable[Profile], facts: NodeFacts) -> tuple[Profile | None
     return family, Probed(evidence.verdict, evidence.date, evidence.firmware_seen or "")
 
 
-def standing(profiles: Iterable[Profile], facts: NodeFacts, host_id: str = "") -> tuple[str, Standing]:
+def standing(profiles: Iterable[Profile], facts: NodeFacts, host_id: str = "") -> tuple[str, NodeLevel]:
     """Return the name of the profile used ("" = none) and the node's guarantee level.
 
     ``host_id`` is the gateway's own primary host id, or "".

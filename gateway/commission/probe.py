@@ -38,7 +38,7 @@ class Plan:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Do:
+class ConnectionAction:
     """An action of ``probe_do``."""
 
     action: str
@@ -46,7 +46,7 @@ class Do:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Ask:
+class Question:
     """A question to the operator. The probe pauses until ``answer`` is called."""
 
     text: str
@@ -55,11 +55,11 @@ class Ask:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Tell:
+class OutputLine:
     text: str
 
 
-Output = Do | Ask | Tell
+Output = ConnectionAction | Question | OutputLine
 Script = Generator[None, None, None]
 
 
@@ -167,18 +167,18 @@ class Probe:
         return True
 
     def _ask(self, text: str, by_hand: bool = False) -> Generator[None, None, bool]:
-        self._output.append(Ask(text, by_hand))
+        self._output.append(Question(text, by_hand))
         self._asking = True
         yield  # tick() goes on when it is answered
         return self._said
 
     def _do(self, *actions: str) -> None:
-        self._output += [Do(action) for action in actions]
+        self._output += [ConnectionAction(action) for action in actions]
 
     def _tell(self, text: str) -> None:
-        self._output.append(Tell(text))
+        self._output.append(OutputLine(text))
 
-    def _back(self) -> Generator[None, None, bool]:
+    def _reconnected(self) -> Generator[None, None, bool]:
         """Wait for the node to reconnect."""
         count = len(self._connections)
         came = yield from self._until(lambda: len(self._connections) > count, self._plan.reconnect_ms)
@@ -239,7 +239,7 @@ class Probe:
         """One whole session from its CONNECT on: facts of the connection, births, QoS, interval, the counter."""
         self._tell("disconnecting the node once to observe a full session")
         self._do("cut")
-        if not (yield from self._back()):
+        if not (yield from self._reconnected()):
             return
         plan, link = self._plan, len(self._connections)
         yield from self._until(lambda: any(one.connection >= link for one in self._data()), plan.samples_ms)
@@ -293,7 +293,7 @@ class Probe:
             return
         again = len(self._messages)
         self._do("cut", "release")
-        if not (yield from self._back()):
+        if not (yield from self._reconnected()):
             return
         link = len(self._connections)
 
@@ -331,13 +331,13 @@ class Probe:
         alive = self.findings.connect.keep_alive_s if self.findings.connect is not None else 0
         away = max(alive * 1500 + self._plan.margin_ms, self._plan.outage_ms, 3 * self.findings.interval_ms)
         self._tell(f"refusing the node's connections for {away // 1000} s")
-        self.findings.outage = yield from self._away(lambda: self._sleep(away))
+        self.findings.outage = yield from self._outage(lambda: self._sleep(away))
 
     def _sleep(self, ms: int) -> Generator[None, None, bool]:
         yield from self._until(lambda: False, ms)
         return True
 
-    def _away(
+    def _outage(
         self, wait: Callable[[], Generator[None, None, bool]], making_ms: int = 0
     ) -> Generator[None, None, Outage | None]:
         """Simulate an outage and analyse the result.
@@ -348,7 +348,7 @@ class Probe:
         self._do("refuse", "cut")
         go = yield from wait()
         self._do("admit")
-        if not (yield from self._back()) or not go:
+        if not (yield from self._reconnected()) or not go:
             return None
         return (yield from self._judge(start, cut_at, making_ms))
 
@@ -371,7 +371,7 @@ class Probe:
         self._do("revive")
         if not came:
             findings.skipped["half_open"] = f"the node did not detect the link failure within {wait // 1000} s"
-            yield from self._back()
+            yield from self._reconnected()
             return
         findings.noticed_ms = self._connections[-1].at - dead_at
         findings.half_open = yield from self._judge(start, dead_at)
@@ -390,7 +390,7 @@ class Probe:
                 )
             )
 
-        findings.reboot = yield from self._away(wait, gather)
+        findings.reboot = yield from self._outage(wait, gather)
         if not self._said:
             findings.skipped["reboot"] = "the device was not restarted"
 
@@ -399,7 +399,7 @@ class Probe:
         if not (yield from self._ask(f"Keep the node offline for {seconds} s to measure its buffer?")):
             self.findings.skipped["overflow"] = "declined by the user"
             return
-        self.findings.overflow = yield from self._away(lambda: self._sleep(self._plan.overflow_ms))
+        self.findings.overflow = yield from self._outage(lambda: self._sleep(self._plan.overflow_ms))
 
 
 def _interval(counted: list[Message], counter: str | None) -> int:

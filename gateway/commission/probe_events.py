@@ -69,7 +69,7 @@ Sighting = Connected | Closed | Refused | Message
 
 
 @final
-class Eyes:
+class ProbeEventReader:
     """Decodes one node's events in order, using its births for aliases and datatypes.
 
     ``properties`` are the texts of its births ("Properties/Hardware Make"), ``aliases`` whether data came by alias.

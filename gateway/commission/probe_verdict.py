@@ -15,32 +15,32 @@ DATATYPES: Final = {4: "Int64", 8: "UInt64", 1: "Int8"}  # of bdSeq, as profiles
 
 @final
 @dataclass(frozen=True, slots=True)
-class Judged:
+class ProbeVerdict:
     verdict: str
     confidence: str  # "high", "medium", "low", "none"
     evidence: tuple[str, ...]  # a line for each step
 
 
-def judge(findings: Findings) -> Judged:
+def judge(findings: Findings) -> ProbeVerdict:
     """Return the verdict, which is "unknown" if the probe could not be completed."""
     qos = findings.data_qos()
     evidence = _evidence(findings)
     if qos is None or (findings.failed and findings.outage is None):
-        return Judged("unknown", "none", evidence)
+        return ProbeVerdict("unknown", "none", evidence)
     stores = _stores(findings.outage)
     if qos == 0:
         if stores is None:
-            return Judged("qos0_lossy", "low", evidence)
+            return ProbeVerdict("qos0_lossy", "low", evidence)
         sure = "high" if findings.counter else "medium"
-        return Judged("qos0_native_sf" if stores else "qos0_lossy", sure, evidence)
+        return ProbeVerdict("qos0_native_sf" if stores else "qos0_lossy", sure, evidence)
     if findings.unacked is None or findings.resent is None:
-        return Judged("unknown", "low", evidence)
+        return ProbeVerdict("unknown", "low", evidence)
     outage = findings.outage
     if findings.resent < findings.unacked or (outage is not None and outage.complete is False):
-        return Judged("qos1_no_retry", "high", evidence)
+        return ProbeVerdict("qos1_no_retry", "high", evidence)
     survived = _survived(findings)
     sure = "high" if outage is not None and outage.complete else "medium"
-    return Judged("qos1_persistent" if survived else "qos1_ram", sure, evidence)
+    return ProbeVerdict("qos1_persistent" if survived else "qos1_ram", sure, evidence)
 
 
 def _stores(outage: Outage | None) -> bool | None:
@@ -109,7 +109,7 @@ def _told(outage: Outage) -> str:
 def draft(
     node: str,
     findings: Findings,
-    judged: Judged,
+    judged: ProbeVerdict,
     properties: dict[str, str],
     aliases: bool,
     date: str,
@@ -190,7 +190,7 @@ def _retry(findings: Findings) -> dict[str, Any]:
     }
 
 
-def _native(findings: Findings, judged: Judged) -> dict[str, Any]:
+def _native(findings: Findings, judged: ProbeVerdict) -> dict[str, Any]:
     outage = findings.outage
     if judged.verdict != "qos0_native_sf" or outage is None:
         return {}

@@ -28,7 +28,7 @@ def address_of(url: str, password: str | None = None, tls: ssl.SSLContext | None
         parts = urlsplit(url)
         port = parts.port
     except ValueError:
-        raise DeclarationError(f'url "{_hidden(url)}": {allowed}') from None
+        raise DeclarationError(f'url "{_masked(url)}": {allowed}') from None
     if (
         parts.scheme not in _PORTS
         or not parts.hostname
@@ -36,18 +36,18 @@ def address_of(url: str, password: str | None = None, tls: ssl.SSLContext | None
         or parts.path not in ("", "/")
         or parts.query
     ):
-        raise DeclarationError(f'url "{_hidden(url)}": {allowed}')
+        raise DeclarationError(f'url "{_masked(url)}": {allowed}')
     username = None if parts.username is None else unquote(parts.username)
     said = password if password is not None else None if parts.password is None else unquote(parts.password)
     if said is not None and username is None:
-        raise DeclarationError(f'url "{_hidden(url)}": a password needs a user name')
+        raise DeclarationError(f'url "{_masked(url)}": a password needs a user name')
     if tls is None and parts.scheme == "mqtts":
         tls = ssl.create_default_context()
     secret = None if said is None else said.encode()
     return Address(parts.hostname, port or _PORTS[parts.scheme], username, secret, tls)
 
 
-def _hidden(url: str) -> str:
+def _masked(url: str) -> str:
     """Mask a possible password in a URL."""
     before, at, after = url.rpartition("@")
     scheme, slashes, user = before.partition("://")

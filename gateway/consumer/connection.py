@@ -68,9 +68,9 @@ class BrokerTransport:
             ", session resumed" if session_present else "",
             extra={"client_id": self._client.client_id, "session_present": session_present},
         )
-        self._judge_session(session_present)
+        self._warn_about_session(session_present)
 
-    def _judge_session(self, is_present: bool) -> None:
+    def _warn_about_session(self, is_present: bool) -> None:
         """Warn if the session cannot queue messages, because that loss is otherwise silent."""
         about = {"client_id": self._client.client_id}
         if self._subscribed and self._expiry_s and not is_present:

@@ -140,7 +140,7 @@ class Handling:
                 if isinstance(outcome, Outcome):
                     self.settler.settle(item, outcome)
                 else:
-                    self._wrong(outcome, [item])
+                    self._invalid_result(outcome, [item])
 
     async def _work_batches(self) -> None:
         size = self._batch
@@ -177,7 +177,7 @@ class Handling:
                 settle(item, outcome or ACK)
             return
         if not isinstance(outcome, list | tuple):
-            self._wrong(outcome, items)
+            self._invalid_result(outcome, items)
             return
         if len(outcome) != len(items):
             _log.warning(
@@ -193,7 +193,7 @@ class Handling:
             if one is None or isinstance(one, Outcome):
                 settle(item, one or ACK)
             else:
-                self._wrong(one, [item])
+                self._invalid_result(one, [item])
 
     def _message(self, item: Item) -> Message[Any] | None:
         """Decode a delivery. On failure, apply the decode error policy and return None."""
@@ -262,7 +262,7 @@ class Handling:
         for item in items:
             self.settler.settle(item, outcome)
 
-    def _wrong(self, said: object, items: list[Item]) -> None:
+    def _invalid_result(self, said: object, items: list[Item]) -> None:
         """Treat an invalid return value as a failure of the handler."""
         self.stats.handler_errors += 1
         error = TypeError(f"returned {said!r}, expected nothing, ack(), drop(), retry() or retry_after(d)")

@@ -12,7 +12,7 @@ from gateway.doctor.snapshot import Gateway
 from gateway.settings.table import Settings
 
 
-def told(
+def collect(
     facts: Mapping[str, Any], status: Mapping[str, Any], settings: Settings, nodes: Iterable[dict[str, Any]]
 ) -> dict[str, Any]:
     """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""

@@ -30,7 +30,7 @@ _SITES: Final = "opt/forebay/lib/python3*/site-packages"
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class BuildRequest:
     """The inputs of a build. ``tree``: the source tree, with ``images``; ``packages``: Forebay's .deb files."""
 
     plan: Plan
@@ -57,7 +57,7 @@ def source_epoch(tree: Path) -> int:
 
 
 @contextmanager
-def alone_in(folder: Path) -> Iterator[None]:
+def locked_work_folder(folder: Path) -> Iterator[None]:
     """Lock the work folder, which a second build would delete. Raises BuildError if it is in use."""
     folder.mkdir(parents=True, exist_ok=True)
     held = os.open(folder, os.O_RDONLY)
@@ -71,15 +71,15 @@ def alone_in(folder: Path) -> Iterator[None]:
         os.close(held)
 
 
-def build(order: Order, say: Callable[[str], None]) -> Path:
+def build(order: BuildRequest, say: Callable[[str], None]) -> Path:
     """Build the image and return the path of the compressed file, beside the other outputs. Raises BuildError."""
     require()
     allow(order.plan)
-    with alone_in(order.out):
+    with locked_work_folder(order.out):
         return _build(order, say)
 
 
-def _build(order: Order, say: Callable[[str], None]) -> Path:
+def _build(order: BuildRequest, say: Callable[[str], None]) -> Path:
     plan, work = order.plan, order.out / "work"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)
@@ -105,7 +105,7 @@ def _build(order: Order, say: Callable[[str], None]) -> Path:
     return image
 
 
-def make_initrd(order: Order, root: Path) -> bytes:
+def make_initrd(order: BuildRequest, root: Path) -> bytes:
     """Build the compressed initrd."""
     init = (order.tree / "images/initramfs/init").read_bytes()
     archive = newc(entries(root, kernel_release(root), init, order.plan.modules_early))
@@ -118,7 +118,7 @@ def _check_size(path: Path, mib: int, key: str) -> None:
         raise BuildError(f"{path.name}: {size / MIB:.0f} MiB: expected at most {key} = {mib}")
 
 
-def _make_parts(order: Order, work: Path, boot: Path) -> None:
+def _make_parts(order: BuildRequest, work: Path, boot: Path) -> None:
     """Build the file systems other than the root."""
     plan, fat = order.plan, order.tree / "images/fat"
     for name in ("forebay.toml", "README.txt"):
@@ -133,7 +133,7 @@ def _make_parts(order: Order, work: Path, boot: Path) -> None:
     make_data(work / "data.ext4", plan.data_mib, ident(plan, __version__, "data-fs"), order.epoch)
 
 
-def _publish(order: Order, work: Path, disk: Path, bill: str) -> Path:
+def _publish(order: BuildRequest, work: Path, disk: Path, bill: str) -> Path:
     """Move the results to the output folder, replacing those of an earlier build one by one."""
     plan, out = order.plan, order.out
     base = f"forebay-{__version__}-{plan.board}"

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 _TRAILER: Final = "TRAILER!!!"
 
 
-class Entry(NamedTuple):
+class CpioEntry(NamedTuple):
     """One entry of the archive. ``mode`` is as in ``stat``."""
 
     name: str
@@ -20,10 +20,10 @@ class Entry(NamedTuple):
     data: bytes = b""
 
 
-def newc(entries: Iterable[Entry]) -> bytes:
+def newc(entries: Iterable[CpioEntry]) -> bytes:
     """Return a newc cpio archive whose files belong to root and are dated at the epoch."""
     out = bytearray()
-    for number, entry in enumerate([*entries, Entry(_TRAILER, 0)], 1):
+    for number, entry in enumerate([*entries, CpioEntry(_TRAILER, 0)], 1):
         name = entry.name.encode() + b"\0"
         links = 2 if stat.S_ISDIR(entry.mode) else 1
         fields = (number, entry.mode, 0, 0, links, 0, len(entry.data), 0, 0, 0, 0, len(name), 0)
@@ -71,31 +71,31 @@ def named(needs: Mapping[str, Sequence[str]], names: Sequence[str]) -> list[str]
     return sorted(found)
 
 
-def entries(root: Path, release: str, init: bytes, early: Sequence[str]) -> list[Entry]:
+def entries(root: Path, release: str, init: bytes, early: Sequence[str]) -> list[CpioEntry]:
     """List the initrd's entries for this root. ``release`` is the kernel release."""
     modules = Path("lib/modules") / release
     needs = dependencies((root / modules / "modules.dep").read_text())
     files = named(needs, early)
     found = {
-        "init": Entry("init", stat.S_IFREG | 0o755, init),
-        "bin/busybox": Entry("bin/busybox", stat.S_IFREG | 0o755, (root / "bin/busybox").read_bytes()),
-        "bin/sh": Entry("bin/sh", stat.S_IFLNK | 0o777, b"busybox"),
-        "modules": Entry("modules", stat.S_IFREG | 0o644, "".join(f"{name}\n" for name in early).encode()),
+        "init": CpioEntry("init", stat.S_IFREG | 0o755, init),
+        "bin/busybox": CpioEntry("bin/busybox", stat.S_IFREG | 0o755, (root / "bin/busybox").read_bytes()),
+        "bin/sh": CpioEntry("bin/sh", stat.S_IFLNK | 0o777, b"busybox"),
+        "modules": CpioEntry("modules", stat.S_IFREG | 0o644, "".join(f"{name}\n" for name in early).encode()),
     }
     for path in files:
         name, data = str(modules / path).removesuffix(".xz"), (root / modules / path).read_bytes()
-        found[name] = Entry(name, stat.S_IFREG | 0o644, lzma.decompress(data) if path.endswith(".xz") else data)
+        found[name] = CpioEntry(name, stat.S_IFREG | 0o644, lzma.decompress(data) if path.endswith(".xz") else data)
     listed = "".join(f"{path}: {' '.join(needs[path])}".rstrip() + "\n" for path in files)
     listed = listed.replace(".ko.xz", ".ko")  # the archive is compressed as a whole
-    found[str(modules / "modules.dep")] = Entry(str(modules / "modules.dep"), stat.S_IFREG | 0o644, listed.encode())
+    found[str(modules / "modules.dep")] = CpioEntry(str(modules / "modules.dep"), stat.S_IFREG | 0o644, listed.encode())
     return _with_folders(found)
 
 
-def _with_folders(found: Mapping[str, Entry]) -> list[Entry]:
+def _with_folders(found: Mapping[str, CpioEntry]) -> list[CpioEntry]:
     """Add the parent folders, each before its contents."""
     folders = {"dev", "proc", "sys", "run", "root"}
     folders.update(str(parent) for name in found for parent in Path(name).parents if str(parent) != ".")
     return [
-        *(Entry(name, stat.S_IFDIR | 0o755) for name in sorted(folders)),
+        *(CpioEntry(name, stat.S_IFDIR | 0o755) for name in sorted(folders)),
         *(found[name] for name in sorted(found)),
     ]

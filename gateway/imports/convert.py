@@ -4,7 +4,7 @@ import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from typing import final
 
-from gateway.imports.table import Given, ImportFileError, Mapped, Origin, Text, Unmapped, plain
+from gateway.imports.table import FileSetting, ImportFileError, Mapped, SourceBroker, Text, Unmapped, plain
 from gateway.imports.unsafe_keys import restrictions
 from gateway.settings.kinds import EntryError, quoted
 from gateway.settings.table import TABLE
@@ -14,7 +14,7 @@ _LONGEST = 120
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
-class Taken:
+class ConvertedSetting:
     """The parsed value of one of our settings and where it came from."""
 
     value: object
@@ -27,7 +27,7 @@ class Taken:
 class Imported:
     """Our settings by name, and one remark for each key that has no counterpart or means something else here."""
 
-    taken: dict[str, Taken] = dataclasses.field(default_factory=dict)
+    taken: dict[str, ConvertedSetting] = dataclasses.field(default_factory=dict)
     remarks: list[str] = dataclasses.field(default_factory=list)
     stricter: list[str] = dataclasses.field(default_factory=list)  # defaults that have no line to remark on
 
@@ -47,13 +47,13 @@ def shown(text: Text) -> str:
     return printable if len(printable) <= _LONGEST else printable[: _LONGEST - 3] + "..."
 
 
-def convert(origin: Origin, given: Sequence[Given]) -> Imported:
+def convert(origin: SourceBroker, given: Sequence[FileSetting]) -> Imported:
     """Convert the settings. If a key is given twice, the last one counts.
 
     Raises ImportFileError for a bridge, or a value that the other broker would reject too.
     """
     result = Imported()
-    last: Mapping[str, Given] = {item.name: item for item in given}
+    last: Mapping[str, FileSetting] = {item.name: item for item in given}
     for item in last.values():
         where = f"line {item.line}: {plain(item.name)}"
         rows = origin.find(item.name)
@@ -69,12 +69,14 @@ def convert(origin: Origin, given: Sequence[Given]) -> Imported:
             else:
                 _take(result, row, item.text, where)
     for item, target, value, effect in restrictions(last):
-        result.taken[target] = Taken(TABLE[target].kind.parse(value), f"{plain(item.name)} (line {item.line})")
+        result.taken[target] = ConvertedSetting(
+            TABLE[target].kind.parse(value), f"{plain(item.name)} (line {item.line})"
+        )
         result.remarks.append(f"line {item.line}: {plain(item.name)}: {effect}")
     return result
 
 
-def _on(given: Mapping[str, Given], names: tuple[str, str]) -> bool:
+def _on(given: Mapping[str, FileSetting], names: tuple[str, str]) -> bool:
     return any((item := given.get(name)) is not None and str(item.text).lower() == "true" for name in names)
 
 
@@ -104,7 +106,7 @@ def _take(result: Imported, row: Mapped, text: Text, where: str) -> None:
     if row.largest and before is not None and _number(before.value) >= _number(value):
         return
     line, _, name = where.partition(": ")
-    result.taken[row.target] = Taken(value, f"{name} = {shown(text)} ({line})")
+    result.taken[row.target] = ConvertedSetting(value, f"{name} = {shown(text)} ({line})")
 
 
 def _number(value: object) -> int:

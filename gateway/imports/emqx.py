@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.imports.readings import Bytes, Factor, Flag, Priorities, Span, Whole, Word
-from gateway.imports.table import Mapped, Origin, Row, Unmapped
+from gateway.imports.readings import Bytes, Duration, Factor, Flag, Integer, Priorities, Word
+from gateway.imports.table import Mapped, Row, SourceBroker, Unmapped
 
 MAPS: Final = frozenset({"mqtt.mqueue_priorities"})
 """Keys whose value is a table of its own, not a group of settings."""
@@ -13,11 +13,11 @@ _SHED: Final = "memory is bounded by limits on each queue, connections are not s
 _QUEUES: Final = "use a persistent session or a shared subscription instead of a declared queue or stream"
 
 _MAPPED: Final[tuple[Row, ...]] = (
-    Mapped("mqtt.max_inflight", "mqtt.max_inflight", Whole(1, 65535)),
+    Mapped("mqtt.max_inflight", "mqtt.max_inflight", Integer(1, 65535)),
     Mapped(
         "mqtt.max_mqueue_len",
         "mqtt.max_mqueue_len",
-        Whole(0, 2**31 - 1, off="unlimited", words={"infinity": "unlimited"}),
+        Integer(0, 2**31 - 1, off="unlimited", words={"infinity": "unlimited"}),
         "applies only to non-persistent sessions; persistent ones queue on disk, bounded by store.max_bytes "
         "(mqtt.persistent-session.device.persisted-messages.limit drops by count)",
     ),
@@ -38,48 +38,48 @@ _MAPPED: Final[tuple[Row, ...]] = (
     Mapped(
         "mqtt.retry_interval",
         "mqtt.retry_interval",
-        Span({"infinity": "never"}),
+        Duration({"infinity": "never"}),
         "only 3.1.1 clients get retransmissions on the same connection; MQTT 5.0 forbids them",
     ),
     Mapped(
         "mqtt.max_awaiting_rel",
         "mqtt.receive_maximum",
-        Whole(0, 2**31 - 1, off=65535, words={"infinity": 65535}),
+        Integer(0, 2**31 - 1, off=65535, words={"infinity": 65535}),
         "it counts incoming QoS 1 as well as QoS 2, and applies backpressure instead of disconnecting",
     ),
     Mapped(
         "mqtt.await_rel_timeout",
         "mqtt.await_rel_timeout",
-        Span({"infinity": "never"}),
+        Duration({"infinity": "never"}),
         "if unset, an incoming QoS 2 packet id is kept until its PUBREL, as exactly-once delivery requires",
     ),
-    Mapped("mqtt.max_subscriptions", "mqtt.max_subscriptions", Whole(1, 2**31 - 1, words={"infinity": 2**31 - 1})),
+    Mapped("mqtt.max_subscriptions", "mqtt.max_subscriptions", Integer(1, 2**31 - 1, words={"infinity": 2**31 - 1})),
     Mapped(
         "delayed.max_delayed_messages",
         "delayed.max_messages",
-        Whole(0, 2**31 - 1, off="unlimited"),
+        Integer(0, 2**31 - 1, off="unlimited"),
         "Forebay rejects excess messages, EMQX acknowledges and drops them; delayed.max_bytes also applies",
     ),
     Mapped("flapping_detect.enable", "flapping_detect.enable", Flag()),
     Mapped(
         "flapping_detect.max_count",
         "flapping_detect.max_count",
-        Whole(1, 10_000),
+        Integer(1, 10_000),
         "Forebay counts accepted connections, EMQX counts disconnections",
     ),
-    Mapped("flapping_detect.window_time", "flapping_detect.window_time", Span({"disabled": "1m"})),
-    Mapped("flapping_detect.ban_time", "flapping_detect.ban_time", Span()),
+    Mapped("flapping_detect.window_time", "flapping_detect.window_time", Duration({"disabled": "1m"})),
+    Mapped("flapping_detect.ban_time", "flapping_detect.ban_time", Duration()),
     Mapped("mqtt.upgrade_qos", "mqtt.upgrade_qos", Flag()),
-    Mapped("mqtt.session_expiry_interval", "mqtt.session_expiry_interval", Span()),
-    Mapped("mqtt.max_session_expiry_interval", "mqtt.max_session_expiry_interval", Span({"infinity": "never"})),
-    Mapped("mqtt.message_expiry_interval", "mqtt.message_expiry_interval", Span({"infinity": "never"})),
+    Mapped("mqtt.session_expiry_interval", "mqtt.session_expiry_interval", Duration()),
+    Mapped("mqtt.max_session_expiry_interval", "mqtt.max_session_expiry_interval", Duration({"infinity": "never"})),
+    Mapped("mqtt.message_expiry_interval", "mqtt.message_expiry_interval", Duration({"infinity": "never"})),
     Mapped("mqtt.max_packet_size", "mqtt.max_packet_size", Bytes()),
-    Mapped("mqtt.max_topic_levels", "mqtt.max_topic_levels", Whole(1, 65535)),
-    Mapped("mqtt.max_topic_alias", "mqtt.max_topic_alias", Whole(0, 65535)),
-    Mapped("mqtt.max_clientid_len", "mqtt.max_clientid_len", Whole(23, 65535)),
+    Mapped("mqtt.max_topic_levels", "mqtt.max_topic_levels", Integer(1, 65535)),
+    Mapped("mqtt.max_topic_alias", "mqtt.max_topic_alias", Integer(0, 65535)),
+    Mapped("mqtt.max_clientid_len", "mqtt.max_clientid_len", Integer(23, 65535)),
     Mapped("mqtt.keepalive_multiplier", "mqtt.keepalive_multiplier", Factor()),
-    Mapped("mqtt.server_keepalive", "mqtt.server_keepalive", Whole(1, 65535, words={"disabled": 0})),
-    Mapped("mqtt.idle_timeout", "mqtt.connect_timeout", Span({"infinity": "never"})),
+    Mapped("mqtt.server_keepalive", "mqtt.server_keepalive", Integer(1, 65535, words={"disabled": 0})),
+    Mapped("mqtt.idle_timeout", "mqtt.connect_timeout", Duration({"infinity": "never"})),
     Mapped(
         "mqtt.shared_subscription_strategy",
         "mqtt.shared_subscription_strategy",
@@ -148,4 +148,4 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("retainer.*", "retained messages are kept on disk, within store.max_bytes"),
 )
 
-EMQX: Final = Origin("EMQX", _MAPPED + _WITHOUT)
+EMQX: Final = SourceBroker("EMQX", _MAPPED + _WITHOUT)

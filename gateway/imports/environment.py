@@ -6,7 +6,7 @@ from typing import Final
 
 import yaml
 
-from gateway.imports.table import Given, ImportFileError, plain
+from gateway.imports.table import FileSetting, ImportFileError, plain
 from gateway.settings.kinds import quoted
 
 _DEPTH: Final = 30
@@ -18,7 +18,7 @@ _SPRING: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_.-]*)(?::(.*))?\}", re.DO
 _SHELL: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*(?::?-(.*))?\}|\$[A-Za-z_][A-Za-z0-9_]*", re.DOTALL)
 
 
-def read(text: str) -> list[Given]:
+def read(text: str) -> list[FileSetting]:
     """The settings in ``text``, by environment variable where they have one. Raises ImportFileError."""
     text = _NO_BREAK.sub(lambda match: match[0].replace("\u00a0", " "), text)
     for line in text.splitlines():
@@ -27,7 +27,7 @@ def read(text: str) -> list[Given]:
     return []
 
 
-def _lines(text: str) -> Iterator[Given]:
+def _lines(text: str) -> Iterator[FileSetting]:
     for number, line in enumerate(text.splitlines(), 1):
         line = line.strip()
         if not line or line.startswith("#"):
@@ -35,7 +35,7 @@ def _lines(text: str) -> Iterator[Given]:
         match = _LINE.fullmatch(line)
         if match is None:
             raise ImportFileError(f"line {number}: {quoted(line[:40])}: expected KEY=value")
-        yield Given(match[1], _elsewhere(_unquoted(match[2])), number)
+        yield FileSetting(match[1], _resolved_value(_unquoted(match[2])), number)
 
 
 def _unquoted(value: str) -> str:
@@ -46,13 +46,13 @@ def _unquoted(value: str) -> str:
     return re.sub(r"(?:^|\s+)#.*", "", value)
 
 
-def _elsewhere(value: str) -> str | None:
+def _resolved_value(value: str) -> str | None:
     """Return a variable's value. For a reference to another variable, return its default or None."""
     match = _SHELL.fullmatch(value)
     return match[1] if match else value
 
 
-def _documents(text: str) -> Iterator[Given]:
+def _documents(text: str) -> Iterator[FileSetting]:
     try:
         documents = list(yaml.compose_all(text, Loader=yaml.SafeLoader))
     except yaml.MarkedYAMLError as error:
@@ -79,7 +79,7 @@ def _documents(text: str) -> Iterator[Given]:
                 yield given
 
 
-def _walk(node: yaml.Node, path: str, depth: int) -> Iterator[Given]:
+def _walk(node: yaml.Node, path: str, depth: int) -> Iterator[FileSetting]:
     if depth > _DEPTH:
         raise ImportFileError(f"line {node.start_mark.line + 1}: {plain(path)}: expected at most {_DEPTH} levels")
     if isinstance(node, yaml.MappingNode):
@@ -99,31 +99,33 @@ def _walk(node: yaml.Node, path: str, depth: int) -> Iterator[Given]:
         yield _scalar(node, path)
 
 
-def _item(item: yaml.Node, path: str, depth: int) -> Iterator[Given]:
+def _item(item: yaml.Node, path: str, depth: int) -> Iterator[FileSetting]:
     """Read a list item: KEY=value, a table with name and value, or a nested structure."""
     line = item.start_mark.line + 1
     if isinstance(item, yaml.ScalarNode) and (match := _LINE.fullmatch(item.value.strip())):
-        yield Given(match[1], _elsewhere(match[2]), line)
+        yield FileSetting(match[1], _resolved_value(match[2]), line)
         return
     if isinstance(item, yaml.MappingNode):
         table = {key.value: value for key, value in item.value if isinstance(key, yaml.ScalarNode)}
         name = table.get("name")
         if isinstance(name, yaml.ScalarNode) and _NAME.fullmatch(name.value) and table.keys() - {"name"}:
             value = table.get("value")
-            yield Given(name.value, _elsewhere(value.value) if isinstance(value, yaml.ScalarNode) else None, line)
+            yield FileSetting(
+                name.value, _resolved_value(value.value) if isinstance(value, yaml.ScalarNode) else None, line
+            )
             return
     yield from _walk(item, path, depth + 1)
 
 
-def _scalar(node: yaml.ScalarNode, path: str) -> Given:
+def _scalar(node: yaml.ScalarNode, path: str) -> FileSetting:
     """Read ``KEY: value``, where the key is a variable or a YAML setting, optionally with ${VARIABLE:default}."""
     text, line = str(node.value), node.start_mark.line + 1
     last = path.rpartition(".")[2]
     if _NAME.fullmatch(last):
-        return Given(last, _elsewhere(text), line)
+        return FileSetting(last, _resolved_value(text), line)
     name = path
     value: str | None = text
     while value is not None and (match := _SPRING.fullmatch(value)):
         name = match[1] if name == path else name
         value = match[2]
-    return Given(name, value, line)
+    return FileSetting(name, value, line)

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Set
 from typing import Final, final
 
-from gateway.imports.table import Given, ImportFileError, plain
+from gateway.imports.table import FileSetting, ImportFileError, plain
 from gateway.settings.kinds import quoted
 
 _DEPTH: Final = 30
@@ -29,7 +29,7 @@ class _Leaf:
 _Tree = dict[str, "_Leaf | _Tree"]
 
 
-def read(text: str, maps: Set[str]) -> list[Given]:
+def read(text: str, maps: Set[str]) -> list[FileSetting]:
     """The settings in ``text`` by dotted key; those of ``maps`` have a table as value. Raises ImportFileError."""
     reader = _Reader(text.replace("\r\n", "\n"))
     tree: _Tree = {}
@@ -42,16 +42,16 @@ def read(text: str, maps: Set[str]) -> list[Given]:
     return list(_flat(tree, "", maps))
 
 
-def _flat(tree: _Tree, above: str, maps: Set[str]) -> Iterator[Given]:
+def _flat(tree: _Tree, above: str, maps: Set[str]) -> Iterator[FileSetting]:
     for name, node in tree.items():
         key = above + name
         if isinstance(node, _Leaf):
-            yield Given(key, node.text, node.line)
+            yield FileSetting(key, node.text, node.line)
         elif key in maps:
             inside = list(_flat(node, "", frozenset()))
             if inside:
                 table = {item.name: item.text for item in inside if isinstance(item.text, str)}
-                yield Given(key, table, inside[0].line)
+                yield FileSetting(key, table, inside[0].line)
         else:
             yield from _flat(node, key + ".", maps)
 

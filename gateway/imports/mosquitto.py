@@ -11,7 +11,7 @@ from typing import Final, final
 import tomlkit
 
 from gateway.imports import mosquitto_db
-from gateway.imports.convert import Imported, Taken
+from gateway.imports.convert import ConvertedSetting, Imported
 from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
 from gateway.imports.mosquitto_bridge import Bridge
 from gateway.imports.mosquitto_defaults import stricter_defaults
@@ -187,7 +187,7 @@ class Conversion:
     def require(self, target: str, value: object, line: Line) -> None:
         """Set a setting whose default would not be safe."""
         try:
-            self.result.taken[target] = Taken(TABLE[target].kind.parse(value), line.source)
+            self.result.taken[target] = ConvertedSetting(TABLE[target].kind.parse(value), line.source)
         except RowError as error:
             refuse(line, f"{target}{error}")
         except ValueError:
@@ -197,7 +197,7 @@ class Conversion:
         """Set a setting, or keep its default with a remark if it does not take the value."""
         entry = TABLE[target]
         try:
-            self.result.taken[target] = Taken(entry.kind.parse(value), line.source)
+            self.result.taken[target] = ConvertedSetting(entry.kind.parse(value), line.source)
         except ValueError as error:
             said = f"{error.key} = {quoted(str(error.value))}" if isinstance(error, EntryError) else quoted(line.value)
             self.remark(line, f"no counterpart for {said}: {target} is {entry.kind.allowed} and keeps its default")

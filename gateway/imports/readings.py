@@ -31,7 +31,7 @@ class Flag:
 
 
 @final
-class Whole:
+class Integer:
     """An integer. ``off`` is Forebay's value for a number below 1; ``words`` are the other broker's keywords."""
 
     def __init__(
@@ -56,7 +56,7 @@ class Whole:
 
 
 @final
-class Span:
+class Duration:
     """A time span with units, such as 15s or 1h30m; a bare number counts milliseconds."""
 
     def __init__(self, words: Mapping[str, object] | None = None) -> None:
@@ -210,5 +210,5 @@ class Priorities:
             return {}
         if not isinstance(text, dict):
             raise ValueError
-        one = Whole(1, 255)
+        one = Integer(1, 255)
         return {topic: one.toml(priority) for topic, priority in text.items()}

@@ -14,7 +14,7 @@ class ImportFileError(Exception):
     """An import error in one line, without the file name: the line, key, value and allowed values."""
 
 
-class Reading(Protocol):
+class ValueParser(Protocol):
     """Converts another broker's value to the TOML value of a Forebay setting."""
 
     @property
@@ -32,7 +32,7 @@ class Mapped:
 
     key: str
     target: str  # our key; it need not be in this version's table
-    reading: Reading
+    reading: ValueParser
     differs: str = ""
     env: str = ""
     largest: bool = False  # several settings share the target: the largest of their values is taken
@@ -54,7 +54,7 @@ Row = Mapped | Unmapped
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
-class Given:
+class FileSetting:
     """One setting as it is named in the file. ``text`` is None if the value is defined elsewhere."""
 
     name: str
@@ -68,7 +68,7 @@ def plain(name: str) -> str:
 
 
 @final
-class Origin:
+class SourceBroker:
     """Another broker: its name and its settings."""
 
     def __init__(self, name: str, rows: Sequence[Row]) -> None:

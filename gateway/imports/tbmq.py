@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from gateway.imports.readings import Flag, Hosts, Literal, Property, RateList, Rates, Whole, Word
-from gateway.imports.table import Mapped, Origin, Row, Unmapped
+from gateway.imports.readings import Flag, Hosts, Integer, Literal, Property, RateList, Rates, Word
+from gateway.imports.table import Mapped, Row, SourceBroker, Unmapped
 
 _COUNT: Final = 2**31 - 1
 _DEVICE: Final = "mqtt.persistent-session.device.persisted-messages."
@@ -20,42 +20,42 @@ _SHARED: Final = "shared subscriptions are queued in the store, so their filters
 _NAMES: Final = "a client id that is not a valid Kafka topic name is always hashed"
 
 
-def _same(key: str, env: str, reading: Flag | Whole, differs: str = "") -> Row:
+def _same(key: str, env: str, reading: Flag | Integer, differs: str = "") -> Row:
     """Map a setting that has the same name in TBMQ and Forebay."""
     return Mapped(key, key, reading, differs, env)
 
 
 def _payload(transport: str) -> Row:
     key, env = f"listener.{transport}.netty.max_payload_size", f"{transport.upper()}_NETTY_MAX_PAYLOAD_SIZE"
-    return Mapped(key, "mqtt.max_packet_size", Whole(1, _COUNT), _PAYLOAD, env, largest=True)
+    return Mapped(key, "mqtt.max_packet_size", Integer(1, _COUNT), _PAYLOAD, env, largest=True)
 
 
 _DELIVERY: Final[tuple[Row, ...]] = (
     _same("mqtt.write-and-flush", "MQTT_MSG_WRITE_AND_FLUSH", Flag()),
-    _same("mqtt.buffered-msg-count", "MQTT_BUFFERED_MSG_COUNT", Whole(0, _COUNT)),
+    _same("mqtt.buffered-msg-count", "MQTT_BUFFERED_MSG_COUNT", Integer(0, _COUNT)),
     _same(_DEVICE + "write-and-flush", "MQTT_PERSISTENT_MSG_WRITE_AND_FLUSH", Flag()),
-    _same(_DEVICE + "buffered-msg-count", "MQTT_PERSISTENT_BUFFERED_MSG_COUNT", Whole(0, _COUNT)),
+    _same(_DEVICE + "buffered-msg-count", "MQTT_PERSISTENT_BUFFERED_MSG_COUNT", Integer(0, _COUNT)),
     _same(_APP + "write-and-flush", "MQTT_APP_MSG_WRITE_AND_FLUSH", Flag()),
-    _same(_APP + "buffered-msg-count", "MQTT_APP_BUFFERED_MSG_COUNT", Whole(0, _COUNT)),
-    _same("mqtt.buffered-delivery.session-cache-max-size", "MQTT_BUFFERED_CACHE_MAX_SIZE", Whole(0, _COUNT)),
-    _same("mqtt.buffered-delivery.session-cache-expiration-ms", "MQTT_BUFFERED_CACHE_EXPIRY_MS", Whole(0, _COUNT)),
+    _same(_APP + "buffered-msg-count", "MQTT_APP_BUFFERED_MSG_COUNT", Integer(0, _COUNT)),
+    _same("mqtt.buffered-delivery.session-cache-max-size", "MQTT_BUFFERED_CACHE_MAX_SIZE", Integer(0, _COUNT)),
+    _same("mqtt.buffered-delivery.session-cache-expiration-ms", "MQTT_BUFFERED_CACHE_EXPIRY_MS", Integer(0, _COUNT)),
     _same(
         "mqtt.buffered-delivery.scheduler-execution-interval-ms",
         "MQTT_BUFFERED_SCHEDULER_INTERVAL_MS",
-        Whole(1, _COUNT),
+        Integer(1, _COUNT),
     ),
-    _same("mqtt.buffered-delivery.idle-session-flush-timeout-ms", "MQTT_BUFFERED_IDLE_FLUSH_MS", Whole(0, _COUNT)),
+    _same("mqtt.buffered-delivery.idle-session-flush-timeout-ms", "MQTT_BUFFERED_IDLE_FLUSH_MS", Integer(0, _COUNT)),
     _same(
         _DEVICE + "limit",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT",
-        Whole(0, 65535, off="unlimited"),
+        Integer(0, 65535, off="unlimited"),
         "if set, the oldest messages are dropped as in TBMQ; otherwise nothing is dropped by count, and publishers "
         "get backpressure when the store is full (store.max_bytes)",
     ),
     _same(
         _DEVICE + "ttl",
         "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_TTL",
-        Whole(None, off="never"),
+        Integer(None, off="never"),
         "if set, messages are dropped by age as in TBMQ; otherwise they stay until delivered",
     ),
 )
@@ -64,44 +64,44 @@ _MQTT: Final[tuple[Row, ...]] = (
     Mapped(
         "mqtt.max-in-flight-msgs",
         "mqtt.receive_maximum",
-        Whole(1, _COUNT),
+        Integer(1, _COUNT),
         "TBMQ disconnects above it; Forebay announces it to 5.0 clients and pauses reads from 3.1.1 clients",
         "MQTT_MAX_IN_FLIGHT_MSGS",
     ),
     Mapped(
         "mqtt.flow-control.mqtt3x-receive-max",
         "mqtt.max_inflight",
-        Whole(1, 65535),
+        Integer(1, 65535),
         "it bounds 5.0 clients too, when their Receive Maximum is higher",
         "MQTT_FLOW_CONTROL_MQTT_3X_RECEIVE_MAX",
     ),
     Mapped(
         "mqtt.flow-control.delayed-queue-max-size",
         "mqtt.max_mqueue_len",
-        Whole(0, _COUNT),
+        Integer(0, _COUNT),
         'a full queue drops the oldest, QoS 0 first, TBMQ the newest (mqtt.mqueue_policy = "drop_newest" does that)',
         "MQTT_FLOW_CONTROL_DELAYED_QUEUE_MAX_SIZE",
     ),
     Mapped(
         "mqtt.client-session-expiry.max-expiry-interval",
         "mqtt.max_session_expiry_interval",
-        Whole(0, 2**32 - 1),
+        Integer(0, 2**32 - 1),
         env="MQTT_CLIENT_SESSION_EXPIRY_MAX_EXPIRY_INTERVAL",
     ),
     Mapped(
         "mqtt.client-session-expiry.ttl",
         "mqtt.session_expiry_interval",
-        Whole(None, off="never"),
+        Integer(None, off="never"),
         "only for 3.1 and 3.1.1 clients: the session of a 5.0 client without an expiry ends with its connection",
         "MQTT_CLIENT_SESSION_EXPIRY_TTL",
     ),
     Mapped(
         "mqtt.topic.max-segments-count",
         "mqtt.max_topic_levels",
-        Whole(0, 65535, off=65535),
+        Integer(0, 65535, off=65535),
         env="MQTT_TOPIC_MAX_SEGMENTS_COUNT",
     ),
-    Mapped("mqtt.topic.alias-max", "mqtt.max_topic_alias", Whole(0, 65535), env="MQTT_TOPIC_ALIAS_MAX"),
+    Mapped("mqtt.topic.alias-max", "mqtt.max_topic_alias", Integer(0, 65535), env="MQTT_TOPIC_ALIAS_MAX"),
     Mapped(
         "mqtt.shared-subscriptions.processing-type",
         "mqtt.shared_subscription_strategy",
@@ -111,7 +111,7 @@ _MQTT: Final[tuple[Row, ...]] = (
     Mapped(
         "mqtt.sessions-limit",
         "mqtt.max_connections",
-        Whole(0, _COUNT, off="unlimited"),
+        Integer(0, _COUNT, off="unlimited"),
         "Forebay counts connections; TBMQ counts the cluster's sessions, including offline ones",
         "MQTT_SESSIONS_LIMIT",
     ),
@@ -294,4 +294,4 @@ _WITHOUT: Final[tuple[Row, ...]] = (
     Unmapped("historical-data-report.*", "Forebay stores no historical statistics", "HISTORICAL_DATA_*"),
 )
 
-TBMQ: Final = Origin("TBMQ", _DELIVERY + _MQTT + _INCOMING + _LOG + _WITHOUT)
+TBMQ: Final = SourceBroker("TBMQ", _DELIVERY + _MQTT + _INCOMING + _LOG + _WITHOUT)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from gateway.core.base.acl import ANONYMOUS
-from gateway.imports.table import Given, ImportFileError, plain
+from gateway.imports.table import FileSetting, ImportFileError, plain
 
 _OFF: Final = ("false", "[]", "verify_none", "")
 _BRIDGE: Final = re.compile(r"((?:bridges|connectors)\.[^.]+\.[^.]+)\.(?:servers?|url|bootstrap_hosts)")
@@ -17,7 +17,7 @@ _AUTHENTICATES: Final = re.compile(
 _AUTHORIZES: Final = re.compile(r"authorization\.(?:sources.*|no_match)|security[._]mqtt[._].*enabled", re.IGNORECASE)
 
 
-def restrictions(given: Mapping[str, Given]) -> Iterator[tuple[Given, str, object, str]]:
+def restrictions(given: Mapping[str, FileSetting]) -> Iterator[tuple[FileSetting, str, object, str]]:
     """Yield (cause, setting, value, remark) for each restriction that the original needs.
 
     Raises ImportFileError for a bridge, whose messages would no longer be forwarded.
@@ -37,6 +37,6 @@ def restrictions(given: Mapping[str, Given]) -> Iterator[tuple[Given, str, objec
         yield item, "acl", [rule], "all topics are denied until you give users a role or rules with forebay acl allow"
 
 
-def _is_on(item: Given | None) -> bool:
+def _is_on(item: FileSetting | None) -> bool:
     """A value that is not in the file counts as on."""
     return item is None or item.text is None or "".join(str(item.text).lower().split()) not in _OFF

@@ -41,24 +41,24 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
             say(f"data partition: {error}")
     else:
         say(f"data partition: {facts.data_state}: {facts.data_reason}")
-    with _told(say):
+    with _reporting_failure(say):
         PLACES.data.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _told(say):
+    with _reporting_failure(say):
         if not give_all():
             say(f"there is no user {USER}")
     places = dataclasses.replace(PLACES, ports=_ports_at_boot, links=_links_at_boot)
     outcome = apply(places, lambda: writable(FAT), now_ms, stamp, facts.is_writable)
-    with _told(say):
+    with _reporting_failure(say):
         ssh.enable(outcome.ssh_keys)
-    with _told(say):
+    with _reporting_failure(say):
         (PLACES.own / "network").mkdir(exist_ok=True)  # /etc/systemd/network links to it
-    with _told(say):
+    with _reporting_failure(say):
         name = hostname(PLACES)
         socket.sethostname(name)
         Path("/etc/hostname").write_text(name + "\n")
     for line in outcome.errors:
         say(line)
-    _hold(say)
+    _hold_sockets(say)
     return outcome
 
 
@@ -85,7 +85,7 @@ def _links_at_boot(expected: set[str]) -> list[str]:
     return interfaces()
 
 
-def _hold(say: Callable[[str], None]) -> None:
+def _hold_sockets(say: Callable[[str], None]) -> None:
     """Let systemd hold the listening sockets, so that they stay open while the broker starts or restarts."""
     try:
         hold_listeners(PLACES, HELD)
@@ -95,7 +95,7 @@ def _hold(say: Callable[[str], None]) -> None:
 
 
 @contextmanager
-def _told(say: Callable[[str], None]) -> Iterator[None]:
+def _reporting_failure(say: Callable[[str], None]) -> Iterator[None]:
     """Run a step and report its failure, so that a full or bad disk cannot stop the boot."""
     try:
         yield

@@ -13,7 +13,7 @@ from typing import Any, Final, final
 from gateway.appliance.service_install import listening
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
-from gateway.commission.collector_presets import Wanted, is_ours, rows
+from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
 from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
 from gateway.core.base.topics import split_share
 from gateway.doctor import start_check
@@ -190,7 +190,9 @@ def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
 
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     path = places.settings
-    wanted = Wanted(preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S)
+    wanted = CollectorSpec(
+        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S
+    )
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)
     access = Access(places.access)

@@ -17,8 +17,8 @@ from typing import Final, final
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential_jitter
 
 from gateway.client import Client, Delivery, LostError, RefusedError, Subscription, Will
-from gateway.republish.state_file import Remembered, save
-from sparkplug._republish.sources import Told, ToSource
+from gateway.republish.state_file import SavedState, save
+from sparkplug._republish.sources import Output, ToSource
 from sparkplug.actions import Action, Disconnect, Publish, Refused, Subscribe
 from sparkplug.node import Phase
 from sparkplug.republish import Republisher
@@ -32,7 +32,7 @@ _LEAVE_S: Final = 5.0
 
 @final
 @dataclass(slots=True)
-class Place:
+class BrokerEndpoint:
     """A broker's address, and the client's identity there."""
 
     host: str
@@ -63,7 +63,7 @@ def _now() -> int:
 
 
 @final
-class Republishing:
+class RepublishDriver:
     """``filters``: the topics of the sources; ``expiry_s``: how long their broker keeps what comes while this is away;
     ``retry_s``: how long a broker that is lost is tried again, then LostError. ``others`` are tried in their turn when
     the destination cannot be reached; who is connected stays there. ``first_retry_s`` replaces ``retry_s`` for the
@@ -72,14 +72,14 @@ class Republishing:
     def __init__(
         self,
         machine: Republisher,
-        source: Place,
-        destination: Place,
+        source: BrokerEndpoint,
+        destination: BrokerEndpoint,
         *,
         filters: list[str],
         state: Path,
         expiry_s: int,
         retry_s: float,
-        others: Sequence[Place] = (),
+        others: Sequence[BrokerEndpoint] = (),
         first_retry_s: float | None = None,
         report: Callable[[Refused], None] = lambda _: None,
     ) -> None:
@@ -88,7 +88,7 @@ class Republishing:
         self._machine = machine
         self._filters, self._state, self._retry_s = filters, state, retry_s
         self._first_retry_s = retry_s if first_retry_s is None else first_retry_s
-        self._destinations: deque[Place] = deque((destination, *others))  # the one to try next at the head
+        self._destinations: deque[BrokerEndpoint] = deque((destination, *others))  # the one to try next at the head
         self._outbox: deque[Action] = deque()
         self._commands: asyncio.Queue[ToSource] = asyncio.Queue()
         self._wake = asyncio.Event()
@@ -109,7 +109,7 @@ class Republishing:
 
     async def run(self) -> None:
         """Run until stopped. Raises LostError, RefusedError or StateFileError."""
-        tasks = [asyncio.ensure_future(one) for one in (self._take(), self._give(), self._stopped())]
+        tasks = [asyncio.ensure_future(one) for one in (self._run_source(), self._run_destination(), self._stopped())]
         counting = asyncio.ensure_future(self._count_arrivals())
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -137,12 +137,12 @@ class Republishing:
         await self._stopping.wait()
 
     def _remember(self) -> None:
-        save(self._state, Remembered(self._machine.node.bd_seq, self._machine.snapshot()))
+        save(self._state, SavedState(self._machine.node.bd_seq, self._machine.snapshot()))
         self._machine.births_changed = False
 
     # The sources
 
-    async def _take(self) -> None:
+    async def _run_source(self) -> None:
         """Receive from the source broker, reconnecting as needed."""
         await self._source.reopen(self._first_retry_s)
         self._opened = True
@@ -230,7 +230,7 @@ class Republishing:
             self._done.discard(key)
             one.ack()
 
-    def _do(self, actions: Iterable[Told]) -> None:
+    def _do(self, actions: Iterable[Output]) -> None:
         for action in actions:
             if isinstance(action, ToSource):
                 self._commands.put_nowait(action)
@@ -242,7 +242,7 @@ class Republishing:
 
     # The destination
 
-    async def _give(self) -> None:
+    async def _run_destination(self) -> None:
         """Run sessions at the destination. Raises LostError if none starts for ``retry_s``, or RefusedError."""
         while not self._stopping.is_set():
             try:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.util.files import replace_durably
-from sparkplug._republish.sources import Kept
+from sparkplug._republish.sources import StoredBirth
 from sparkplug.sequence import SEQ_COUNT
 
 _VERSION: Final = 1
@@ -19,19 +19,19 @@ class StateFileError(Exception):
 
 @final
 @dataclass(slots=True)
-class Remembered:
+class SavedState:
     """``bd_seq``: the last one used, -1 before the first."""
 
     bd_seq: int = -1
-    births: list[Kept] = field(default_factory=list)
+    births: list[StoredBirth] = field(default_factory=list)
 
 
-def load(path: Path) -> Remembered:
+def load(path: Path) -> SavedState:
     """Read the state, or return the initial state if there is no file. Raises StateFileError."""
     try:
         text = path.read_text()
     except FileNotFoundError:
-        return Remembered()
+        return SavedState()
     except (OSError, UnicodeDecodeError) as error:
         raise StateFileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or error}") from None
     try:
@@ -39,15 +39,17 @@ def load(path: Path) -> Remembered:
         if found["version"] != _VERSION or found["bd_seq"] not in range(-1, SEQ_COUNT):
             raise ValueError
         births = [
-            Kept(str(one["topic"]), b64decode(one["birth"], validate=True), bool(one["current"]), bool(one["alive"]))
+            StoredBirth(
+                str(one["topic"]), b64decode(one["birth"], validate=True), bool(one["current"]), bool(one["alive"])
+            )
             for one in found["births"]
         ]
     except (ValueError, KeyError, TypeError):
         raise StateFileError(f"{path}: expected a state file of forebay sparkplug republish") from None
-    return Remembered(found["bd_seq"], births)
+    return SavedState(found["bd_seq"], births)
 
 
-def save(path: Path, what: Remembered) -> None:
+def save(path: Path, what: SavedState) -> None:
     """Replace the state atomically and durably. Raises StateFileError."""
     births = [
         {"topic": one.topic, "birth": b64encode(one.data).decode(), "current": one.current, "alive": one.alive}

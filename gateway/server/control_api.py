@@ -173,8 +173,8 @@ class Commands:
         return True
 
     def _doctor(self, now: int) -> Any:
-        from gateway.doctor.diagnostics import told
+        from gateway.doctor.diagnostics import collect
 
         nodes = self._bridge.nodes() if self.settings.bridge_enabled else ()
         status = self._reporter.status(now) | {"alarms": self._alarms.report()}
-        return told(self._router.facts(now), status, self.settings, nodes)
+        return collect(self._router.facts(now), status, self.settings, nodes)

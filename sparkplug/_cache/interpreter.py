@@ -24,7 +24,7 @@ class Kind(Enum):
     DEATH = auto()
 
 
-class Taken(NamedTuple):
+class Interpreted(NamedTuple):
     """``birth`` names the metrics of ``message``. ``fault`` says why all or part of the message had to be left out.
 
     ``doubt`` says why a birth calls the names of earlier messages into question.
@@ -37,33 +37,33 @@ class Taken(NamedTuple):
     doubt: str = ""
 
 
-def take(cache: NodeCache, record: Record, type: MessageType, device: str | None) -> Taken:
+def take(cache: NodeCache, record: Record, type: MessageType, device: str | None) -> Interpreted:
     """Apply the next message of a node to its cache. Bad input yields a ``fault``; nothing is raised."""
     try:
         message = compression.read(record.payload)
     except PayloadError as error:
         if type in DEATHS and not record.late:
             cache.died(device)
-            return Taken(Kind.DEATH)
+            return Interpreted(Kind.DEATH)
         if type in BIRTHS and not record.late and device in cache.sources:
             cache.undefine(device, record.offset)  # the old names may no longer apply
-            return Taken(Kind.DEATH, fault=str(error))
-        return Taken(Kind.NOTHING, fault=str(error))
+            return Interpreted(Kind.DEATH, fault=str(error))
+        return Interpreted(Kind.NOTHING, fault=str(error))
     late = record.late and is_late(record, message)
     if type in DEATHS:
         return _death(cache, device, message, late)
     source = cache.sources.get(device)
     if type in BIRTHS and not record.payload:
-        return Taken(Kind.NOTHING, fault="the birth is empty")
+        return Interpreted(Kind.NOTHING, fault="the birth is empty")
     if type in BIRTHS and (device is None or None in cache.sources) and (not late or source is None):
         birth = Birth(message, record.offset, device is None, record.received, late)
         doubt = "" if source is None else _doubt(source, birth, record.topic)
         cache.born(device, birth)
         if late:
             cache.died(device)
-        return Taken(Kind.BIRTH, message, birth, doubt=doubt)
+        return Interpreted(Kind.BIRTH, message, birth, doubt=doubt)
     if source is None or not source.defined:
-        return Taken(Kind.NOTHING, fault="no known birth defines its metrics")
+        return Interpreted(Kind.NOTHING, fault="no known birth defines its metrics")
     birth = source.values.birth
     live = source.alive and not late
     if type in BIRTHS:
@@ -74,14 +74,14 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
         indexes, unknown = resolve(birth, source.epoch, message, record, not live)
     fault = describe(unknown)
     if not indexes and (fault or not message.HasField("body")):
-        return Taken(Kind.NOTHING, fault=fault)
+        return Interpreted(Kind.NOTHING, fault=fault)
     source.last = record.offset
     if live:
         source.values.update(message, indexes)
         source.unverified = 0
     elif record.origin is Origin.UNSURE and type not in BIRTHS and source.epoch.offset <= record.since:
         source.unverified += any(metric.HasField("alias") for metric in message.metrics)
-    return Taken(Kind.LIVE if live else Kind.HISTORY, message, birth, fault)
+    return Interpreted(Kind.LIVE if live else Kind.HISTORY, message, birth, fault)
 
 
 def is_late(record: Record, message: Pb) -> bool:
@@ -123,10 +123,10 @@ def _doubt(source: SourceCache, birth: Birth, topic: str) -> str:
     return f"{topic} has new aliases; the {count} late messages before it got the old ones' names, which may be wrong"
 
 
-def _death(cache: NodeCache, device: str | None, message: Pb, late: bool) -> Taken:
+def _death(cache: NodeCache, device: str | None, message: Pb, late: bool) -> Interpreted:
     source = cache.sources.get(device)
     said = bd_seq_in(message) if device is None else None
     if late or source is None or not source.alive or (None not in (said, cache.bd_seq) and said != cache.bd_seq):
-        return Taken(Kind.NOTHING)
+        return Interpreted(Kind.NOTHING)
     cache.died(device)
-    return Taken(Kind.DEATH)
+    return Interpreted(Kind.DEATH)

@@ -6,19 +6,21 @@ from typing import final
 from sparkplug._cache.last_values import NodeCache
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.merge import mark_historical
-from sparkplug._replay.outbound_session import Announcer
+from sparkplug._replay.outbound_session import OutboundSession
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 
 @final
-class Presenter:
+class BirthSelector:
     """One session. It is ``live`` while the host has the current births; otherwise it has those of the history.
 
     ``told`` has the offsets of the stored births whose values were sent. ``too_large`` is called for a birth that
     cannot be sent.
     """
 
-    def __init__(self, cache: NodeCache, announcer: Announcer, too_large: Callable[[str | None, Birth], None]) -> None:
+    def __init__(
+        self, cache: NodeCache, announcer: OutboundSession, too_large: Callable[[str | None, Birth], None]
+    ) -> None:
         self.announcer = announcer
         self.live = False
         self.told: set[int] = set()

@@ -5,7 +5,7 @@ from typing import final
 
 
 @final
-class Tally:
+class MessageCount:
     """How many messages were ``taken``, are ``sent`` and are ``safe``; ``end``: taken when the session went live."""
 
     __slots__ = ("_marks", "end", "safe", "sent", "taken")

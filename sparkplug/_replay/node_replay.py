@@ -19,11 +19,11 @@ from sparkplug._cache.stored_message import Record
 from sparkplug._codec import compression
 from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, keep_metrics
 from sparkplug._metrics.metric_table import REBIRTH
-from sparkplug._replay.birth_selection import Presenter
+from sparkplug._replay.birth_selection import BirthSelector
 from sparkplug._replay.current_values import Overtaken
 from sparkplug._replay.downtime import Downtime
-from sparkplug._replay.message_count import Tally
-from sparkplug._replay.outbound_session import Announcer, topic_of
+from sparkplug._replay.message_count import MessageCount
+from sparkplug._replay.outbound_session import OutboundSession, topic_of
 from sparkplug._replay.window import ReplayWindow
 from sparkplug.model import PayloadError
 from sparkplug.sequence import due
@@ -70,11 +70,11 @@ class NodeReplay:
         self.next_server = False
         self.keep_timestamps = False
         self.pinned: int | None = None
-        self.tally = Tally()
+        self.tally = MessageCount()
         self.downtime = Downtime()
         self._unheard: list[str | None] = []  # the sources that only ``source_lost`` has declared dead
         self.sent_live = self.sent_history = 0
-        self._session: Presenter | None = None
+        self._session: BirthSelector | None = None
         self._dying = False  # the source died while live, which the host is told at once
         self._end = 0  # of the backlog of a live session
         self._in_order_until = 0
@@ -278,8 +278,8 @@ class NodeReplay:
     def start(self, bd_seq: int, now: int, max_bytes: int = 0) -> None:
         """Begin a session with an online host. ``bd_seq`` is that of its will."""
         self.bd_seq = bd_seq
-        announcer = Announcer(self.id, bd_seq, max_bytes, self.keep_timestamps)
-        session = self._session = Presenter(self.cache, announcer, self._birth_too_large)
+        announcer = OutboundSession(self.id, bd_seq, max_bytes, self.keep_timestamps)
+        session = self._session = BirthSelector(self.cache, announcer, self._birth_too_large)
         if self._held and self.position >= self.last:
             session.live, self._end = True, 0
             self.stop_holding(now)
@@ -494,7 +494,7 @@ class NodeReplay:
             self._send_history(record, device, birth, None if kind is Kind.BIRTH else message, now)
 
     def _on_birth(
-        self, session: Presenter, record: Record, device: str | None, message: Pb, birth: Birth, now: int
+        self, session: BirthSelector, record: Record, device: str | None, message: Pb, birth: Birth, now: int
     ) -> None:
         if device is None:
             session.add_current(None, now)
@@ -533,13 +533,13 @@ class NodeReplay:
         if session.live:
             self._overtaken.add(device, birth, message, indexes)
 
-    def _send(self, session: Presenter, record: Record, device: str | None, message: Pb, now: int) -> None:
+    def _send(self, session: BirthSelector, record: Record, device: str | None, message: Pb, now: int) -> None:
         if self.keep_timestamps and not message.timestamp:
             message.timestamp = record.received
         if not session.announcer.data(device, message, now):
             self._refuse(record, TOO_LARGE)
 
-    def _restate(self, session: Presenter, now: int) -> None:
+    def _restate(self, session: BirthSelector, now: int) -> None:
         """Follow history with the current values that it has overtaken."""
         self._restate_at = now
         for device, message in self._overtaken.take(self.cache):
@@ -549,13 +549,13 @@ class NodeReplay:
                 for metric in message.metrics:
                     session.announcer.data(device, Pb(timestamp=metric.timestamp, metrics=[metric]), now)
 
-    def _probe(self, session: Presenter, now: int) -> None:
+    def _probe(self, session: BirthSelector, now: int) -> None:
         if self._probes < len(PROBES_MS) and due(self._burst_at, PROBES_MS[self._probes], now):
             self._probes += 1
             if session.announcer.is_born:
                 session.announcer.probe(now)
 
-    def _open(self, session: Presenter, now: int) -> None:
+    def _open(self, session: BirthSelector, now: int) -> None:
         """Send the first births of a session, or those that answer a rebirth request."""
         session.told.clear()
         if not self._may_go_live():
@@ -572,12 +572,12 @@ class NodeReplay:
         unchanged = self.position >= max(self.cache.changed_at, self._in_order_until)
         return self.position >= self.last or (self.live_first and unchanged)
 
-    def _go_live(self, session: Presenter, now: int) -> None:
+    def _go_live(self, session: BirthSelector, now: int) -> None:
         self._end, self.tally.end = self.last, self.tally.taken
         self._overtaken.clear()
         session.show_current(now)
 
-    def _rebirth(self, session: Presenter, now: int) -> None:
+    def _rebirth(self, session: BirthSelector, now: int) -> None:
         """A host asks because it has missed something. One that keeps asking gets only births."""
         self.host_missed = True
         if self._rewinds < REWINDS_MAX:

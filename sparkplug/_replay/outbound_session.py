@@ -14,7 +14,7 @@ _PACKET_OVERHEAD: Final = 8  # of a PUBLISH at QoS 0, beyond its topic and paylo
 
 
 @final
-class Announcer:
+class OutboundSession:
     """Appends (topic, payload) to ``out``; all are for QoS 0. ``max_bytes`` limits a packet; 0 = no limit.
 
     ``announced`` has the sources that are online at the host, each with its birth. With ``keep_timestamps``, data and

@@ -28,7 +28,7 @@ class Birth(NamedTuple):
 
 
 @final
-class Epochs:
+class BirthHistory:
     """The births of one edge node (device None) and its devices."""
 
     def __init__(self) -> None:

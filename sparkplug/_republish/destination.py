@@ -10,7 +10,7 @@ from typing import Final, final
 
 from sparkplug._replay.window import ReplayWindow
 from sparkplug._republish.device_values import try_encode
-from sparkplug._republish.sources import Entry, Kind, Target, Told
+from sparkplug._republish.sources import Kind, Output, QueuedPart, Target
 from sparkplug.actions import Action, Refused
 from sparkplug.model import Metric
 from sparkplug.node import EdgeNode, Phase
@@ -22,7 +22,7 @@ _BURST_S: Final = 0.25  # of the rate may go out at once
 
 
 @final
-class Outflow:
+class Destination:
     """``rate``: backlog messages per second, 0 = unlimited. ``window_ms``: the replay window, 0 = none.
 
     The queues of the nodes in ``blocked`` wait.
@@ -32,7 +32,7 @@ class Outflow:
         self.blocked: set[NodeId] = set()
         self.earned = 0  # backlog messages that may go out beyond the rate
         self._window = ReplayWindow(window_ms)
-        self._repeatable: deque[tuple[int, Entry]] = deque(maxlen=_WINDOW_ENTRIES_MAX)
+        self._repeatable: deque[tuple[int, QueuedPart]] = deque(maxlen=_WINDOW_ENTRIES_MAX)
         self._now = 0
         self.node = node
         self.targets: dict[str, Target] = {}
@@ -42,7 +42,7 @@ class Outflow:
         self._open: dict[Hashable, int] = {}  # how many entries a message still has
         self._recent: OrderedDict[Hashable, None] = OrderedDict()
         self._settled: list[Hashable] = []
-        self._sent: deque[tuple[int, Entry]] = deque()
+        self._sent: deque[tuple[int, QueuedPart]] = deque()
         self._credit = 1.0
         self._credit_at: int | None = None
 
@@ -99,21 +99,21 @@ class Outflow:
         """Queue the data of the replay window again, ahead of the backlog."""
         while self._repeatable:
             entry = self._repeatable.pop()[1]
-            entry.target.queue.appendleft(Entry(Kind.DATA, entry.target, None, entry.metrics))
+            entry.target.queue.appendleft(QueuedPart(Kind.DATA, entry.target, None, entry.metrics))
         self._window.clear()
 
-    def counted(self, entry: Entry) -> Entry:
+    def counted(self, entry: QueuedPart) -> QueuedPart:
         """Count one more part of the entry's message, which is then sent or queued."""
         if entry.key is not None:
             self._open[entry.key] += 1
         return entry
 
-    def queue(self, entry: Entry) -> None:
+    def queue(self, entry: QueuedPart) -> None:
         """Queue an entry. Births and deaths follow earlier data, and history follows the rate limit."""
         entry.target.barriers += entry.kind is not Kind.DATA
         entry.target.queue.append(self.counted(entry))
 
-    def advance(self, now: int) -> list[Told]:
+    def advance(self, now: int) -> list[Output]:
         """Send the births and deaths that are due, and as much backlog as the rate limit allows."""
         self._now = now
         if self.node.phase is Phase.BORN:
@@ -124,7 +124,7 @@ class Outflow:
             since = 0 if self._credit_at is None else max(now - self._credit_at, 0)
             self._credit = min(self._credit + self._rate * since / 1000, max(1.0, self._rate * _BURST_S))
             self._credit_at = now
-        actions: list[Told] = []
+        actions: list[Output] = []
         busy = [target for target in self.targets.values() if target.queue and target.id not in self.blocked]
         for target in sorted(busy, key=lambda target: target.barriers == 0):
             while target.queue:
@@ -154,7 +154,7 @@ class Outflow:
             self._credit -= 1
         return True
 
-    def _birth_or_death(self, entry: Entry, now: int) -> list[Action]:
+    def _birth_or_death(self, entry: QueuedPart, now: int) -> list[Action]:
         target = entry.target
         if entry.kind is Kind.DEATH:
             actions = self.node.device_lost(target.name, now) if target.announced is not None else []
@@ -170,7 +170,7 @@ class Outflow:
         target.latest.outdated.clear()
         return define(target.name, target.latest.metrics().values(), now) + self.node.device_back(target.name, now)
 
-    def say(self, entry: Entry, now: int) -> list[Told]:
+    def say(self, entry: QueuedPart, now: int) -> list[Output]:
         """Send one DATA message, preceded by a birth if the device is offline or its birth lacks one of the metrics."""
         target, node, announced = entry.target, self.node, entry.target.announced
         assert announced is not None
@@ -180,7 +180,7 @@ class Outflow:
             for metric in {metric.name: metric for metric in entry.metrics}.values()
             if metric.name not in known and metric.datatype
         ]
-        actions: list[Told] = []
+        actions: list[Output] = []
         if lacking:
             target.latest.add(lacking)
             announced.add(lacking)
@@ -188,7 +188,7 @@ class Outflow:
         actions += node.device_back(target.name, now)
         metrics = []
         for metric in entry.metrics:
-            said = sayable(metric) if known.get(metric.name or "") == metric.datatype else None
+            said = encodable(metric) if known.get(metric.name or "") == metric.datatype else None
             if said is None:
                 actions.append(
                     self.refuse(target.name, f"{metric.name!r}: the value does not match the metric in the birth")
@@ -200,7 +200,7 @@ class Outflow:
         self._out(entry, bool(metrics))
         return actions
 
-    def _out(self, entry: Entry, said: bool) -> None:
+    def _out(self, entry: QueuedPart, said: bool) -> None:
         if said:
             self.sent += 1
             self._sent.append((self.sent, entry))
@@ -215,7 +215,7 @@ class Outflow:
         return self.node.is_online(target.name)
 
 
-def sayable(metric: Metric) -> Metric | None:
+def encodable(metric: Metric) -> Metric | None:
     """Return the metric in a form that can be encoded, without its metadata and properties if necessary."""
     if not metric.datatype:
         return None

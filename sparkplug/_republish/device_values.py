@@ -15,7 +15,7 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 
 @final
-class Latest:
+class DeviceValues:
     """``datatypes`` and ``times`` are by name. ``outdated`` names the values that a birth must mark as historical."""
 
     __slots__ = ("_budget", "_values", "datatypes", "outdated", "times")

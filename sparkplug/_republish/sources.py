@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import final
 
-from sparkplug._republish.birth_history import Epochs
-from sparkplug._republish.device_values import Latest
+from sparkplug._republish.birth_history import BirthHistory
+from sparkplug._republish.device_values import DeviceValues
 from sparkplug.actions import Action
 from sparkplug.model import Metric, PropertySet
 from sparkplug.sequences import Sequences
@@ -23,12 +23,12 @@ class ToSource:
     payload: bytes
 
 
-Told = Action | ToSource
+Output = Action | ToSource
 
 
 @final
 @dataclass(frozen=True, slots=True)
-class Kept:
+class StoredBirth:
     """A birth to write down. ``current``: in force, and then whether its source is ``alive``."""
 
     topic: str
@@ -51,7 +51,7 @@ class Node:
 
     def __init__(self, id: NodeId) -> None:
         self.id = id
-        self.epochs = Epochs()
+        self.epochs = BirthHistory()
         self.sequences = Sequences()
         self.alive = False
         self.bd_seq: int | None = None
@@ -76,14 +76,14 @@ class Target:
         "unheard",
     )
 
-    def __init__(self, name: str, id: NodeId, device: str | None, latest: Latest) -> None:
+    def __init__(self, name: str, id: NodeId, device: str | None, latest: DeviceValues) -> None:
         self.name = name
         self.id = id
         self.device = device
         self.latest = latest  # the source's birth, with the newest values
-        self.announced: Latest | None = None  # that of our last birth; ``latest`` unless a birth is queued
+        self.announced: DeviceValues | None = None  # that of our last birth; ``latest`` unless a birth is queued
         self.alive = False  # at the source, as far as its messages were read
-        self.queue: deque[Entry] = deque()
+        self.queue: deque[QueuedPart] = deque()
         self.barriers = 0  # births and deaths in the queue
         self.restate = False  # the newest values went out as history only
         self.unheard = False  # it counts as dead only because the gateway was lost
@@ -91,7 +91,7 @@ class Target:
 
 
 @final
-class Entry:
+class QueuedPart:
     """The part of a source message that is to be published for one device."""
 
     __slots__ = ("key", "kind", "metrics", "target")

@@ -19,7 +19,7 @@ from gateway.manage.control import ask
 from gateway.manage.errors import NoBrokerError
 from tests.drill.node import Node, utc_ms
 from tests.drill.record import RECORD, first, read
-from tests.drill.verdict import Told
+from tests.drill.verdict import Observations
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker, beside_env
 
@@ -108,7 +108,7 @@ class Drill:
         """The duration in simulated time."""
         return self._round * self.plan.interval_s / 3600
 
-    async def run(self) -> Told:
+    async def run(self) -> Observations:
         """From the first birth to the last death. Raises AssertionError when it does not get that far."""
         plan, running = self.plan, []
         with self._broker as broker:
@@ -137,7 +137,7 @@ class Drill:
         self._collectors.append(Collecting(name, self._broker.port, self.folder))
         return self._collectors[-1]
 
-    async def _story(self, there: Collecting) -> Told:
+    async def _story(self, there: Collecting) -> Observations:
         start = time.monotonic()
         await self._until(self._all_born, "the first births")
         await self._go_on(0.15)
@@ -167,7 +167,7 @@ class Drill:
         away = read(back.file)
         if len(away) >= at_return:
             self.figures["drained per second"] = at_return / ((away[at_return - 1].at - back_at) / 1e9)
-        return Told(
+        return Observations(
             [node.sent for node in self._nodes], first(read(there.file)), away, at_return,
             queued, facts, PER_MINUTE, BURST,
         )  # fmt: skip

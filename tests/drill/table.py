@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.table import Table
 
-from tests.drill.verdict import Account, Line, Told
+from tests.drill.verdict import Account, Line, Observations
 
 SHOWN_MAX = 5  # faults of a line
 
 
-def show(told: Told, found: Sequence[Account], lines: Sequence[Line], figures: dict[str, float]) -> None:
+def show(told: Observations, found: Sequence[Account], lines: Sequence[Line], figures: dict[str, float]) -> None:
     """The nodes, the loss windows, the figures, and the verdict."""
     console = Console(highlight=False, markup=False, width=120)
     console.print(_nodes(told, found))
@@ -27,7 +27,7 @@ def show(told: Told, found: Sequence[Account], lines: Sequence[Line], figures: d
             console.print(f"{'':6}   and {len(line.faults) - SHOWN_MAX} more")
 
 
-def _nodes(told: Told, found: Sequence[Account]) -> Table:
+def _nodes(told: Observations, found: Sequence[Account]) -> Table:
     """A line for each node: sent and deaths by will are what was delivered and what was lost."""
     table = Table(box=None, pad_edge=False)
     table.add_column("node")
@@ -49,7 +49,7 @@ def _nodes(told: Told, found: Sequence[Account]) -> Table:
     return table
 
 
-def _ingested(told: Told, found: Sequence[Account]) -> Counter[str]:
+def _ingested(told: Observations, found: Sequence[Account]) -> Counter[str]:
     """Count, per node, the messages that the online collector received."""
     node_of = {}
     for account in found:

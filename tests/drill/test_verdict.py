@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.drill.record import HISTORICAL, LATE, NBIRTH, SKIPPED, Delivered, Sent, Session
-from tests.drill.verdict import Told, accounts, judge
+from tests.drill.verdict import Observations, accounts, judge
 
 T = 1_700_000_000_000
 
@@ -35,7 +35,7 @@ def window(why: str, start: int, end: int, messages: int | None = None) -> dict[
     return {"why": why, "from_ms": T + start, "to_ms": T + end, "messages": messages}
 
 
-def told() -> Told:
+def told() -> Observations:
     """Build a run with a gap of two and a kill in the first session, and a dead link in the second."""
     sent = Sent("g/e")
     sent.sessions = [
@@ -48,10 +48,10 @@ def told() -> Told:
     came = got(100, 101, 104, 105, 199, 200, 201, 202, 299, 400, 401, late=(201,))
     windows = [window("seq_gap", 1011, 1041, 2), window("restart", 900, 2001), window("connection", 2021, 4001)]
     facts = {"g/e": {"loss_windows": windows, "rebirths_asked": 1, "rebirths_answered": 1}}
-    return Told([sent], came, came, 9, 9, facts, 60, 10)
+    return Observations([sent], came, came, 9, 9, facts, 60, 10)
 
 
-def broken(told: Told) -> list[str]:
+def broken(told: Observations) -> list[str]:
     found, strange = accounts(told)
     return [line.what for line in judge(told, found, strange) if line.faults]
 
@@ -63,11 +63,11 @@ def test_nothing_is_wrong() -> None:
     assert (found[0].delivered, found[0].deaths, found[0].late, found[0].lost) == (11, 2, 1, 5)
 
 
-def without(told: Told, *numbers: int) -> Told:
+def without(told: Observations, *numbers: int) -> Observations:
     return told._replace(away=[one for one in told.away if one.digest not in numbers])
 
 
-def moved(told: Told, number: int, place: int) -> Told:
+def moved(told: Observations, number: int, place: int) -> Observations:
     """Move a message to another position, renumbering the ingest ids."""
     order = [one.digest for one in told.away if one.digest != number]
     order.insert(place, number)
@@ -75,25 +75,25 @@ def moved(told: Told, number: int, place: int) -> Told:
     return told._replace(there=came, away=came)
 
 
-def listed(told: Told, at: int, **change: Any) -> Told:
+def listed(told: Observations, at: int, **change: Any) -> Observations:
     windows = [dict(one) for one in told.facts["g/e"]["loss_windows"]]
     windows[at] |= change
     return told._replace(facts={"g/e": {**told.facts["g/e"], "loss_windows": windows}})
 
 
-def asked(told: Told, *times: float) -> Told:
+def asked(told: Observations, *times: float) -> Observations:
     told.sent[0].asked = {0: list(times)}
     count = {"rebirths_asked": len(times), "rebirths_answered": len(times)}
     return told._replace(facts={"g/e": {**told.facts["g/e"], **count}})
 
 
-def flagged(told: Told, session: int, index: int, flags: int) -> Told:
+def flagged(told: Observations, session: int, index: int, flags: int) -> Observations:
     """Change a message's flags."""
     told.sent[0].sessions[session].flags[index] = flags
     return told
 
 
-def again(told: Told) -> Told:
+def again(told: Observations) -> Observations:
     one = told.away[3]
     return told._replace(away=[*told.away, one._replace(id=99)], there=[*told.there, one._replace(id=99)])
 
@@ -131,7 +131,7 @@ def again(told: Told) -> Told:
         (lambda told: flagged(told, 0, 1, NBIRTH), "a rebirth"),
     ],
 )
-def test_each_fault_is_found(change: Callable[[Told], Told], line: str) -> None:
+def test_each_fault_is_found(change: Callable[[Observations], Observations], line: str) -> None:
     assert any(line in what for what in broken(change(told()))), broken(change(told()))
 
 

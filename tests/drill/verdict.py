@@ -31,7 +31,7 @@ class Line(NamedTuple):
     faults: list[str]
 
 
-class Told(NamedTuple):
+class Observations(NamedTuple):
     """The observations of a drill.
 
     ``there`` is the collector that stayed online. ``away`` returned when ``there`` had ``at_return`` messages and the
@@ -162,7 +162,7 @@ class Account:
         self.faults[kind].append(f"{self.sent.name}: {text}")
 
 
-def accounts(told: Told) -> tuple[list[Account], list[str]]:
+def accounts(told: Observations) -> tuple[list[Account], list[str]]:
     """Return the accounts by node, and any unknown or duplicate messages."""
     known: dict[int, tuple[int, int, int]] = {}
     for number, sent in enumerate(told.sent):
@@ -185,7 +185,7 @@ def accounts(told: Told) -> tuple[list[Account], list[str]]:
     return found, strange
 
 
-def judge(told: Told, found: Sequence[Account], strange: list[str]) -> list[Line]:
+def judge(told: Observations, found: Sequence[Account], strange: list[str]) -> list[Line]:
     """Return the verdict, with one line per guarantee."""
     ids = [one.id for one in told.away]
     order = [f"id {b} after {a}" for a, b in pairwise(ids) if b <= a]
@@ -209,7 +209,7 @@ def _all(found: Sequence[Account], kind: str) -> list[str]:
     return [fault for account in found for fault in account.faults[kind]]
 
 
-def _lost_after_ingest(told: Told) -> Iterator[str]:
+def _lost_after_ingest(told: Observations) -> Iterator[str]:
     """An id that one collector has seen was on disk."""
     there, away = {one.id: one.digest for one in told.there}, {one.id: one.digest for one in told.away}
     for id in sorted(there.keys() - away.keys())[:5]:
@@ -222,7 +222,7 @@ def _lost_after_ingest(told: Told) -> Iterator[str]:
         yield f"{told.queued} messages waited for the collector when {told.at_return} were ingested"
 
 
-def _windows(told: Told, found: Sequence[Account]) -> Iterator[str]:
+def _windows(told: Observations, found: Sequence[Account]) -> Iterator[str]:
     for account in found:
         name = account.sent.name
         listed = told.facts[name]["loss_windows"] if name in told.facts else []
@@ -239,7 +239,7 @@ def _windows(told: Told, found: Sequence[Account]) -> Iterator[str]:
                 yield f"{name}: {text} says {one['messages']} messages, {window.lost} are missing"
 
 
-def _rebirths(told: Told, found: Sequence[Account]) -> Iterator[str]:
+def _rebirths(told: Observations, found: Sequence[Account]) -> Iterator[str]:
     runs = {run for sent in told.sent for run in sent.asked}
     for run in sorted(runs):
         times = sorted(at for sent in told.sent for at in sent.asked.get(run, ()))

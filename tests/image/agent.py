@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, final
 
-from gateway.image.initrd import Entry, newc
+from gateway.image.initrd import CpioEntry, newc
 
 HANDOVER = "exec switch_root"
 IN_GUEST = r"""
@@ -69,11 +69,11 @@ def with_agent(initrd: bytes, init: str, units: Mapping[str, str], files: Mappin
         folders |= {str(folder) for folder in Path(name).parents if str(folder) != "."}
     folders |= {"systemd", "systemd/system"}
     script = init.replace(HANDOVER, f"cp -a /agent/. /root/etc/\n{HANDOVER}")
-    entries = [Entry("init", stat.S_IFREG | 0o755, script.encode()), Entry("agent", stat.S_IFDIR | 0o755)]
-    entries += [Entry(f"agent/{name}", stat.S_IFDIR | 0o755) for name in sorted(folders)]
-    entries += [Entry(f"agent/{name}", stat.S_IFREG | 0o644, text.encode()) for name, text in own.items()]
+    entries = [CpioEntry("init", stat.S_IFREG | 0o755, script.encode()), CpioEntry("agent", stat.S_IFDIR | 0o755)]
+    entries += [CpioEntry(f"agent/{name}", stat.S_IFDIR | 0o755) for name in sorted(folders)]
+    entries += [CpioEntry(f"agent/{name}", stat.S_IFREG | 0o644, text.encode()) for name, text in own.items()]
     link = "agent/systemd/system/sysinit.target.wants/test-agent.service"
-    entries.append(Entry(link, stat.S_IFLNK | 0o777, b"/etc/systemd/system/test-agent.service"))
+    entries.append(CpioEntry(link, stat.S_IFLNK | 0o777, b"/etc/systemd/system/test-agent.service"))
     return initrd + bytes(-len(initrd) % 4) + newc(entries)
 
 

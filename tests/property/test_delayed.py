@@ -11,7 +11,7 @@ from typing import final
 import pytest
 
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 WALKS = int(os.environ.get("FOREBAY_WALKS", "40"))
@@ -28,7 +28,7 @@ class Walk:
         self.version = self.chance.choice([4, 5])
         self.calm = self.chance.random() < 0.4  # the disk takes everything: nothing is put off
         for name, qos in (("one", 1), ("two", 2)):
-            station = Station(self.broker, name)
+            station = TimedClient(self.broker, name)
             station.subscribe("t/#", qos=qos)
             station.drop()
         self.broker.advance(2_000)
@@ -37,12 +37,12 @@ class Walk:
         self.flight: dict[int, int] = {}  # packet id -> number
         self.promised: set[int] = set()
         self.refused: set[int] = set()
-        self.publisher: Station
+        self.publisher: TimedClient
         self.connect()
 
     def connect(self) -> None:
         self.flight.clear()
-        self.publisher = Station(self.broker, "p", self.version, persistent=False)
+        self.publisher = TimedClient(self.broker, "p", self.version, persistent=False)
 
     def step(self) -> None:
         acts = [self.publish, self.pass_time, self.lag, self.commit, self.crash, self.fail, self.full]
@@ -133,7 +133,7 @@ class Walk:
                 assert [self.due[n] for n in came] == sorted(self.due[n] for n in came), f"{name}: out of order"
 
     def drain(self, name: str) -> list[int]:
-        station = Station(self.broker, name)
+        station = TimedClient(self.broker, name)
         came: list[int] = []
         packets = station.early
         while packets:

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule, Uplink
-from gateway.doctor.diagnostics import told
+from gateway.doctor.diagnostics import collect
 from gateway.doctor.finding import ALWAYS, AWAY_TOO_LONG, COLLECTOR_AWAY, GATEWAY_KILLED, YES
 from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
@@ -176,7 +176,7 @@ def status(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
 
 def verdicts(plant: Plant, status: dict[str, Any]) -> dict[Flow, dict[str, Any]]:
     settings = load(Sources(sets=tuple(f"{name}={value}" for name, value in plant.settings.items())), {})
-    answer = json.loads(json.dumps(told(plant.b.router.facts(plant.b.now), status, settings, ()), default=list))
+    answer = json.loads(json.dumps(collect(plant.b.router.facts(plant.b.now), status, settings, ()), default=list))
     flows = report(answer, Ask(outage_s=OUTAGE_S))["flows"]
     return {(flow["publisher"], topic, flow["collector"]): flow for flow in flows for topic in flow["topics"]}
 

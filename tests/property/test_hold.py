@@ -11,7 +11,7 @@ from typing import final
 import pytest
 
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 WALKS = int(os.environ.get("FOREBAY_WALKS", "40"))
@@ -25,7 +25,7 @@ class Receiver:
 
     def __init__(self, name: str, version: int, promptness: float, window: int) -> None:
         self.name, self.version, self.promptness, self.window = name, version, promptness, window
-        self.station: Station | None = None
+        self.station: TimedClient | None = None
         self.since = 1  # the first message that it must get
         self.last: dict[str, int] = {}  # of this connection, by publisher: one may be pushed back while others are not
         self.pending: list[tuple[int, int]] = []  # packet id, number
@@ -35,7 +35,7 @@ class Receiver:
         self.last.clear()
         self.pending.clear()
         props = [(mqtt.RECEIVE_MAXIMUM, self.window)] if self.version == 5 else []
-        self.station = Station(broker, self.name, self.version, props=props)
+        self.station = TimedClient(broker, self.name, self.version, props=props)
 
     def look(self) -> None:
         if self.station is None:
@@ -70,11 +70,11 @@ class Publisher:
     def __init__(self, name: str, version: int) -> None:
         self.name, self.version = name, version
         self.flight: dict[int, int] = {}
-        self.station: Station | None = None
+        self.station: TimedClient | None = None
 
     def connect(self, broker: MemoryBroker) -> None:
         self.flight.clear()
-        self.station = Station(broker, self.name, self.version, persistent=False)
+        self.station = TimedClient(broker, self.name, self.version, persistent=False)
 
     def look(self) -> list[int]:
         """The numbers that were acknowledged since the last look."""

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from gateway.imports import emqx, environment, hocon, tbmq
 from gateway.imports.convert import convert
-from gateway.imports.table import Given, ImportFileError, Origin
+from gateway.imports.table import FileSetting, ImportFileError, SourceBroker
 
 _KEYS = [row.key for row in emqx.EMQX.rows] + [row.env for row in tbmq.TBMQ.rows]
 _PIECES = ["{", "}", "[", "]", "=", ":", ",", ".", '"', '"""', "\\", "\n", "#", "//", "${", "$", "- ", " ", "&a", "*a"]
@@ -16,7 +16,7 @@ def _one_line(error: ImportFileError) -> None:
     assert str(error) and "\n" not in str(error)
 
 
-def _converted(origin: Origin, items: list[Given]) -> None:
+def _converted(origin: SourceBroker, items: list[FileSetting]) -> None:
     try:
         result = convert(origin, items)
     except ImportFileError as error:
@@ -50,9 +50,9 @@ def test_environment(text: str) -> None:
 
 @given(st.sampled_from([row.key for row in emqx.EMQX.rows]), st.text())
 def test_values_of_emqx(key: str, text: str) -> None:
-    _converted(emqx.EMQX, [Given(key, text, 1)])
+    _converted(emqx.EMQX, [FileSetting(key, text, 1)])
 
 
 @given(st.sampled_from([row.key for row in tbmq.TBMQ.rows]), st.text())
 def test_values_of_tbmq(key: str, text: str) -> None:
-    _converted(tbmq.TBMQ, [Given(key, text, 1)])
+    _converted(tbmq.TBMQ, [FileSetting(key, text, 1)])

@@ -145,7 +145,7 @@ def _write(source: Unpacked, bmap: Bmap | None, disk: _Target, progress: Progres
             else:
                 disk.put(offset, data, digest)
             done, end = done + len(data), offset + len(data)
-            progress("write", done, total or max(done, _guess(source, done)))
+            progress("write", done, total or max(done, _estimate_size(source, done)))
     image_bytes = bmap.image_bytes if bmap is not None else end
     if not disk.is_disk:
         os.ftruncate(disk.descriptor, image_bytes)
@@ -156,7 +156,7 @@ def _write(source: Unpacked, bmap: Bmap | None, disk: _Target, progress: Progres
     return image_bytes
 
 
-def _guess(source: Unpacked, done: int) -> int:
+def _estimate_size(source: Unpacked, done: int) -> int:
     """Estimate the image size from the share of the compressed file read so far."""
     position = source.position()
     return done * source.packed_bytes // position if position else 0
@@ -178,18 +178,18 @@ def _mapped(source: Unpacked, bmap: Bmap) -> Iterator[tuple[int, bytes, bytes]]:
     offset = 0
     for extent in bmap.extents:
         while offset < extent.start:
-            offset += len(_some(source, min(CHUNK_BYTES, extent.start - offset), offset, bmap))
+            offset += len(_read_exactly(source, min(CHUNK_BYTES, extent.start - offset), offset, bmap))
         total = hashlib.new(bmap.hash)
         while offset < extent.end:
             want = min(CHUNK_BYTES if offset >= HEAD_BYTES else HEAD_BYTES - offset, extent.end - offset)
-            data = _some(source, want, offset, bmap)
+            data = _read_exactly(source, want, offset, bmap)
             total.update(data)
             yield offset, data, hashlib.sha256(data).digest()
             offset += len(data)
         _compare(source.path, extent, total.hexdigest())
 
 
-def _some(source: Unpacked, want: int, offset: int, bmap: Bmap) -> bytes:
+def _read_exactly(source: Unpacked, want: int, offset: int, bmap: Bmap) -> bytes:
     """Read exactly this many bytes. Raises ImageError."""
     data = source.read(want)
     if len(data) < want:

@@ -23,7 +23,7 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import print_error
 from gateway.client import Client, Subscription
-from gateway.collect.collector import Collector, Identity
+from gateway.collect.collector import ClientIdFile, Collector
 from gateway.collect.files import FileError, file_at
 from gateway.core.base.limits import NEVER
 from gateway.settings.kinds import Duration
@@ -74,7 +74,7 @@ def collect(
     if len(wanted_id.encode()) > 128 or not wanted_id.isprintable() or wanted_id != wanted_id.strip():
         raise UsageError("--id: expected at most 128 bytes of printable text")
     password, tls = password_of(user, password_file), tls_with(tls_ca)
-    identity = Identity(into)
+    identity = ClientIdFile(into)
     try:
         file = file_at(into)
         client_id = identity.take(wanted_id)

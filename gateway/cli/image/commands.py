@@ -39,7 +39,7 @@ def build(
 ) -> None:
     """Build an image, with its block map, bill of materials and signature beside it. Needs root."""
     try:
-        from gateway.image.build import Order, source_epoch
+        from gateway.image.build import BuildRequest, source_epoch
     except ModuleNotFoundError as error:
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     from gateway.image.build import build as build_image
@@ -55,7 +55,7 @@ def build(
         if not package.is_file():
             raise UsageError(f"--deb {package}: expected a .deb file")
     try:
-        order = Order(
+        order = BuildRequest(
             plan=read_plan(tree / "images", board),
             tree=tree,
             packages=[package.resolve() for package in packages],

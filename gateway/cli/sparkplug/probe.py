@@ -15,9 +15,9 @@ import typer
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
-from gateway.commission.probe import STEPS, Ask, Do, Plan, Probe, Tell
-from gateway.commission.probe_events import Eyes
-from gateway.commission.probe_verdict import Judged, draft, judge, name_of
+from gateway.commission.probe import STEPS, ConnectionAction, OutputLine, Plan, Probe, Question
+from gateway.commission.probe_events import ProbeEventReader
+from gateway.commission.probe_verdict import ProbeVerdict, draft, judge, name_of
 from gateway.commission.profiles import as_toml, schema
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import probes, profiles
@@ -76,7 +76,7 @@ def probe(
     gateway = gateway_at(config, data_dir)
     with _probing(gateway, node, client_id) as opened:
         typer.echo(f"{shown(node)}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
-        eyes = Eyes()
+        eyes = ProbeEventReader()
         machine = Probe(node, plan, opened["now"])
         _run(gateway, opened["id"], machine, eyes, yes)
     findings = machine.findings
@@ -135,7 +135,7 @@ def _probing(gateway: Target, node: str, client_id: str) -> Iterator[dict[str, A
             gateway.call(probes.stop, opened["id"])
 
 
-def _run(gateway: Target, id: str, machine: Probe, eyes: Eyes, yes: bool) -> None:
+def _run(gateway: Target, id: str, machine: Probe, eyes: ProbeEventReader, yes: bool) -> None:
     missed = 0
     while not machine.done:
         response = gateway.call(probes.events, id)
@@ -148,16 +148,16 @@ def _run(gateway: Target, id: str, machine: Probe, eyes: Eyes, yes: bool) -> Non
             typer.echo(f"{missed} messages were missed: they arrived faster than the probe could read them", err=True)
         machine.tick(response["now"])
         for output in machine.take():
-            if isinstance(output, Do):
+            if isinstance(output, ConnectionAction):
                 _do(gateway, id, output)
-            elif isinstance(output, Tell):
+            elif isinstance(output, OutputLine):
                 typer.echo(shown(output.text), err=True)
             else:
                 machine.answer(_ask(output, yes))
         time.sleep(POLL_S)
 
 
-def _do(gateway: Target, id: str, do: Do) -> None:
+def _do(gateway: Target, id: str, do: ConnectionAction) -> None:
     try:
         gateway.call(probes.act, id, do.action)
     except RefusedError:
@@ -166,7 +166,7 @@ def _do(gateway: Target, id: str, do: Do) -> None:
             raise
 
 
-def _ask(question: Ask, yes: bool) -> bool:
+def _ask(question: Question, yes: bool) -> bool:
     if yes:
         return not question.by_hand
     typer.echo(f"{shown(question.text)} [y/N] ", err=True, nl=False)  # stdout is for the result
@@ -176,7 +176,7 @@ def _ask(question: Ask, yes: bool) -> bool:
     return line.strip().lower() in ("y", "yes")
 
 
-def _as_json(node: str, judged: Judged, findings: Any) -> dict[str, Any]:
+def _as_json(node: str, judged: ProbeVerdict, findings: Any) -> dict[str, Any]:
     values = dataclasses.asdict(findings)
     values["client_ids"] = sorted(values["client_ids"])
     return {"node": node, **dataclasses.asdict(judged), "findings": values}

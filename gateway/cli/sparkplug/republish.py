@@ -25,7 +25,7 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageError, settings_from
 from gateway.core.base.limits import NEVER
 from gateway.manage.operations.uplinks import uplink_named
-from gateway.republish.driver import Place, Republishing
+from gateway.republish.driver import BrokerEndpoint, RepublishDriver
 from gateway.republish.state_file import StateFileError, load
 from gateway.settings.kinds import Duration
 from sparkplug.actions import Refused
@@ -129,10 +129,12 @@ def republish(
     if (to is None) == (uplink is None):
         raise UsageError("expected either --to HOST or --uplink NAME")
     name, password = f"{id.group}-{id.node}", password_of(user, password_file)
-    local = Place(host, port, f"forebay-republish-{name}", user, password, tls_with(tls_ca), keep_alive)
+    local = BrokerEndpoint(host, port, f"forebay-republish-{name}", user, password, tls_with(tls_ca), keep_alive)
     if to is not None:
         password = password_of(to_user, to_password_file)
-        destinations = [Place(to, to_port, f"forebay-edge-{name}", to_user, password, tls_with(to_tls_ca), keep_alive)]
+        destinations = [
+            BrokerEndpoint(to, to_port, f"forebay-edge-{name}", to_user, password, tls_with(to_tls_ca), keep_alive)
+        ]
     else:
         destinations = _of_uplink(str(uplink), config, f"forebay-edge-{name}")
     try:
@@ -149,7 +151,7 @@ def republish(
         raise UsageError(f"{state}: a birth in it cannot be read: {error}") from None
 
 
-def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
+def _of_uplink(name: str, config: Path | None, client_id: str) -> list[BrokerEndpoint]:
     """Build destinations from an uplink's addresses and credentials. Raises UsageError and SettingsError."""
     from gateway.services.uplink.connect import DialError, tls_context
     from gateway.services.uplink.core_config import password_of as uplink_password
@@ -164,17 +166,19 @@ def _of_uplink(name: str, config: Path | None, client_id: str) -> list[Place]:
     except DialError as error:
         raise UsageError(f"uplink {name}: {error}") from None
     return [
-        Place(one.host, one.port, client_id, user, password, tls if one.tls else None, row.keep_alive_s, row.version)
+        BrokerEndpoint(
+            one.host, one.port, client_id, user, password, tls if one.tls else None, row.keep_alive_s, row.version
+        )
         for one in row.addresses
     ]
 
 
 async def _run(
-    machine: Republisher, local: Place, destinations: list[Place], filters: list[str], state: Path, expiry_s: int,
-    retry_s: float | None, duration_s: float | None, as_json: bool,
+    machine: Republisher, local: BrokerEndpoint, destinations: list[BrokerEndpoint], filters: list[str],
+    state: Path, expiry_s: int, retry_s: float | None, duration_s: float | None, as_json: bool,
 ) -> None:  # fmt: skip
     """Republish until stopped, then print the summary. Raises LostError, RefusedError, StateFileError."""
-    running = Republishing(
+    running = RepublishDriver(
         machine, local, destinations[0], filters=filters, state=state, expiry_s=expiry_s,
         others=destinations[1:], report=_reporter(machine),
         retry_s=math.inf if retry_s is None else retry_s, first_retry_s=FIRST_RETRY_S if retry_s is None else retry_s,

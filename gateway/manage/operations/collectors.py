@@ -6,7 +6,7 @@ from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.commission.collector_config import PAYLOADS, WITHOUT_SPARKPLUG, client_config
-from gateway.commission.collector_presets import Wanted, is_ours, rows
+from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import check_filter, split_share
@@ -60,7 +60,7 @@ def add(
     prefix = settings.decoded_prefix if decoded or settings.decoded_enabled else ""
     reads_decoded = bool(prefix) and any(sources_of(prefix, split_share(one)[1]) for one in filters)
     end = endpoint(gateway, host, tls)
-    wanted = Wanted(
+    wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
         end.ca_pem, payload, prefix if reads_decoded else "",
         max_inflight, drain_rate,
@@ -150,7 +150,7 @@ def _decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...
     return tuple(dict.fromkeys(filters)), {"decoded.enabled": True}
 
 
-def _host_settings(gateway: Gateway, wanted: Wanted, stand_in: bool) -> dict[str, object]:
+def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool) -> dict[str, object]:
     """Return the settings that give a primary host the data it has missed."""
     settings = gateway.settings
     if not wanted.host_id:
@@ -177,7 +177,7 @@ def _report_fault(gateway: Gateway, saved: dict[str, Any]) -> None:
         gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
 
 
-def _allow(settings: Settings, wanted: Wanted) -> None:
+def _allow(settings: Settings, wanted: CollectorSpec) -> None:
     """Grant read access to its topics. A user with its own rules is denied everything else.
 
     A primary host may also publish its STATE, and commands to the groups that it reads.

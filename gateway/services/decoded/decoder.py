@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.decoded_topics import metric_levels, source_topic
-from sparkplug._cache.interpreter import BIRTHS, Kind, Taken, take
+from sparkplug._cache.interpreter import BIRTHS, Interpreted, Kind, take
 from sparkplug._cache.last_values import Budget, NodeCache
 from sparkplug._cache.stored_message import Record
 from sparkplug._metrics.named_values import Dictionary
@@ -101,7 +101,7 @@ class Decoder:
                 cache.died(topic.device)  # its last birth precedes the node's
         return cache
 
-    def _take(self, cache: NodeCache, record: Record, topic: Topic) -> Taken:
+    def _take(self, cache: NodeCache, record: Record, topic: Topic) -> Interpreted:
         taken = take(cache, record, topic.type, topic.device)
         if topic.type in BIRTHS and taken.birth is not None:
             self._bytes += len(taken.birth.data) + SOURCE_BYTES

@@ -120,7 +120,7 @@ class Application:
         elif cursor is None:
             if filters:
                 cursor = await self._engine.open(self.client_id, filters, earliest, self._fresh)
-                if not self._there():
+                if not self._is_connected():
                     self._retired.append(cursor)
                     self.dirty = True
                     return
@@ -134,7 +134,7 @@ class Application:
         elif not self._missing(cursor.before):
             await cursor.narrow(filters)
 
-    def _there(self) -> bool:
+    def _is_connected(self) -> bool:
         """Check again after an await: the client may have disconnected."""
         return self._connected
 

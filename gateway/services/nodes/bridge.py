@@ -11,7 +11,7 @@ from gateway.services.nodes.commands import WriteError, write
 from gateway.services.nodes.host_state import KEY as HOST_KEY
 from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
-from gateway.services.nodes.rebirths import Asking, can_rebirth
+from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.services.replay.late import KEY as REPLAY
 from gateway.settings.table import Settings
 
@@ -35,7 +35,7 @@ class Bridge:
         self.notes = self.observer.load(found, alive_ms)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
-        self._asking = Asking(port, self.observer)
+        self._asking = RebirthScheduler(port, self.observer)
         self._counters_at = 0
         self._round: list[Node] = []  # whose counters are still to be looked at
         self._switching: dict[Node, int] = {}  # until when their data may predate a write

@@ -9,7 +9,7 @@ from sparkplug.topic import CERTIFICATES, MessageType, StateTopic, parse
 
 
 @final
-class _Born:
+class _BirthMetrics:
     """The metric definitions of a birth, by alias or else by name."""
 
     def __init__(self, payload: Payload) -> None:
@@ -29,7 +29,7 @@ class Names:
     """Must be given every message in arrival order, including the gateway's birth certificates."""
 
     def __init__(self) -> None:
-        self._births: dict[tuple[str, str | None], _Born] = {}
+        self._births: dict[tuple[str, str | None], _BirthMetrics] = {}
 
     def read(self, topic: str, payload: bytes) -> tuple[MessageType, str, str | None, Payload] | None:
         """Return a message's type, "group/edge node", device and named content, or None if it is not a node message.
@@ -44,7 +44,7 @@ class Names:
         types = born.types if born is not None and found.type not in _BIRTHS else {}
         content = decode(inflated(payload), types=types)
         if found.type in _BIRTHS:
-            self._births[key, found.device] = _Born(content)
+            self._births[key, found.device] = _BirthMetrics(content)
         elif born is not None:
             for metric in content.metrics:
                 _name(metric, born)
@@ -59,6 +59,6 @@ class Names:
 _BIRTHS = (MessageType.NBIRTH, MessageType.DBIRTH)
 
 
-def _name(metric: Metric, born: _Born) -> None:
+def _name(metric: Metric, born: _BirthMetrics) -> None:
     if metric.name is None and metric.alias is not None:
         metric.name = born.names.get(metric.alias)

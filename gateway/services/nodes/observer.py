@@ -145,7 +145,7 @@ class Observer:
         if seen.away is not None:
             start, why = seen.away
             self.refresh(event.node)
-            if why == HOST_OFFLINE or _speaks_at_0(facts):
+            if why == HOST_OFFLINE or _uses_qos_0(facts):
                 facts.lost(LossWindow(start, event.at, why))
             seen.away = None
         if facts.rebirths_answered < facts.rebirths_asked:
@@ -299,7 +299,7 @@ def _counted(seen: Observed, sources: Iterable[Source]) -> list[tuple[str, str, 
     return [(device, kind, counts) for device, types in found.items() for kind, counts in types.items()]
 
 
-def _speaks_at_0(facts: NodeFacts) -> bool:
+def _uses_qos_0(facts: NodeFacts) -> bool:
     """Tell whether the node's data uses QoS 0. Until data is seen, the QoS of its births decides."""
     qos = facts.data_qos()
     return facts.qos.get("NBIRTH", [0])[0] > 0 if qos is None else qos == 0

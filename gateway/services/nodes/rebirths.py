@@ -39,7 +39,7 @@ _IN_DOUBT: Final = (
 
 
 @final
-class _Hole:
+class _Gap:
     """A gap that may still be filled."""
 
     def __init__(self, node: Node, due: int, from_ms: int, to_ms: int) -> None:
@@ -51,7 +51,7 @@ class _Hole:
 
 
 @final
-class Asking:
+class RebirthScheduler:
     """``reorder_ms``: how long a message may be missing. At most ``per_minute`` requests for all nodes; 0 = none."""
 
     def __init__(self, port: BridgePort, observer: Observer) -> None:
@@ -60,7 +60,7 @@ class Asking:
         self._observer = observer
         self._per_minute = 0
         self._rebirths: Rebirths[str] = Rebirths()
-        self._holes: dict[str, _Hole] = {}
+        self._holes: dict[str, _Gap] = {}
         self._doubts: dict[Node, tuple[int, bool]] = {}  # when they are asked; also if the doubt is settled by then
         self._doubted: dict[str, int] = {}  # when they were last asked for that reason
         self._answering: set[str] = set()  # asked, and neither born nor dead since
@@ -79,7 +79,7 @@ class Asking:
         if kind == GAP:
             hole = self._holes.get(key)
             if hole is None:
-                hole = _Hole(event.node, now + self.reorder_ms, event.heard or event.at, event.at)
+                hole = _Gap(event.node, now + self.reorder_ms, event.heard or event.at, event.at)
                 self._holes[key] = hole
             hole.to_ms = event.at
             hole.missing += (event.b - event.a) % 256

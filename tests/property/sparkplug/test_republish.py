@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug._republish.device_names import own_device
-from sparkplug._republish.sources import Told
+from sparkplug._republish.sources import Output
 from sparkplug.actions import Action, Publish, Subscribe
 from sparkplug.check.checker import Checker
 from sparkplug.check.observed import Connected, Delivered, Disconnected, Published, Subscribed
@@ -177,7 +177,7 @@ class Stream(RuleBasedStateMachine):
         self.checker.see(Delivered("n", self.now, Publish("spBv1.0/G/NCMD/E", REBIRTH_COMMAND, 1, False)))
         self.say(self.machine.message("spBv1.0/G/NCMD/E", REBIRTH_COMMAND, self.now))
 
-    def say(self, actions: Iterable[Told]) -> None:
+    def say(self, actions: Iterable[Output]) -> None:
         for action in actions:
             if isinstance(action, Subscribe):
                 self.checker.see(Subscribed("n", self.now, action.filters))

@@ -10,7 +10,7 @@ EXPIRY_S = 3600
 
 
 @final
-class Station:
+class TimedClient:
     """One connection; ``persistent`` gives it a session that outlives it. ``connack`` is None while it is held back."""
 
     def __init__(

@@ -133,7 +133,7 @@ def answered(qos: int) -> list[str]:
 
 
 DIFFERENCES: Final = {
-    # test_retry_with_max_attempts_publishes_a_copy_at_once, test_retry_after_publishes_a_delayed_copy and test_at_the_cap... see the order
+    # the tests of retries, delays and dead letters above check the order
     "a copy is published": "before the original is acknowledged, and the broker has acknowledged it",
     # test_a_copy_that_waits_outlives_the_consumer
     "a copy waits for its delay": (

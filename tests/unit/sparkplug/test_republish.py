@@ -6,7 +6,7 @@ import pytest
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._codec.compression import COMPRESSED
 from sparkplug._metrics.metric_table import REBIRTH
-from sparkplug._republish.sources import Told, ToSource
+from sparkplug._republish.sources import Output, ToSource
 from sparkplug.actions import Publish, Refused
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, Template
@@ -45,7 +45,7 @@ class Rig:
         self.now += ms
         return self.said(self.machine.tick(self.now))
 
-    def said(self, actions: Sequence[Told]) -> list[tuple[str, dict[str, object], bool]]:
+    def said(self, actions: Sequence[Output]) -> list[tuple[str, dict[str, object], bool]]:
         """``TYPE[/DEVICE]``, values by name, all of them historical."""
         found = []
         for action in actions:
@@ -68,7 +68,7 @@ class Rig:
         return sorted(self.machine.settled())  # type: ignore[type-var]
 
 
-def refused(actions: Sequence[Told]) -> list[str]:
+def refused(actions: Sequence[Output]) -> list[str]:
     return [one.reason for one in actions if isinstance(one, Refused)]
 
 

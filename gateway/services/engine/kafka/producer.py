@@ -179,14 +179,14 @@ class Writer:
                 break
             last = number
         sent = await producer.send_batch(batch, lane.topic, partition=0)
-        sent.add_done_callback(_heard)
+        sent.add_done_callback(_retrieve_exception)
         lane.pending = Pending(sent, last, batch.record_count(), ahead)
 
     async def close(self) -> None:
         await self._discard()
 
 
-def _heard(sent: "asyncio.Future[object]") -> None:
+def _retrieve_exception(sent: "asyncio.Future[object]") -> None:
     """Retrieve the exception of a future that may have no waiter left."""
     if not sent.cancelled():
         sent.exception()

@@ -1,24 +1,24 @@
 from pathlib import Path
 
-from gateway.appliance.update_history import CONFIRMED, HISTORY_MAX, Journal, Pending, Version, read_journal
+from gateway.appliance.update_history import CONFIRMED, HISTORY_MAX, Pending, UpdateHistory, Version, read_history
 
 
 def test_history_round_trip(tmp_path: Path) -> None:
-    journal = read_journal(tmp_path / "update")
-    assert journal == Journal(tmp_path / "update")
+    journal = read_history(tmp_path / "update")
+    assert journal == UpdateHistory(tmp_path / "update")
     journal.slots = {"b": Version("1.3.0", 4, 3)}
     journal.pending = Pending("b", "1.3.0", "boot", True)
     journal.write()
-    assert read_journal(tmp_path / "update") == journal
+    assert read_history(tmp_path / "update") == journal
     journal.end("1.3.0", CONFIRMED, "healthy", "2026-11-30")
     journal.write()
-    found = read_journal(tmp_path / "update")
+    found = read_history(tmp_path / "update")
     assert found == journal
     assert (found.pending, found.ended[0].outcome) == (None, CONFIRMED)
 
 
 def test_history_is_bounded(tmp_path: Path) -> None:
-    journal = Journal(tmp_path)
+    journal = UpdateHistory(tmp_path)
     for number in range(HISTORY_MAX + 5):
         journal.end(str(number), CONFIRMED, "", "")
     assert [row.version for row in journal.ended] == [str(number) for number in range(5, HISTORY_MAX + 5)]
@@ -27,4 +27,4 @@ def test_history_is_bounded(tmp_path: Path) -> None:
 def test_damaged_history_reads_as_empty(tmp_path: Path) -> None:
     for text in ("", "nonsense", "[]", '{"slots": {}}', '{"slots": {"a": 1}, "pending": null, "ended": []}'):
         (tmp_path / "state.json").write_text(text)
-        assert read_journal(tmp_path) == Journal(tmp_path)
+        assert read_history(tmp_path) == UpdateHistory(tmp_path)

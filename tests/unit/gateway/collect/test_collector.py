@@ -9,7 +9,7 @@ import pytest
 
 from gateway.client import Properties
 from gateway.client.inbound import Incoming
-from gateway.collect.collector import Collector, Identity
+from gateway.collect.collector import ClientIdFile, Collector
 from gateway.collect.files import FileError, Row
 from gateway.mqtt import packets
 from gateway.mqtt.encode import make_publish
@@ -177,25 +177,25 @@ async def test_user_properties_that_only_look_like_an_ingest_id(id: str, receive
 
 
 def test_a_client_id_for_the_life_of_the_output(tmp_path: Path) -> None:
-    first = Identity(tmp_path / "m.db")
+    first = ClientIdFile(tmp_path / "m.db")
     client_id = first.take()
     assert client_id.startswith("collect-") and len(client_id) == 44
     with pytest.raises(FileError, match=r"m\.db\.id: in use by another collector"):
-        Identity(tmp_path / "m.db").take()
+        ClientIdFile(tmp_path / "m.db").take()
     first.release()
-    again = Identity(tmp_path / "m.db")
+    again = ClientIdFile(tmp_path / "m.db")
     assert again.take() == client_id
     again.release()
-    assert Identity(tmp_path / "n.db").take() != client_id
+    assert ClientIdFile(tmp_path / "n.db").take() != client_id
     (tmp_path / "m.db.id").write_bytes(b"\xff")
     with pytest.raises(FileError, match="expected a client id"):
-        Identity(tmp_path / "m.db").take()
+        ClientIdFile(tmp_path / "m.db").take()
     with pytest.raises(FileError, match=r"no/m\.db\.id: cannot be written"):
-        Identity(tmp_path / "no" / "m.db").take()
+        ClientIdFile(tmp_path / "no" / "m.db").take()
 
 
 def test_a_chosen_client_id_is_kept_and_never_silently_changed(tmp_path: Path) -> None:
-    identity = Identity(tmp_path / "line.db")
+    identity = ClientIdFile(tmp_path / "line.db")
     for wanted in ("historian", "", "historian"):
         assert identity.take(wanted) == "historian"
         identity.release()

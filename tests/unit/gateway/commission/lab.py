@@ -4,7 +4,7 @@ import dataclasses
 from collections.abc import Callable
 from typing import final
 
-from gateway.commission.probe import Ask, Do, Plan, Probe, Tell
+from gateway.commission.probe import ConnectionAction, OutputLine, Plan, Probe, Question
 from gateway.commission.probe_events import Closed, Connected, Message, Refused, Sighting
 
 STEP_MS = 50
@@ -198,14 +198,15 @@ class Lab:
     """Runs a probe to its end; ``told`` are its lines, ``asked`` its questions, ``done`` the actions."""
 
     def __init__(
-        self, policy: Policy, plan: Plan = SHORT, answer: Callable[[Ask], bool] = lambda _: True, limit_s: int = 600,
+        self, policy: Policy, plan: Plan = SHORT, answer: Callable[[Question], bool] = lambda _: True,
+        limit_s: int = 600,
         lag_ms: int = 0,
     ) -> None:  # fmt: skip
         """``lag_ms`` passes before each action takes effect."""
         self.device = Device(policy)
         self.probe = Probe("plant/press", plan, 0)
         self.told: list[str] = []
-        self.asked: list[Ask] = []
+        self.asked: list[Question] = []
         self.done: list[str] = []
         self.now = 0
         unread: list = []
@@ -217,13 +218,13 @@ class Lab:
             unread = []
             self.probe.tick(self.now)
             for output in self.probe.take():
-                if isinstance(output, Do):
+                if isinstance(output, ConnectionAction):
                     self.done.append(output.action)
                     for _ in range(lag_ms // STEP_MS):
                         self.now += STEP_MS
                         unread += self.device.step(self.now)
                     self.device.do(output.action, self.now)
-                elif isinstance(output, Tell):
+                elif isinstance(output, OutputLine):
                     self.told.append(output.text)
                 else:
                     self.asked.append(output)

@@ -7,10 +7,10 @@ import pytest
 import yaml
 
 from gateway.commission.collector_config import client_config
-from gateway.commission.collector_presets import Wanted, is_ours, rows
+from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
 from gateway.settings.collector import PRODUCTS
 
-WANTED = Wanted("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.1", 1883, 8 * 3600)
+WANTED = CollectorSpec("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.1", 1883, 8 * 3600)
 
 
 @pytest.mark.parametrize("product", PRODUCTS)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from gateway.commission.guarantee_levels import VERDICTS, Probed, Standing, Step, outcome, stand
+from gateway.commission.guarantee_levels import VERDICTS, NodeLevel, Probed, Step, outcome, stand
 from gateway.commission.profiles import Ncmd, Profile, load, parse, schema
 from gateway.services.nodes.facts import LossWindow, NodeFacts
 
@@ -39,7 +39,7 @@ def facts(qos: int | None = None, **known: Any) -> NodeFacts:
     return seen
 
 
-def steps(standing: Standing) -> list[Step]:
+def steps(standing: NodeLevel) -> list[Step]:
     return [advice.to for advice in standing.advice]
 
 

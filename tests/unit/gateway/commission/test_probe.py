@@ -4,15 +4,15 @@ import dataclasses
 
 import pytest
 
-from gateway.commission.probe import STEPS, Ask
-from gateway.commission.probe_verdict import Judged, judge
+from gateway.commission.probe import STEPS, Question
+from gateway.commission.probe_verdict import ProbeVerdict, judge
 from tests.unit.gateway.commission.lab import SHORT, Lab, Policy
 
 NATIVE = Policy(qos=0, historical=True)
 LOSSY = Policy(qos=0, queue="none")
 
 
-def judged(lab: Lab) -> Judged:
+def judged(lab: Lab) -> ProbeVerdict:
     return judge(lab.probe.findings)
 
 
@@ -52,7 +52,7 @@ def test_probe_does_nothing_without_confirmation() -> None:
     lab = Lab(Policy(), answer=lambda _: False)
     assert len(lab.asked) == 1
     assert lab.done == []
-    assert judged(lab) == Judged("unknown", "none", ("ended early: declined by the user",))
+    assert judged(lab) == ProbeVerdict("unknown", "none", ("ended early: declined by the user",))
 
 
 def test_no_restart_by_hand_leaves_that_step_out() -> None:
@@ -107,7 +107,7 @@ def test_overflow_tells_size_and_policy(drops: str) -> None:
     assert overflow is not None
     assert overflow.dropped == drops
     assert 45 <= overflow.late <= 50
-    assert lab.asked[-1] == Ask("Keep the node offline for 60 s to measure its buffer?")
+    assert lab.asked[-1] == Question("Keep the node offline for 60 s to measure its buffer?")
 
 
 def test_overflow_is_asked_for_by_itself() -> None:

@@ -3,7 +3,7 @@
 import base64
 from typing import Any
 
-from gateway.commission.probe_events import Closed, Connected, Eyes, Message, Refused
+from gateway.commission.probe_events import Closed, Connected, Message, ProbeEventReader, Refused
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
@@ -33,7 +33,7 @@ BIRTH = Payload(
 )
 
 
-def read(eyes: Eyes, event: dict[str, Any]) -> Message:
+def read(eyes: ProbeEventReader, event: dict[str, Any]) -> Message:
     sighting = eyes.see(event)
     assert isinstance(sighting, Message)
     return sighting
@@ -45,16 +45,16 @@ def test_a_connection_with_its_will() -> None:
         "kind": "connected", "at": 3, "connection": 2, "client_id": "press", "version": 5, "clean": False,
         "keep_alive_s": 30, "will_qos": 1, "will": base64.b64encode(will).decode(),
     }  # fmt: skip
-    assert Eyes().see(event) == Connected(3, 2, "press", 5, False, 30, 1, 7)
+    assert ProbeEventReader().see(event) == Connected(3, 2, "press", 5, False, 30, 1, 7)
     for nothing in (None, base64.b64encode(b"\xff\xff").decode()):
-        sighting = Eyes().see({**event, "will": nothing})
+        sighting = ProbeEventReader().see({**event, "will": nothing})
         assert isinstance(sighting, Connected) and sighting.will_bdseq is None
-    assert Eyes().see({"kind": "closed", "at": 4}) == Closed(4)
-    assert Eyes().see({"kind": "refused", "at": 4}) == Refused(4)
+    assert ProbeEventReader().see({"kind": "closed", "at": 4}) == Closed(4)
+    assert ProbeEventReader().see({"kind": "refused", "at": 4}) == Refused(4)
 
 
 def test_a_birth_and_data_by_alias() -> None:
-    eyes = Eyes()
+    eyes = ProbeEventReader()
     birth = read(eyes, published("spBv1.0/g/NBIRTH/e", BIRTH, qos=0))
     assert (birth.type, birth.device, birth.seq, birth.bdseq, birth.bdseq_type) == ("NBIRTH", "", 0, 7, DataType.Int64)
     assert birth.integers == {"Counter": (1,)}, "a boolean does not count, and bdSeq is none of the data"
@@ -65,7 +65,7 @@ def test_a_birth_and_data_by_alias() -> None:
 
 
 def test_the_metrics_of_devices_are_told_apart() -> None:
-    eyes = Eyes()
+    eyes = ProbeEventReader()
     for device, alias in (("a", 1), ("b", 2)):
         read(eyes, published(f"spBv1.0/g/DBIRTH/e/{device}", Payload(1, [metric("n", 0, alias=alias)], 1)))
     found = read(eyes, published("spBv1.0/g/DDATA/e/b", Payload(1, [metric(None, 5, alias=2)], 2)))
@@ -74,22 +74,25 @@ def test_the_metrics_of_devices_are_told_apart() -> None:
 
 def test_a_metric_may_come_several_times_in_a_message() -> None:
     history = [metric("n", value, timestamp=value, is_historical=True) for value in (4, 5, 6)]
-    found = read(Eyes(), published("spBv1.0/g/NDATA/e", Payload(9, history, 1)))
+    found = read(ProbeEventReader(), published("spBv1.0/g/NDATA/e", Payload(9, history, 1)))
     assert (found.integers, found.historical, found.made_at) == ({"n": (4, 5, 6)}, True, 4)
 
 
 def test_unknown_alias_has_no_name() -> None:
-    assert read(Eyes(), published("spBv1.0/g/NDATA/e", Payload(1, [metric(None, 5, alias=2)], 2))).integers == {}
+    assert (
+        read(ProbeEventReader(), published("spBv1.0/g/NDATA/e", Payload(1, [metric(None, 5, alias=2)], 2))).integers
+        == {}
+    )
 
 
 def test_history_is_marked_by_any_metric_of_it() -> None:
     payload = Payload(9, [metric("a", 1, timestamp=7), metric("b", 2, timestamp=5, is_historical=True)], 1)
-    found = read(Eyes(), published("spBv1.0/g/NDATA/e", payload))
+    found = read(ProbeEventReader(), published("spBv1.0/g/NDATA/e", payload))
     assert (found.historical, found.made_at) == (True, 5)
 
 
 def test_a_repetition_has_the_same_digest_whatever_its_flags() -> None:
-    eyes = Eyes()
+    eyes = ProbeEventReader()
     payload = Payload(1, [metric("n", 1)], 1)
     first = read(eyes, published("spBv1.0/g/NDATA/e", payload))
     again = read(eyes, published("spBv1.0/g/NDATA/e", payload, dup=True, connection=3, at=9, qos=2))
@@ -98,7 +101,7 @@ def test_a_repetition_has_the_same_digest_whatever_its_flags() -> None:
 
 
 def test_non_sparkplug_messages_are_skipped() -> None:
-    eyes = Eyes()
+    eyes = ProbeEventReader()
     for topic in ("other/topic", "spBv1.0/g/NDATA", "spBv1.0/g/NDATA/e/d/x", "spBv1.0/STATE/host"):
         assert eyes.see(published(topic, Payload(1))) is None
     assert eyes.see(published("spBv1.0/g/NDATA/e", b"\xff\xff")) is None

@@ -3,12 +3,12 @@
 from gateway.core.model.engine_state import CLOSED, ENDED, ENGINE_ID, FILTERS, KNOWN, OPENED
 from tests.support.core.engine_rig import application, come_up, keep, payloads, port_of, taken, with_engine
 from tests.support.core.memory import MemoryBroker, entries
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
-def publisher(broker: MemoryBroker) -> Station:
-    return Station(broker, "p", persistent=False)
+def publisher(broker: MemoryBroker) -> TimedClient:
+    return TimedClient(broker, "p", persistent=False)
 
 
 def stored(broker: MemoryBroker) -> list[bytes]:
@@ -34,7 +34,7 @@ def test_publisher_waits_for_the_engine_and_nothing_is_written_locally() -> None
 
 def test_local_disk_acknowledges_for_a_slow_local_reader() -> None:
     broker = with_engine()
-    device = Station(broker, "device", persistent=True)
+    device = TimedClient(broker, "device", persistent=True)
     device.subscribe("plant/#")
     p = publisher(broker)
     used = p.publish("plant/a", b"1")
@@ -233,7 +233,7 @@ def test_removed_engine_session_is_recreated() -> None:
     assert broker.router.remove_session(ENGINE_ID, broker.now)
     come_up(broker)
     assert taken(broker) == []
-    Station(broker, "q", persistent=False).publish("plant/a", b"2")
+    TimedClient(broker, "q", persistent=False).publish("plant/a", b"2")
     assert payloads(taken(broker)) == [b"2"]
 
 
@@ -248,6 +248,6 @@ def test_backlog_without_an_engine_is_kept_and_reported() -> None:
 
 def test_engine_client_id_is_reserved() -> None:
     broker = with_engine()
-    station = Station(broker, ENGINE_ID)
+    station = TimedClient(broker, ENGINE_ID)
     assert station.connack is not None
     assert station.connack["code"] == 0x85

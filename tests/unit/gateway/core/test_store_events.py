@@ -1,14 +1,14 @@
 """Actions that wait for a commit continue once it is on disk, and not before."""
 
 from tests.support.core.core_rig import broker, connect, core_of, session_of
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
 def test_acknowledgements_leave_with_their_commit_and_in_order() -> None:
     b = broker()
     connect(b, "away").subscribe("t", qos=1)
-    giver = Station(b, "giver")
+    giver = TimedClient(b, "giver")
     b.hold()
     first = [giver.publish("t"), giver.publish("t")]
     assert giver.come() == []
@@ -28,7 +28,7 @@ def test_packet_ids_may_be_used_when_their_block_is_on_disk() -> None:
 def test_disconnected_client_gets_nothing() -> None:
     b = broker()
     connect(b, "away").subscribe("t", qos=1)
-    giver = Station(b, "giver")
+    giver = TimedClient(b, "giver")
     b.hold()
     giver.publish("t")
     giver.drop()

@@ -2,7 +2,7 @@
 
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 
 
 def rig(*names: str) -> MemoryBroker:
@@ -18,7 +18,7 @@ def rig(*names: str) -> MemoryBroker:
 def asked(b: MemoryBroker, name: str) -> list[tuple[int, list[int]]]:
     """Return the pending read for a client that reconnects."""
     b.hold()
-    Station(b, name)
+    TimedClient(b, name)
     batch, b.submitted = b.submitted, None
     assert batch is not None
     b.store.apply(batch)
@@ -60,5 +60,5 @@ def test_reconnected_client_reads_again() -> None:
     b.router.on_segments(token, b.store.read_now(ids), b.now)
     assert not backlog_of(b, "s").held
     b.release()
-    back = Station(b, "s")
+    back = TimedClient(b, "s")
     assert back.take() == [b"%d" % n for n in range(9)]

@@ -5,16 +5,16 @@ from typing import Any
 
 from gateway.core.status.diagnostics import facts
 from gateway.core.status.report import status
-from gateway.doctor.diagnostics import told
+from gateway.doctor.diagnostics import collect
 from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
 from gateway.settings.table import Sources, load
 from tests.support.core.core_rig import broker, connect, core_of
 
 
-def read(told: dict[str, Any]) -> Any:
+def read(collect: dict[str, Any]) -> Any:
     """Return the diagnostics after a round trip through JSON."""
-    return json.loads(json.dumps(told, default=list))
+    return json.loads(json.dumps(collect, default=list))
 
 
 def examined(
@@ -38,7 +38,7 @@ def examined(
     found["safe_mode"], found["read_only"] = None, None
     found["wear"] = {"life_left": left, "years_left": None, "day_bytes": None, "spares_low": False}
     settings = load(Sources(sets=sets), {})
-    return report(read(told(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
+    return report(read(collect(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
 
 
 def test_correct_and_faulty_plant() -> None:

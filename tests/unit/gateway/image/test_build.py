@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.image.build import alone_in, source_epoch
+from gateway.image.build import locked_work_folder, source_epoch
 from gateway.image.plan import BuildError
 
 TOP = Path(__file__).parents[4]
@@ -10,7 +10,11 @@ TOP = Path(__file__).parents[4]
 
 def test_one_build_at_a_time_in_a_folder(tmp_path: Path) -> None:
     for _ in range(2):
-        with alone_in(tmp_path / "out"), pytest.raises(BuildError, match="another build"), alone_in(tmp_path / "out"):
+        with (
+            locked_work_folder(tmp_path / "out"),
+            pytest.raises(BuildError, match="another build"),
+            locked_work_folder(tmp_path / "out"),
+        ):
             pass
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.image.initrd import Entry, dependencies, entries, kept, module_name, named, newc
+from gateway.image.initrd import CpioEntry, dependencies, entries, kept, module_name, named, newc
 
 DEP = """kernel/fs/ext4/ext4.ko: kernel/fs/jbd2/jbd2.ko kernel/lib/crc16.ko
 kernel/fs/jbd2/jbd2.ko:
@@ -81,10 +81,10 @@ def unpacked(data: bytes) -> dict[str, tuple[int, bytes]]:
 
 def test_cpio_format() -> None:
     some = [
-        Entry("a", 0o040755),
-        Entry("a/bc", 0o100600, b"x" * 5),
-        Entry("c", 0o120777, b"a/bc"),
-        Entry("d", 0o100644),
+        CpioEntry("a", 0o040755),
+        CpioEntry("a/bc", 0o100600, b"x" * 5),
+        CpioEntry("c", 0o120777, b"a/bc"),
+        CpioEntry("d", 0o100644),
     ]
     data = newc(some)
     assert len(data) % 4 == 0

@@ -3,14 +3,14 @@
 import pytest
 
 from gateway.imports.convert import convert, shown
-from gateway.imports.readings import Priorities, Whole
-from gateway.imports.table import Given, ImportFileError, Mapped, Origin, Unmapped
+from gateway.imports.readings import Integer, Priorities
+from gateway.imports.table import FileSetting, ImportFileError, Mapped, SourceBroker, Unmapped
 
-_ORIGIN = Origin(
+_ORIGIN = SourceBroker(
     "Other",
     [
-        Mapped("window", "mqtt.max_inflight", Whole(1), "it counts otherwise", "WINDOW"),
-        Mapped("later", "mqtt.no_such_setting", Whole(1)),
+        Mapped("window", "mqtt.max_inflight", Integer(1), "it counts otherwise", "WINDOW"),
+        Mapped("later", "mqtt.no_such_setting", Integer(1)),
         Mapped("table", "mqtt.no_such_setting", Priorities()),
         Unmapped("cache.*", "there is no cache"),
     ],
@@ -18,26 +18,26 @@ _ORIGIN = Origin(
 
 
 def test_only_non_default_values_are_written_with_their_origin() -> None:
-    assert list(convert(_ORIGIN, [Given("WINDOW", "64", 3)]).toml()) == [
+    assert list(convert(_ORIGIN, [FileSetting("WINDOW", "64", 3)]).toml()) == [
         '# WINDOW = "64" (line 3)',
         "mqtt.max_inflight = 64",
     ]
-    assert list(convert(_ORIGIN, [Given("window", "32", 3)]).toml()) == []
+    assert list(convert(_ORIGIN, [FileSetting("window", "32", 3)]).toml()) == []
 
 
 def test_of_a_key_given_twice_the_last_counts() -> None:
-    given = [Given("window", "64", 3), Given("window", "32", 4)]
+    given = [FileSetting("window", "64", 3), FileSetting("window", "32", 4)]
     assert list(convert(_ORIGIN, given).toml()) == []
     assert list(convert(_ORIGIN, given[::-1]).toml()) == ['# window = "64" (line 3)', "mqtt.max_inflight = 64"]
 
 
 def test_each_key_that_does_not_carry_over_is_one_remark() -> None:
     given = [
-        Given("window", "64", 1),
-        Given("cache.size", "1", 2),
-        Given("later", "5", 3),
-        Given("other\x1b[2J\nkey", "x", 4),
-        Given("WINDOW", None, 5),
+        FileSetting("window", "64", 1),
+        FileSetting("cache.size", "1", 2),
+        FileSetting("later", "5", 3),
+        FileSetting("other\x1b[2J\nkey", "x", 4),
+        FileSetting("WINDOW", None, 5),
     ]
     assert convert(_ORIGIN, given).remarks == [
         "line 1: window: mqtt.max_inflight differs: it counts otherwise",
@@ -49,7 +49,7 @@ def test_each_key_that_does_not_carry_over_is_one_remark() -> None:
 
 
 def test_a_value_beyond_our_range_is_a_remark() -> None:
-    result = convert(_ORIGIN, [Given("window", "70000", 1)])
+    result = convert(_ORIGIN, [FileSetting("window", "70000", 1)])
     assert not result.taken
     assert result.remarks == [
         'line 1: window: no counterpart for "70000": '
@@ -60,16 +60,16 @@ def test_a_value_beyond_our_range_is_a_remark() -> None:
 @pytest.mark.parametrize(
     ("given", "line"),
     [
-        (Given("window", "0", 9), 'line 9: window = "0": expected an integer >= 1'),
-        (Given("window", "many\n", 9), 'line 9: window = "many\\n": expected an integer >= 1'),
-        (Given("later", "x", 9), 'line 9: later = "x": expected an integer >= 1'),
+        (FileSetting("window", "0", 9), 'line 9: window = "0": expected an integer >= 1'),
+        (FileSetting("window", "many\n", 9), 'line 9: window = "many\\n": expected an integer >= 1'),
+        (FileSetting("later", "x", 9), 'line 9: later = "x": expected an integer >= 1'),
         (
-            Given("table", {"a/b": "0"}, 9),
+            FileSetting("table", {"a/b": "0"}, 9),
             'line 9: table = "a/b" = 0: expected "disabled" or a table of topics with a priority from 1 to 255 each',
         ),
     ],
 )
-def test_bad_input_names_line_key_value_and_allowed_values(given: Given, line: str) -> None:
+def test_bad_input_names_line_key_value_and_allowed_values(given: FileSetting, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         convert(_ORIGIN, [given])
     assert str(raised.value) == line

@@ -9,7 +9,7 @@ from gateway.core.base.limits import NEVER
 from gateway.imports.convert import convert
 from gateway.imports.emqx import EMQX, MAPS
 from gateway.imports.hocon import read
-from gateway.imports.table import Given, ImportFileError, Mapped
+from gateway.imports.table import FileSetting, ImportFileError, Mapped
 from gateway.settings.table import TABLE, Sources, load
 
 DOCUMENTED = [
@@ -77,7 +77,7 @@ DOCUMENTED = [
 def test_each_documented_setting_is_known(key: str, default: str, ours: list[str]) -> None:
     rows = EMQX.find(key)
     assert [row.target for row in rows if isinstance(row, Mapped)] == ours
-    result = convert(EMQX, [Given(key, default, 7)])
+    result = convert(EMQX, [FileSetting(key, default, 7)])
     assert list(result.taken) == [name for name in ours if name in TABLE]
     if not ours:
         (remark,) = result.remarks
@@ -125,7 +125,7 @@ def test_every_row_is_documented_or_a_group_and_every_target_a_setting() -> None
     ],
 )
 def test_values_keep_their_meaning(key: str, text: str, ours: str, value: object) -> None:
-    assert convert(EMQX, [Given(key, text, 1)]).taken[ours].value == value
+    assert convert(EMQX, [FileSetting(key, text, 1)]).taken[ours].value == value
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ def test_values_keep_their_meaning(key: str, text: str, ours: str, value: object
     ],
 )
 def test_value_that_only_emqx_allows_is_reported_and_omitted(key: str, text: str, ours: str) -> None:
-    result = convert(EMQX, [Given(key, text, 4)])
+    result = convert(EMQX, [FileSetting(key, text, 4)])
     assert not result.taken
     allowed = TABLE[ours].kind.allowed
     assert result.remarks == [f'line 4: {key}: no counterpart for "{text}": {ours} is {allowed} and keeps its default']
@@ -192,6 +192,6 @@ def test_invalid_filter_is_omitted_and_named() -> None:
 
 
 def test_unsupported_strategy_is_reported() -> None:
-    result = convert(EMQX, [Given("mqtt.shared_subscription_strategy", "random", 4)])
+    result = convert(EMQX, [FileSetting("mqtt.shared_subscription_strategy", "random", 4)])
     assert not result.taken
     assert result.remarks[0].startswith('line 4: mqtt.shared_subscription_strategy: no counterpart for "random": ')

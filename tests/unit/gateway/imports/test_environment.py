@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.imports.environment import read
-from gateway.imports.table import Given, ImportFileError
+from gateway.imports.table import FileSetting, ImportFileError
 
 _EXPECTED = {"MQTT_MAX_IN_FLIGHT_MSGS": "500", "MQTT_MSG_WRITE_AND_FLUSH": "false"}
 
@@ -33,16 +33,16 @@ def test_equivalent_notations(text: str) -> None:
 def test_keys_without_a_variable_keep_their_dotted_name() -> None:
     text = "mqtt:\n  write-and-flush: false\nspring.lifecycle.timeout: 1m\nlist:\n  - a: 1\n"
     assert read(text) == [
-        Given("mqtt.write-and-flush", "false", 2),
-        Given("spring.lifecycle.timeout", "1m", 3),
-        Given("list.0.a", "1", 5),
+        FileSetting("mqtt.write-and-flush", "false", 2),
+        FileSetting("spring.lifecycle.timeout", "1m", 3),
+        FileSetting("list.0.a", "1", 5),
     ]
 
 
 def test_values_defined_elsewhere() -> None:
-    assert read("A_B=$OTHER\nC_D=${OTHER}\n") == [Given("A_B", None, 1), Given("C_D", None, 2)]
-    assert read("kind: Pod\nenv:\n  - name: A_B\n    valueFrom: {}\n") == [Given("A_B", None, 3)]
-    assert read("a: ${A_B}\n") == [Given("A_B", None, 1)]
+    assert read("A_B=$OTHER\nC_D=${OTHER}\n") == [FileSetting("A_B", None, 1), FileSetting("C_D", None, 2)]
+    assert read("kind: Pod\nenv:\n  - name: A_B\n    valueFrom: {}\n") == [FileSetting("A_B", None, 3)]
+    assert read("a: ${A_B}\n") == [FileSetting("A_B", None, 1)]
 
 
 @pytest.mark.parametrize("text", ["", "\n\n# nothing\n", "---\n"])

@@ -2,8 +2,8 @@
 
 import pytest
 
-from gateway.imports.readings import Bytes, Factor, Flag, Hosts, Literal, Priorities, Property, Span, Whole, Word
-from gateway.imports.table import Reading, Text
+from gateway.imports.readings import Bytes, Duration, Factor, Flag, Hosts, Integer, Literal, Priorities, Property, Word
+from gateway.imports.table import Text, ValueParser
 
 
 @pytest.mark.parametrize(
@@ -11,16 +11,16 @@ from gateway.imports.table import Reading, Text
     [
         (Flag(), "true", True),
         (Flag(), "OFF", False),
-        (Whole(0, 10), "7", 7),
-        (Whole(None, off="never"), "-1", "never"),
-        (Whole(0, off="unlimited"), "0", "unlimited"),
-        (Whole(0, words={"infinity": "unlimited"}), "infinity", "unlimited"),
-        (Span(), "15s", "15000ms"),
-        (Span(), "1h30m", "5400000ms"),
-        (Span(), "0.5d", "43200000ms"),
-        (Span(), "100ms", "100ms"),
-        (Span(), "2500", "2500ms"),
-        (Span({"infinity": "never"}), "infinity", "never"),
+        (Integer(0, 10), "7", 7),
+        (Integer(None, off="never"), "-1", "never"),
+        (Integer(0, off="unlimited"), "0", "unlimited"),
+        (Integer(0, words={"infinity": "unlimited"}), "infinity", "unlimited"),
+        (Duration(), "15s", "15000ms"),
+        (Duration(), "1h30m", "5400000ms"),
+        (Duration(), "0.5d", "43200000ms"),
+        (Duration(), "100ms", "100ms"),
+        (Duration(), "2500", "2500ms"),
+        (Duration({"infinity": "never"}), "infinity", "never"),
         (Bytes(), "1MB", 1_048_576),
         (Bytes(), "64kb", 65_536),
         (Bytes(), "1024", 1024),
@@ -35,7 +35,7 @@ from gateway.imports.table import Reading, Text
         (Priorities(), {"a/b": "10", "a/#": "255"}, {"a/b": 10, "a/#": 255}),
     ],
 )
-def test_valid_values(reading: Reading, text: Text, value: object) -> None:
+def test_valid_values(reading: ValueParser, text: Text, value: object) -> None:
     assert reading.toml(text) == value
 
 
@@ -43,8 +43,8 @@ def test_valid_values(reading: Reading, text: Text, value: object) -> None:
     ("reading", "texts"),
     [
         (Flag(), ["", "maybe", {"a": "b"}]),
-        (Whole(1, 10), ["0", "11", "", "1.5", "ten", "9" * 5000, "１", {"a": "b"}]),
-        (Span(), ["", "15 s", "s", "1y", "infinity", "-1s", {"a": "b"}]),
+        (Integer(1, 10), ["0", "11", "", "1.5", "ten", "9" * 5000, "１", {"a": "b"}]),
+        (Duration(), ["", "15 s", "s", "1y", "infinity", "-1s", {"a": "b"}]),
         (Bytes(), ["", "1TB", "MB", "-1", {"a": "b"}]),
         (Factor(), ["", "x", "-1", "1e9", {"a": "b"}]),
         (Word("lowest"), ["Lowest", "", {"a": "b"}]),
@@ -54,7 +54,7 @@ def test_valid_values(reading: Reading, text: Text, value: object) -> None:
         (Priorities(), ["enabled", {"a": "0"}, {"a": "256"}, {"a": "high"}]),
     ],
 )
-def test_invalid_values(reading: Reading, texts: list[Text]) -> None:
+def test_invalid_values(reading: ValueParser, texts: list[Text]) -> None:
     assert reading.allowed
     for text in texts:
         with pytest.raises(ValueError, match=r"^$"):

@@ -1,7 +1,7 @@
 """Finding a setting by key, by variable and by group."""
 
 from gateway.imports.readings import Flag
-from gateway.imports.table import Mapped, Origin, Unmapped
+from gateway.imports.table import Mapped, SourceBroker, Unmapped
 
 _A = Mapped("a.b", "ours", Flag(), env="A_B")
 _ALSO = Mapped("a.b", "ours.too", Flag())
@@ -10,7 +10,7 @@ _INNER = Unmapped("a.c.*", "why else")
 
 
 def test_the_exact_name_goes_before_its_group_and_the_longest_group_first() -> None:
-    origin = Origin("Other", [_GROUP, _INNER, _A, _ALSO])
+    origin = SourceBroker("Other", [_GROUP, _INNER, _A, _ALSO])
     assert origin.find("a.b") == [_A, _ALSO]
     assert origin.find("A_B") == [_A]
     assert origin.find("a.c.d") == [_INNER]

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.imports.convert import convert
-from gateway.imports.table import Given, Mapped
+from gateway.imports.table import FileSetting, Mapped
 from gateway.imports.tbmq import TBMQ
 from gateway.settings.table import TABLE
 
@@ -185,7 +185,7 @@ def test_each_documented_setting_is_known(key: str, env: str, default: str, ours
     assert TBMQ.find(key) == TBMQ.find(env)
     rows = TBMQ.find(key)
     assert " ".join(row.target for row in rows if isinstance(row, Mapped)) == ours
-    by_key, by_env = (convert(TBMQ, [Given(name, default, 7)]) for name in (key, env))
+    by_key, by_env = (convert(TBMQ, [FileSetting(name, default, 7)]) for name in (key, env))
     assert {name: taken.value for name, taken in by_key.taken.items()} == {
         name: taken.value for name, taken in by_env.taken.items()
     }
@@ -235,12 +235,12 @@ def test_every_row_is_documented_or_a_group_and_every_target_a_setting() -> None
     ],
 )
 def test_values_keep_their_meaning(env: str, text: str, ours: str, value: object) -> None:
-    assert convert(TBMQ, [Given(env, text, 1)]).taken[ours].value == value
+    assert convert(TBMQ, [FileSetting(env, text, 1)]).taken[ours].value == value
 
 
 def test_of_the_payload_limits_the_largest_is_taken() -> None:
     sizes = {"TCP": "70000", "SSL": "90000", "WS": "65536"}
-    given = [Given(f"{name}_NETTY_MAX_PAYLOAD_SIZE", size, 1) for name, size in sizes.items()]
+    given = [FileSetting(f"{name}_NETTY_MAX_PAYLOAD_SIZE", size, 1) for name, size in sizes.items()]
     for order in (given, given[::-1]):
         taken = convert(TBMQ, order).taken["mqtt.max_packet_size"]
         assert taken.value == 90000
@@ -249,21 +249,21 @@ def test_of_the_payload_limits_the_largest_is_taken() -> None:
 
 def test_differences_are_reported() -> None:
     env = "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT"
-    (remark,) = convert(TBMQ, [Given(env, "10000", 3)]).remarks
+    (remark,) = convert(TBMQ, [FileSetting(env, "10000", 3)]).remarks
     assert remark.startswith(f"line 3: {env}: {_DEVICE}limit differs: ")
     assert "dropped" in remark and "backpressure" in remark
 
 
 def test_pacing_is_carried_over_where_it_is_switched_on() -> None:
     on, off, rates = (
-        Given("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "true", 1),
-        Given("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "false", 1),
-        Given("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_CLIENT_CONFIG", "100:1,1000:60", 2),
+        FileSetting("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "true", 1),
+        FileSetting("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "false", 1),
+        FileSetting("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_CLIENT_CONFIG", "100:1,1000:60", 2),
     )
     assert convert(TBMQ, [on, rates]).taken["application_log.drain_rate"].value == 16
     assert not convert(TBMQ, [off, rates]).taken
 
 
 def test_a_property_that_is_not_there_changes_nothing() -> None:
-    result = convert(TBMQ, [Given(_TOPIC, "segment.bytes:26214400", 3)])
+    result = convert(TBMQ, [FileSetting(_TOPIC, "segment.bytes:26214400", 3)])
     assert not result.taken

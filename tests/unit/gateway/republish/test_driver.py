@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.client import Client, Delivery, Subscription
-from gateway.republish.driver import Place, Republishing
+from gateway.republish.driver import BrokerEndpoint, RepublishDriver
 from gateway.republish.state_file import StateFileError, load
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
@@ -62,11 +62,11 @@ async def listening(port: int) -> AsyncIterator[Ears]:
 
 
 @asynccontextmanager
-async def running(here: int, there: int, state: Path, *, commands: bool = False) -> AsyncIterator[Republishing]:
+async def running(here: int, there: int, state: Path, *, commands: bool = False) -> AsyncIterator[RepublishDriver]:
     machine = Republisher(OWN, bd_seq=load(state).bd_seq, commands=commands)
     machine.restore(load(state).births, T0)
-    source, destination = Place("127.0.0.1", here, "take"), Place("127.0.0.1", there, "give")
-    runner = Republishing(
+    source, destination = BrokerEndpoint("127.0.0.1", here, "take"), BrokerEndpoint("127.0.0.1", there, "give")
+    runner = RepublishDriver(
         machine, source, destination, filters=["spBv1.0/#"], state=state, expiry_s=600, retry_s=20
     )  # fmt: skip
     task = asyncio.ensure_future(runner.run())

@@ -3,16 +3,18 @@ from pathlib import Path
 
 import pytest
 
-from gateway.republish.state_file import Remembered, StateFileError, load, save
-from sparkplug._republish.sources import Kept
+from gateway.republish.state_file import SavedState, StateFileError, load, save
+from sparkplug._republish.sources import StoredBirth
 
-STATE = Remembered(255, [Kept("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False), Kept("t", b"", False, True)])
+STATE = SavedState(
+    255, [StoredBirth("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False), StoredBirth("t", b"", False, True)]
+)
 
 
 def test_state_round_trip_and_private_file(tmp_path: Path) -> None:
     path = tmp_path / "state.json"
-    assert load(path) == Remembered(-1, [])
-    save(path, Remembered(3))
+    assert load(path) == SavedState(-1, [])
+    save(path, SavedState(3))
     save(path, STATE)
     assert load(path) == STATE
     assert stat.S_IMODE(path.stat().st_mode) == 0o600

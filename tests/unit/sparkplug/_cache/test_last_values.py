@@ -4,7 +4,7 @@ import json
 
 from google.protobuf import text_format
 
-from sparkplug._cache.interpreter import Kind, Taken, take
+from sparkplug._cache.interpreter import Interpreted, Kind, take
 from sparkplug._cache.last_values import EPOCHS_MAX, VALUE_BYTES_MAX, NodeCache
 from sparkplug._cache.stored_message import Record
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -33,7 +33,7 @@ class Feed:
         self.cache, self.offset = NodeCache(), 0
         self.take("NBIRTH", birth)
 
-    def take(self, kind: str, data: str | bytes, device: str | None = None, late: bool = False) -> Taken:
+    def take(self, kind: str, data: str | bytes, device: str | None = None, late: bool = False) -> Interpreted:
         self.offset += 1
         record = Record(self.offset, "", payload(data) if isinstance(data, str) else data, 777, late)
         return take(self.cache, record, MessageType(kind), device)

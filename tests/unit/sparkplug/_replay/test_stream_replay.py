@@ -1,4 +1,4 @@
-"""The order of messages in the replay's main cases. tests/property/sparkplug/test_replay.py covers their combinations."""
+"""The order of messages in the replay's main cases. The property tests cover their combinations."""
 
 import json
 

@@ -1,16 +1,16 @@
-from sparkplug._republish.birth_history import EPOCHS_MAX, Epochs
+from sparkplug._republish.birth_history import EPOCHS_MAX, BirthHistory
 from tests.support.sparkplug.messages import metric
 
 
-def epochs(*births: tuple[int, str, bool]) -> Epochs:
+def epochs(*births: tuple[int, str, bool]) -> BirthHistory:
     """Births of the node: time, the only metric (alias 1), in force or not."""
-    found = Epochs()
+    found = BirthHistory()
     for at, name, current in births:
         found.add(None, at, "t", f"{at}{name}".encode(), [metric(name, 1)], current=current)
     return found
 
 
-def name_at(found: Epochs, at: int | None) -> str | None:
+def name_at(found: BirthHistory, at: int | None) -> str | None:
     source = found.then(None, at)
     return None if source is None else source.by_alias[1].name
 

@@ -1,9 +1,9 @@
 import pytest
 
 from sparkplug._cache.last_values import Budget
-from sparkplug._republish.destination import Outflow, sayable
-from sparkplug._republish.device_values import Latest
-from sparkplug._republish.sources import Entry, Kind, Target
+from sparkplug._republish.destination import Destination, encodable
+from sparkplug._republish.device_values import DeviceValues
+from sparkplug._republish.sources import Kind, QueuedPart, Target
 from sparkplug.actions import Publish
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, PropertySet, PropertyValue
@@ -17,9 +17,9 @@ class Rig:
 
     def __init__(self, rate: float = 0) -> None:
         self.node = EdgeNode(NodeId("G", "E"))
-        self.out = Outflow(self.node, rate)
+        self.out = Destination(self.node, rate)
         for name in "ab":
-            target = Target(name, NodeId("g", name), None, Latest([metric("speed")], Budget()))
+            target = Target(name, NodeId("g", name), None, DeviceValues([metric("speed")], Budget()))
             target.alive = True
             self.out.targets[name] = target
             self.put(Kind.BIRTH, name)
@@ -28,7 +28,7 @@ class Rig:
         if key is not None:
             assert self.out.begin(key)
         values = [metric("speed", value=key, at=T0 + 1)] if kind is Kind.DATA else []
-        self.out.queue(Entry(kind, self.out.targets[name], key, values))
+        self.out.queue(QueuedPart(kind, self.out.targets[name], key, values))
         self.out.done(key)
 
     def born(self) -> None:
@@ -68,7 +68,7 @@ def test_a_message_is_settled_when_all_its_parts_are_confirmed() -> None:
     assert rig.out.begin(1)
     assert not rig.out.begin(1)
     for name in "ab":
-        rig.out.queue(Entry(Kind.DATA, rig.out.targets[name], 1, [metric("speed")]))
+        rig.out.queue(QueuedPart(Kind.DATA, rig.out.targets[name], 1, [metric("speed")]))
     rig.out.done(1)
     rig.advance()
     rig.out.confirmed(rig.out.sent - 1)
@@ -105,10 +105,10 @@ def test_unconfirmed_messages_are_requeued_in_order() -> None:
     ],
 )
 def test_only_encodable_metrics_are_published(one: Metric, said: Metric | None) -> None:
-    assert sayable(one) == said
+    assert encodable(one) == said
 
 
 def test_invalid_quality_does_not_block_the_value() -> None:
     one = metric("a")
     one.properties = PropertySet({"Quality": PropertyValue(DataType.Int32, 7)})
-    assert sayable(one) == metric("a")
+    assert encodable(one) == metric("a")

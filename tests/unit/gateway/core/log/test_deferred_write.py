@@ -7,7 +7,7 @@ import pytest
 from gateway.core.log.deferred_write import PROMPT
 from gateway.core.model.record_format import unpack_segment_targets
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 WINDOW_MS = 20
@@ -18,18 +18,18 @@ def broker(request: pytest.FixtureRequest) -> MemoryBroker:
     return MemoryBroker(getattr(request, "param", {}))
 
 
-def receiver(broker: MemoryBroker, name: str = "r", version: int = 5, qos: int = 1) -> Station:
-    made = Station(broker, name, version)
+def receiver(broker: MemoryBroker, name: str = "r", version: int = 5, qos: int = 1) -> TimedClient:
+    made = TimedClient(broker, name, version)
     made.subscribe("t/#", qos=qos)
     broker.advance(2000)  # what is lazy has gone to the disk
     return made
 
 
-def publisher(broker: MemoryBroker, version: int = 5) -> Station:
-    return Station(broker, "p", version, persistent=False)
+def publisher(broker: MemoryBroker, version: int = 5) -> TimedClient:
+    return TimedClient(broker, "p", version, persistent=False)
 
 
-def acknowledged(sender: Station) -> list[int]:
+def acknowledged(sender: TimedClient) -> list[int]:
     return sender.pids(mqtt.PUBACK)
 
 
@@ -38,7 +38,7 @@ def batches(broker: MemoryBroker) -> int:
     return len(broker.store.numbers) + (broker.submitted is not None)
 
 
-def make_slow(broker: MemoryBroker, sender: Station, station: Station) -> None:
+def make_slow(broker: MemoryBroker, sender: TimedClient, station: TimedClient) -> None:
     """Let one deferred write time out, which marks the subscriber as slow."""
     sender.publish("t/slow", b"late")
     broker.advance(WINDOW_MS)
@@ -128,7 +128,7 @@ def test_the_publisher_waits_for_the_commit_when_no_acknowledgement_comes(broker
     broker.release()
     assert acknowledged(sender) == [pid]
     broker.crash()
-    assert Station(broker, "r").take() == [b"x"]
+    assert TimedClient(broker, "r").take() == [b"x"]
 
 
 @pytest.mark.parametrize("code", [0x80, 0x97])
@@ -144,7 +144,7 @@ def test_a_refusal_is_an_acknowledgement(broker: MemoryBroker, code: int) -> Non
 
 
 def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: MemoryBroker) -> None:
-    station = Station(broker, "r", props=[(mqtt.MAXIMUM_PACKET_SIZE, 100)])
+    station = TimedClient(broker, "r", props=[(mqtt.MAXIMUM_PACKET_SIZE, 100)])
     station.subscribe("t/#")
     sender = publisher(broker)
     pid = sender.publish("t/a", bytes(200))
@@ -196,8 +196,8 @@ def test_one_slow_among_fast_ones(broker: MemoryBroker) -> None:
     assert [receivers(broker, number) for number in sorted(broker.store.segments)] == [{"fast", "slow"}, {"slow"}]
     broker.advance(1000)  # what was acknowledged is written later
     broker.crash()
-    assert Station(broker, "fast").take() == []
-    assert Station(broker, "slow").take() == [b"first", b"second"]
+    assert TimedClient(broker, "fast").take() == []
+    assert TimedClient(broker, "slow").take() == [b"first", b"second"]
 
 
 def test_all_answer_before_the_commit_is_closed(broker: MemoryBroker) -> None:
@@ -220,11 +220,11 @@ def test_all_answer_before_the_commit_is_closed(broker: MemoryBroker) -> None:
 # What ends a hold before its time
 
 
-def takeover(broker: MemoryBroker, station: Station) -> None:
-    Station(broker, station.client_id)
+def takeover(broker: MemoryBroker, station: TimedClient) -> None:
+    TimedClient(broker, station.client_id)
 
 
-def silence(broker: MemoryBroker, station: Station) -> None:
+def silence(broker: MemoryBroker, station: TimedClient) -> None:
     station.link.client.keep_alive_ms = 1
     broker.router.core.checked_at = 0
     broker.now += 2
@@ -236,7 +236,7 @@ def silence(broker: MemoryBroker, station: Station) -> None:
     "way", [lambda broker, station: station.drop(), lambda broker, station: station.disconnect(), takeover, silence]
 )
 def test_a_receiver_that_goes_away_needs_the_disk_at_once(
-    broker: MemoryBroker, way: Callable[[MemoryBroker, Station], None]
+    broker: MemoryBroker, way: Callable[[MemoryBroker, TimedClient], None]
 ) -> None:
     station, other, sender = receiver(broker), receiver(broker, "other"), publisher(broker)
     sent = [sender.publish("t/a", b"%d" % number) for number in range(3)]
@@ -250,25 +250,25 @@ def test_a_receiver_that_goes_away_needs_the_disk_at_once(
     broker.release()
     assert acknowledged(sender) == sent
     broker.crash()
-    assert Station(broker, "r").take() == [b"0", b"2"]
+    assert TimedClient(broker, "r").take() == [b"0", b"2"]
 
 
-def end_at_disconnect(broker: MemoryBroker, station: Station) -> None:
+def end_at_disconnect(broker: MemoryBroker, station: TimedClient) -> None:
     station.disconnect(0)
 
 
-def clean_start(broker: MemoryBroker, station: Station) -> None:
-    Station(broker, station.client_id, clean=True)
+def clean_start(broker: MemoryBroker, station: TimedClient) -> None:
+    TimedClient(broker, station.client_id, clean=True)
 
 
-def removed(broker: MemoryBroker, station: Station) -> None:
+def removed(broker: MemoryBroker, station: TimedClient) -> None:
     assert broker.router.remove_session(station.client_id, broker.now)
     broker.pump()
 
 
 @pytest.mark.parametrize("way", [end_at_disconnect, clean_start, removed])
 def test_the_end_of_a_session_is_a_counted_drop_and_an_answer(
-    broker: MemoryBroker, way: Callable[[MemoryBroker, Station], None]
+    broker: MemoryBroker, way: Callable[[MemoryBroker, TimedClient], None]
 ) -> None:
     station, other, sender = receiver(broker), receiver(broker, "other"), publisher(broker)
     sent = [sender.publish("t/a", b"%d" % number) for number in range(3)]
@@ -294,13 +294,13 @@ def test_shutdown_stores_deferred_messages(broker: MemoryBroker) -> None:
     broker.pump()
     assert acknowledged(sender) == []
     broker.crash()
-    assert Station(broker, "r").take() == [b"x"]
+    assert TimedClient(broker, "r").take() == [b"x"]
 
 
 # Never held
 
 
-def straight_to_the_commit(broker: MemoryBroker, sender: Station, topic: str = "t/a", **options: object) -> bool:
+def straight_to_the_commit(broker: MemoryBroker, sender: TimedClient, topic: str = "t/a", **options: object) -> bool:
     broker.advance(2000)
     before = batches(broker)
     sender.publish(topic, b"x", **options)  # type: ignore[arg-type]
@@ -319,7 +319,7 @@ def test_qos_2_is_not_deferred(broker: MemoryBroker) -> None:
 
 def test_shared_group_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
-    member = Station(broker, "m")
+    member = TimedClient(broker, "m")
     member.subscribe("$share/g/t/#")
     assert straight_to_the_commit(broker, publisher(broker))
 
@@ -366,7 +366,7 @@ def test_nothing_is_deferred_above_the_byte_limit(broker: MemoryBroker) -> None:
 
 
 def test_full_window_defers_only_if_it_drains_fast_enough(broker: MemoryBroker) -> None:
-    station = Station(broker, "r", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
+    station = TimedClient(broker, "r", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
     station.subscribe("t/#")
     sender = publisher(broker)
     assert not straight_to_the_commit(broker, sender)
@@ -404,7 +404,7 @@ def test_acknowledgement_after_the_batch_is_written_later(broker: MemoryBroker) 
     broker.advance(2000)
     assert not broker.store.segments
     broker.crash()
-    assert Station(broker, "r").take() == []
+    assert TimedClient(broker, "r").take() == []
 
 
 def test_deferred_messages_survive_a_failing_store(broker: MemoryBroker) -> None:
@@ -418,9 +418,9 @@ def test_deferred_messages_survive_a_failing_store(broker: MemoryBroker) -> None
     assert len(acknowledged(sender)) == PROMPT
     slow.subscribe("other")
     broker.hold()
-    lone = Station(broker, "lone")
+    lone = TimedClient(broker, "lone")
     assert lone.connack is None  # a commit is under way
-    only = Station(broker, "only", persistent=False)
+    only = TimedClient(broker, "only", persistent=False)
     only.subscribe("nothing")
     slow.drop()
     held = sender.publish("t/b", b"held")
@@ -438,7 +438,7 @@ def test_deferred_messages_survive_a_failing_store(broker: MemoryBroker) -> None
 def test_receiver_acknowledges_a_deferred_message_while_the_store_fails(broker: MemoryBroker) -> None:
     station, sender = receiver(broker), publisher(broker)
     broker.hold()
-    Station(broker, "other")
+    TimedClient(broker, "other")
     pid = sender.publish("t/a", b"held")
     broker.fail()
     assert station.take() == [b"held"]
@@ -447,9 +447,9 @@ def test_receiver_acknowledges_a_deferred_message_while_the_store_fails(broker: 
 
 def test_non_persistent_traffic_continues_while_the_store_fails(broker: MemoryBroker) -> None:
     """Prompt receivers replace the failed disk. Without them, reading from the publisher pauses."""
-    station, sender, other = receiver(broker), publisher(broker), Station(broker, "q", persistent=False)
+    station, sender, other = receiver(broker), publisher(broker), TimedClient(broker, "q", persistent=False)
     broker.hold()
-    Station(broker, "third")
+    TimedClient(broker, "third")
     broker.fail()
     pid = sender.publish("t/a", b"new")
     assert station.take() == [b"new"]
@@ -476,12 +476,12 @@ def test_order_after_a_crash_with_deferred_and_written_messages(broker: MemoryBr
     sender.publish("t/a", b"5")
     assert batches(broker) > before
     broker.crash()
-    assert Station(broker, "two").take()[:3] == [b"1", b"2", b"3"]
-    assert Station(broker, "one").take() == [b"1"]
+    assert TimedClient(broker, "two").take()[:3] == [b"1", b"2", b"3"]
+    assert TimedClient(broker, "one").take() == [b"1"]
 
 
 def test_messages_for_another_queue_stay_deferred(broker: MemoryBroker) -> None:
-    one, two, sender = receiver(broker, "one"), Station(broker, "two"), publisher(broker)
+    one, two, sender = receiver(broker, "one"), TimedClient(broker, "two"), publisher(broker)
     two.subscribe("two/#", qos=2)
     broker.advance(2000)
     held = sender.publish("t/a", b"1")

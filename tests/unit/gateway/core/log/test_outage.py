@@ -4,11 +4,11 @@ import pytest
 
 from gateway.core.log.outage import OUTAGE_MS
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 
 
 def is_outage(broker: MemoryBroker) -> bool:
-    plc = Station(broker, "plc", 5, persistent=False)
+    plc = TimedClient(broker, "plc", 5, persistent=False)
     broker.advance(2000)
     broker.hold()
     plc.publish("t/a", b"value")
@@ -22,7 +22,7 @@ def is_outage(broker: MemoryBroker) -> bool:
 @pytest.mark.parametrize("topic_filter", ["t/#", "$share/g/t/#"])
 def test_a_forgotten_session_is_no_outage(topic_filter: str) -> None:
     broker = MemoryBroker({"mqtt.session_expiry_interval": "30d"})
-    collector = Station(broker, "collector", 4)
+    collector = TimedClient(broker, "collector", 4)
     collector.subscribe(topic_filter)
     collector.drop()
     assert is_outage(broker)
@@ -31,5 +31,5 @@ def test_a_forgotten_session_is_no_outage(topic_filter: str) -> None:
     if topic_filter == "t/#":
         broker.crash()
         assert not is_outage(broker)
-    Station(broker, "collector", 4).drop()
+    TimedClient(broker, "collector", 4).drop()
     assert is_outage(broker)

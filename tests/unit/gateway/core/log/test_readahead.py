@@ -12,7 +12,7 @@ from gateway.core.model.session import Backlog, Delivery
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 
 
 def test_offline_nothing_stays_in_ram_and_all_comes_back_in_order() -> None:
@@ -116,7 +116,7 @@ def one_commit(b: MemoryBroker, count: int) -> None:
     client = connect(b, "s")
     client.subscribe("t", qos=1)
     client.drop()
-    publisher = Station(b, "p", persistent=False)
+    publisher = TimedClient(b, "p", persistent=False)
     b.hold()
     publisher.publish("t", b"first")
     for n in range(count):
@@ -129,7 +129,7 @@ def test_a_large_commit_comes_in_slices() -> None:
     b = broker(receive_maximum=10_000)
     one_commit(b, 3_000)
     queue = backlog_of(b, "s")
-    client = Station(b, "s", props=[])
+    client = TimedClient(b, "s", props=[])
     got = client.take()
     assert len(queue.ram) <= b.limits.window_messages // 2 + 1
     part = next(iter(queue.parts.values()))

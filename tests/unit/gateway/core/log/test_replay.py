@@ -6,7 +6,7 @@ from gateway.core.base.limits import ClientRule
 from tests.property.audit import audit, audit_idle
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of, unaccounted
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
@@ -21,13 +21,13 @@ def away(b: MemoryBroker, name: str, filter: str = "t") -> None:
     client.drop()
 
 
-def begun(b: MemoryBroker, name: str, *filters: str, qos: int = 1) -> Station:
-    client = Station(b, name)
+def begun(b: MemoryBroker, name: str, *filters: str, qos: int = 1) -> TimedClient:
+    client = TimedClient(b, name)
     client.link.send(mqtt.subscribe([(filter, qos) for filter in filters or ("t",)], client.pid(), 5))
     return client
 
 
-def taken(client: Station) -> list[int]:
+def taken(client: TimedClient) -> list[int]:
     got: list[int] = []
     while more := client.take():
         got += [int(payload) for payload in more]
@@ -45,7 +45,7 @@ def test_replays_the_log_then_live_messages_in_order() -> None:
     row = b.router.session("app", b.now)
     assert row is not None
     assert (row["matched"], row["acknowledged"], row["queue_messages"], row["drops"]) == (60, 60, 0, {})
-    assert taken(Station(b, "device")) == list(range(60))
+    assert taken(TimedClient(b, "device")) == list(range(60))
     b.advance(2000)
     audit_idle(core_of(b), b.store)
 
@@ -73,19 +73,19 @@ def test_only_the_first_subscribe_of_a_new_session_replays() -> None:
     assert taken(app) == []
     app.drop()
     fill(b, "t", 1, start=6)
-    app = Station(b, "app")
+    app = TimedClient(b, "app")
     assert taken(app) == [6]
 
 
 def test_uncommitted_messages_are_replayed() -> None:
     b = rig(commit_window_ms=20)
-    device = Station(b, "device")
+    device = TimedClient(b, "device")
     device.subscribe("t")
-    giver = Station(b, "giver", persistent=False)
+    giver = TimedClient(b, "giver", persistent=False)
     b.hold()
     for number in range(4):  # held back: the device has not answered yet
         giver.publish("t", b"%d" % number)
-    app = Station(b, "app2")
+    app = TimedClient(b, "app2")
     b.release()
     assert len(core_of(b).log.deferred) == 4
     app = begun(b, "app")
@@ -111,14 +111,14 @@ def test_a_crash_changes_nothing(when: str) -> None:
     b.crash()
     if when == "twice":
         b.crash()
-    app = Station(b, "app")
+    app = TimedClient(b, "app")
     rest = taken(app)
     assert rest == list(range(rest[0], 65))
     assert set(got) | set(rest) == set(range(65))
     row = b.router.session("app", b.now)
     assert row is not None
     assert row["queue_messages"] == 0
-    assert taken(Station(b, "device")) == list(range(65))
+    assert taken(TimedClient(b, "device")) == list(range(65))
     b.advance(2000)
     audit_idle(core_of(b), b.store)
     assert backlog_of(b, "app").history is None
@@ -135,7 +135,7 @@ def test_replayed_qos_2_keeps_its_id_over_a_crash() -> None:
     assert len(before) == 3
     b.advance(2000)
     b.crash()
-    app = Station(b, "app")
+    app = TimedClient(b, "app")
     again = [(packet["pid"], packet["payload"]) for packet in [*app.early, *app.come()] if packet.type == mqtt.PUBLISH]
     assert again == before
     audit(core_of(b), b.store)
@@ -148,7 +148,7 @@ def test_a_session_that_ends_lets_go_of_the_log() -> None:
     begun(b, "app").drop()
     assert b.router.remove_session("app", b.now)
     b.pump()
-    assert taken(Station(b, "device")) == list(range(20))
+    assert taken(TimedClient(b, "device")) == list(range(20))
     b.advance(2000)
     audit_idle(core_of(b), b.store)
 
@@ -157,7 +157,7 @@ def test_a_session_that_ends_while_it_is_counted_lets_go_of_the_log() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 20)
-    app = Station(b, "app")
+    app = TimedClient(b, "app")
     router = b.router
     app.link.client.decoder.feed(mqtt.subscribe([("t", 1)], 1, 5))
     b.decode(app.link)
@@ -170,7 +170,7 @@ def test_a_session_that_ends_while_it_is_counted_lets_go_of_the_log() -> None:
     assert router.remove_session("app", b.now)
     router.on_segments(token, b.store.read_now(ids), b.now)
     b.pump()
-    assert taken(Station(b, "device")) == list(range(20))
+    assert taken(TimedClient(b, "device")) == list(range(20))
     b.advance(2000)
     audit_idle(core_of(b), b.store)
 
@@ -183,7 +183,7 @@ def test_retention_applies_to_replayed_messages() -> None:
     b.advance(3000)
     session = session_of(b, "app")
     assert core_of(b).ledger.drops(session.sid) == {} or backlog_of(b, "app").bytes <= 6
-    app = Station(b, "app")
+    app = TimedClient(b, "app")
     rest = taken(app)
     assert rest
     assert unaccounted(core_of(b).ledger, session.sid, session.matched, session.settled, 0) == 0

@@ -4,7 +4,7 @@ from gateway.core.base.limits import ClientRule
 from tests.property.audit import audit
 from tests.support.core.core_rig import broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
@@ -18,7 +18,7 @@ def rig(**limits: object) -> MemoryBroker:
 
 def settle(b: MemoryBroker, count: int, start: int = 0) -> None:
     fill(b, "t", count, start=start)
-    device = Station(b, "device")
+    device = TimedClient(b, "device")
     while device.take():
         pass
     device.drop()
@@ -26,7 +26,7 @@ def settle(b: MemoryBroker, count: int, start: int = 0) -> None:
 
 
 def earliest(b: MemoryBroker, name: str) -> list[int]:
-    app = Station(b, name)
+    app = TimedClient(b, name)
     app.link.send(mqtt.subscribe([("t", 1)], 1, 5))
     got: list[int] = []
     while more := app.take():
@@ -56,8 +56,8 @@ def test_acknowledged_messages_are_kept_for_replay() -> None:
 
 def test_retention_disables_skipped_writes() -> None:
     b = rig(log_keep_bytes=1_000_000, commit_window_ms=20)
-    device = Station(b, "device")
-    giver = Station(b, "giver", persistent=False)
+    device = TimedClient(b, "device")
+    giver = TimedClient(b, "giver", persistent=False)
     for number in range(5):
         giver.publish("t", b"%d" % number)
         assert device.take() == [b"%d" % number]
@@ -67,7 +67,7 @@ def test_retention_disables_skipped_writes() -> None:
 
 def test_message_acknowledged_before_its_commit_is_still_written() -> None:
     b = rig(log_keep_bytes=1_000_000)
-    device, giver = Station(b, "device"), Station(b, "giver", persistent=False)
+    device, giver = TimedClient(b, "device"), TimedClient(b, "giver", persistent=False)
     b.hold()
     for number in range(4):  # the first is under way to the disk, the others wait behind it
         giver.publish("t", b"%d" % number)
@@ -123,10 +123,10 @@ def test_a_reload_that_keeps_nothing_empties_it() -> None:
 def test_a_message_settled_ahead_of_others_stays_settled_over_a_crash() -> None:
     b = rig(log_keep_bytes=1_000_000)
     fill(b, "t", 30)
-    device = Station(b, "device", props=[(mqtt.RECEIVE_MAXIMUM, 30)])
+    device = TimedClient(b, "device", props=[(mqtt.RECEIVE_MAXIMUM, 30)])
     pids = [packet["pid"] for packet in [*device.early, *device.come()] if packet.type == mqtt.PUBLISH]
     device.puback(*pids[1:])
     b.advance(2000)
     b.crash()
-    device = Station(b, "device")
+    device = TimedClient(b, "device")
     assert device.take() == [b"0"]

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.log.retained_saves import COMMIT_BYTES
 from tests.support.core.memory import MemoryBroker, entries
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
@@ -14,12 +14,12 @@ def broker() -> MemoryBroker:
 
 
 @pytest.fixture
-def plc(broker: MemoryBroker) -> Station:
-    return Station(broker, "plc", 5, persistent=False)
+def plc(broker: MemoryBroker) -> TimedClient:
+    return TimedClient(broker, "plc", 5, persistent=False)
 
 
-def test_only_the_latest_value_is_saved_after_the_interval(broker: MemoryBroker, plc: Station) -> None:
-    collector = Station(broker, "collector", 5)
+def test_only_the_latest_value_is_saved_after_the_interval(broker: MemoryBroker, plc: TimedClient) -> None:
+    collector = TimedClient(broker, "collector", 5)
     collector.subscribe("t/#", qos=1)
     broker.advance(2000)
     broker.hold()
@@ -34,11 +34,11 @@ def test_only_the_latest_value_is_saved_after_the_interval(broker: MemoryBroker,
     assert broker.store.retained["t/a"].endswith(b"second")
 
 
-def test_a_queued_message_is_still_stored_before_its_puback(broker: MemoryBroker, plc: Station) -> None:
-    collector = Station(broker, "collector", 5)
+def test_a_queued_message_is_still_stored_before_its_puback(broker: MemoryBroker, plc: TimedClient) -> None:
+    collector = TimedClient(broker, "collector", 5)
     collector.subscribe("t/#", qos=1)
     broker.crash()
-    plc = Station(broker, "plc", 5, persistent=False)
+    plc = TimedClient(broker, "plc", 5, persistent=False)
     broker.advance(2000)
     broker.hold()
     plc.publish("t/a", b"value", retain=True)
@@ -48,7 +48,7 @@ def test_a_queued_message_is_still_stored_before_its_puback(broker: MemoryBroker
     assert [one.message.payload for row in broker.store.segments.values() for one in entries(row[2])] == [b"value"]
 
 
-def test_a_delete_is_stored_at_once_and_no_unsaved_value_follows_it(broker: MemoryBroker, plc: Station) -> None:
+def test_a_delete_is_stored_at_once_and_no_unsaved_value_follows_it(broker: MemoryBroker, plc: TimedClient) -> None:
     plc.publish("t/a", b"saved", retain=True)
     broker.advance(11_000)
     assert "t/a" in broker.store.retained
@@ -59,7 +59,7 @@ def test_a_delete_is_stored_at_once_and_no_unsaved_value_follows_it(broker: Memo
     assert not broker.store.retained
 
 
-def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: MemoryBroker, plc: Station) -> None:
+def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: MemoryBroker, plc: TimedClient) -> None:
     for number in range(30):
         plc.publish(f"t/{number}", bytes(COMMIT_BYTES // 10), retain=True)
     before = len(broker.store.numbers)
@@ -71,7 +71,7 @@ def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: 
     assert "t/last" in broker.store.retained
 
 
-def test_a_deleted_topic_no_longer_waits_to_be_saved(broker: MemoryBroker, plc: Station) -> None:
+def test_a_deleted_topic_no_longer_waits_to_be_saved(broker: MemoryBroker, plc: TimedClient) -> None:
     plc.publish("t/kept", b"value", retain=True)
     for number in range(20):
         plc.publish(f"t/{number}", b"value", retain=True)

@@ -7,7 +7,7 @@ from gateway.core.model.message import Segment
 from tests.property.audit import audit, audit_idle
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
@@ -19,7 +19,7 @@ def away(b: MemoryBroker, *names: str) -> None:
 
 
 def taken(b: MemoryBroker, name: str) -> list[int]:
-    client = Station(b, name)
+    client = TimedClient(b, name)
     got: list[int] = []
     while more := client.take():
         got += [int(payload) for payload in more]
@@ -45,7 +45,7 @@ def test_small_commits_are_merged_after_a_restart_too() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 100)
-    client = Station(b, "s")
+    client = TimedClient(b, "s")
     got = [int(payload) for payload in client.take()[:20]]
     b.advance(2000)
     b.crash()
@@ -63,7 +63,7 @@ def test_a_segment_grows_behind_a_reader_and_nothing_is_left_out() -> None:
     b = broker(window_messages=4, sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 10)
-    client = Station(b, "s", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
+    client = TimedClient(b, "s", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
     got: list[int] = []
     for turn in range(30):
         got += [int(payload) for payload in client.take()]
@@ -149,7 +149,7 @@ def test_many_readers_read_and_unpack_a_part_once() -> None:
         return real(ids)
 
     b.store.read_now = counting  # type: ignore[method-assign, assignment]
-    clients = [Station(b, name) for name in names]
+    clients = [TimedClient(b, name) for name in names]
     got: dict[str, list[int]] = {name: [] for name in names}
     while any(core_of(b).log.segments.values()) and any(backlog_of(b, name).count for name in names):
         for name, client in zip(names, clients, strict=True):

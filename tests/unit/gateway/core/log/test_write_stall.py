@@ -4,7 +4,7 @@ import pytest
 
 from gateway.core.model.record_format import unpack_state
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
@@ -35,8 +35,8 @@ def room(broker: MemoryBroker) -> None:
     broker.advance(2000)
 
 
-def away(broker: MemoryBroker, qos: int = 1) -> Station:
-    station = Station(broker, "r")
+def away(broker: MemoryBroker, qos: int = 1) -> TimedClient:
+    station = TimedClient(broker, "r")
     station.subscribe("t/#", qos=qos)
     station.drop()
     broker.advance(2000)
@@ -55,7 +55,7 @@ def drops(broker: MemoryBroker) -> object:
 
 def test_a_collector_comes_back_and_drains_while_publishers_wait(broker: MemoryBroker) -> None:
     away(broker)
-    publisher = Station(broker, "p", persistent=False)
+    publisher = TimedClient(broker, "p", persistent=False)
     for number in range(3):
         publisher.publish("t/a", b"%d" % number)
     assert len(publisher.pids(mqtt.PUBACK)) == 3
@@ -63,7 +63,7 @@ def test_a_collector_comes_back_and_drains_while_publishers_wait(broker: MemoryB
     publisher.publish("t/a", b"3")
     full(broker)
     assert error(broker) == "disk full"
-    back = Station(broker, "r")
+    back = TimedClient(broker, "r")
     full(broker)
     connack, *back.early = back.come()
     assert connack.type == mqtt.CONNACK
@@ -79,7 +79,7 @@ def test_a_collector_comes_back_and_drains_while_publishers_wait(broker: MemoryB
 
 def test_waiting_messages_are_stored_in_order_once_there_is_room(broker: MemoryBroker) -> None:
     away(broker)
-    publishers = [Station(broker, f"p{number}", persistent=False) for number in range(3)]
+    publishers = [TimedClient(broker, f"p{number}", persistent=False) for number in range(3)]
     broker.hold()
     for number, publisher in enumerate(publishers):
         publisher.publish("t/a", b"%d" % number)
@@ -88,13 +88,13 @@ def test_waiting_messages_are_stored_in_order_once_there_is_room(broker: MemoryB
     room(broker)
     assert [publisher.pids(mqtt.PUBACK) for publisher in publishers] == [[1], [1], [1]]
     broker.crash()
-    assert Station(broker, "r").take() == [b"0", b"1", b"2"]
+    assert TimedClient(broker, "r").take() == [b"0", b"1", b"2"]
 
 
 @pytest.mark.parametrize("crash", [False, True])
 def test_an_incoming_qos_2_id_is_not_on_disk_before_its_message(broker: MemoryBroker, crash: bool) -> None:
     away(broker, 2)
-    publisher = Station(broker, "p")
+    publisher = TimedClient(broker, "p")
     broker.hold()
     publisher.publish("t/a", b"x", qos=2)
     full(broker, 3000)
@@ -104,21 +104,21 @@ def test_an_incoming_qos_2_id_is_not_on_disk_before_its_message(broker: MemoryBr
     if crash:
         broker.holding = False
         broker.crash()
-        publisher = Station(broker, "p")
+        publisher = TimedClient(broker, "p")
         publisher.link.send(mqtt.publish("t/a", b"x", 2, False, True, 1, 5))
     room(broker)
     assert publisher.pids(mqtt.PUBREC) == [1]
     assert unpack_state(broker.store.cursors[sid]).awaiting == [1]
-    back = Station(broker, "r")
+    back = TimedClient(broker, "r")
     broker.advance(100)
     assert [packet["payload"] for packet in [*back.early, *back.come()] if packet.type == mqtt.PUBLISH] == [b"x"]
 
 
 def test_an_outgoing_qos_2_delivery_waits_for_its_message(broker: MemoryBroker) -> None:
-    receiver = Station(broker, "r")
+    receiver = TimedClient(broker, "r")
     receiver.subscribe("t/#", qos=2)
     broker.advance(2000)
-    publisher = Station(broker, "p", persistent=False)
+    publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x", qos=2)
     full(broker, 3000)
@@ -131,7 +131,7 @@ def test_an_outgoing_qos_2_delivery_waits_for_its_message(broker: MemoryBroker) 
 
 
 def test_a_retained_message_waits_too(broker: MemoryBroker) -> None:
-    publisher = Station(broker, "p", persistent=False)
+    publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x", retain=True)
     full(broker, 3000)
@@ -145,11 +145,11 @@ def test_a_retained_message_waits_too(broker: MemoryBroker) -> None:
 
 def test_ending_a_session_removes_its_waiting_messages(broker: MemoryBroker) -> None:
     station = away(broker)
-    publisher = Station(broker, "p", persistent=False)
+    publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x")
     full(broker, 1000)
-    Station(broker, "r", persistent=False, clean=True)
+    TimedClient(broker, "r", persistent=False, clean=True)
     full(broker, 1000)
     assert publisher.pids(mqtt.PUBACK) == [1]
     assert drops(broker) == {"session_end": 1}
@@ -161,7 +161,7 @@ def test_ending_a_session_removes_its_waiting_messages(broker: MemoryBroker) -> 
 def test_waiting_messages_are_refused_after_the_hold_time(broker: MemoryBroker) -> None:
     broker = MemoryBroker({"store.error_hold_s": "5s"})
     away(broker)
-    publisher = Station(broker, "p", persistent=False)
+    publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x")
     full(broker, 6500)
@@ -174,7 +174,7 @@ def test_waiting_messages_are_refused_after_the_hold_time(broker: MemoryBroker) 
     publisher.publish("t/a", b"y")
     assert publisher.pids(mqtt.PUBACK) == [2]
     broker.crash()
-    assert Station(broker, "r").take() == [b"y"]
+    assert TimedClient(broker, "r").take() == [b"y"]
 
 
 def dead(broker: MemoryBroker, milliseconds: int) -> None:
@@ -193,19 +193,19 @@ def dead(broker: MemoryBroker, milliseconds: int) -> None:
 def test_connect_on_a_dead_disk_is_refused_after_the_hold_time(version: int, code: int) -> None:
     broker = MemoryBroker({"store.error_hold_s": "2s"})
     broker.holding = True
-    first = Station(broker, "first", version)
+    first = TimedClient(broker, "first", version)
     assert first.connack is None
     dead(broker, 1500)
     assert first.come() == []
     dead(broker, 2500)
     (packet,) = first.come()
     assert (packet.type, packet["code"]) == (mqtt.CONNACK, code)
-    second = Station(broker, "second", version)
+    second = TimedClient(broker, "second", version)
     dead(broker, 2500)
     (packet,) = second.come()
     assert (packet.type, packet["code"]) == (mqtt.CONNACK, code)
-    passing = Station(broker, "passing", version, persistent=False, clean=True)
+    passing = TimedClient(broker, "passing", version, persistent=False, clean=True)
     assert passing.connack is not None
     room(broker)
-    third = Station(broker, "third", version)
+    third = TimedClient(broker, "third", version)
     assert third.connack is not None and third.connack["code"] == 0

@@ -3,7 +3,7 @@
 from gateway.core.base.limits import ClientRule
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 
 
 def rig(rate: int) -> MemoryBroker:
@@ -14,7 +14,7 @@ def rig(rate: int) -> MemoryBroker:
     return b
 
 
-def second(b: MemoryBroker, client: Station) -> list[int]:
+def second(b: MemoryBroker, client: TimedClient) -> list[int]:
     """Return the messages delivered in a second, acknowledging every 10 ms."""
     got: list[int] = []
     for _ in range(100):
@@ -26,7 +26,7 @@ def second(b: MemoryBroker, client: Station) -> list[int]:
 def test_a_backlog_is_drained_at_its_rate_and_in_order() -> None:
     b = rig(20)
     fill(b, "t", 60)
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     seconds = [second(b, client) for _ in range(4)]
     assert [number for one in seconds for number in one] == list(range(60))
     assert 18 <= len(seconds[0]) <= 24
@@ -37,7 +37,7 @@ def test_a_backlog_is_drained_at_its_rate_and_in_order() -> None:
 def test_other_clients_and_live_messages_are_not_rate_limited() -> None:
     b = rig(2)
     fill(b, "t", 5)
-    client, other = Station(b, "app"), Station(b, "other")
+    client, other = TimedClient(b, "app"), TimedClient(b, "other")
     other.subscribe("t")
     assert client.take() == [b"0"]
     fill(b, "t", 5, start=5)
@@ -54,7 +54,7 @@ def test_other_clients_and_live_messages_are_not_rate_limited() -> None:
 def test_the_next_is_due_when_its_credit_is_there() -> None:
     b = rig(4)
     fill(b, "t", 3)
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     assert client.take() == [b"0"]
     b.advance(229)  # a fiftieth of a second's worth was there already
     assert client.take() == []
@@ -69,7 +69,7 @@ def test_the_next_is_due_when_its_credit_is_there() -> None:
 def test_reload_without_a_rate_releases_the_backlog() -> None:
     b = rig(1)
     fill(b, "t", 9)
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     assert client.take() == [b"0"]
     b.limits.app_drain_rate = 0
     b.router.reload(b.limits, b.now)
@@ -81,12 +81,12 @@ def test_a_reader_that_stops_pauses_itself_and_resumes_without_a_publish() -> No
     b = rig(0)
     fill(b, "t", 300)
     core_of(b).limits.out_high_bytes = 400
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     client.link.stall()
     got = [int(payload) for payload in client.take()]
     b.pump()
     assert len(got) < 100
-    other = Station(b, "other")
+    other = TimedClient(b, "other")
     other.subscribe("t")
     fill(b, "t", 1, start=300)
     assert other.take() == [b"300"]
@@ -102,7 +102,7 @@ def test_the_time_that_is_left_follows_from_the_measured_rate() -> None:
     row = b.router.session("app", b.now)
     assert row is not None
     assert (row["drained_s"], row["eta_s"]) == (None, None)  # nobody drains it
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     for _ in range(5):
         second(b, client)
     row = b.router.session("app", b.now)
@@ -117,7 +117,7 @@ def test_the_time_that_is_left_follows_from_the_measured_rate() -> None:
 def test_growing_queue_has_no_time_estimate() -> None:
     b = rig(10)
     fill(b, "t", 100)
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     for turn in range(4):
         fill(b, "t", 30, start=100 + 30 * turn)
         second(b, client)
@@ -133,7 +133,7 @@ def test_growing_queue_has_no_time_estimate() -> None:
 def test_disconnected_client_is_not_measured() -> None:
     b = rig(10)
     fill(b, "t", 100)
-    client = Station(b, "app")
+    client = TimedClient(b, "app")
     b.advance(2000)
     assert list(core_of(b).apps.drains) == [session_of(b, "app")]
     client.drop()

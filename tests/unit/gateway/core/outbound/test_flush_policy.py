@@ -10,7 +10,7 @@ from gateway.core.model.session import APPLICATION, Client
 from gateway.core.outbound.flush_policy import add_to_batch, configure, flush_cache
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire_format import Packet
 
@@ -24,8 +24,8 @@ def broker(settings: dict[str, Any]) -> MemoryBroker:
     return MemoryBroker({"store.commit_window_ms": 0, "sys_interval": 0, **settings})
 
 
-def taker(b: MemoryBroker, name: str, qos: int, version: int = 5, filter: str = "t", **options: Any) -> Station:
-    made = Station(b, name, version, **options)
+def taker(b: MemoryBroker, name: str, qos: int, version: int = 5, filter: str = "t", **options: Any) -> TimedClient:
+    made = TimedClient(b, name, version, **options)
     made.subscribe(filter, qos=qos)
     made.come()
     return made
@@ -35,7 +35,7 @@ def numbers(packets: list[Packet]) -> list[int]:
     return [int(packet["payload"]) for packet in packets if packet.type == mqtt.PUBLISH]
 
 
-def publish(giver: Station, count: int, qos: int = 0, start: int = 0, **options: Any) -> None:
+def publish(giver: TimedClient, count: int, qos: int = 0, start: int = 0, **options: Any) -> None:
     """Publish one message per event-loop iteration."""
     for number in range(start, start + count):
         giver.publish("t", str(number).encode(), qos, **options)
@@ -58,7 +58,7 @@ Path = tuple[dict[str, Any], int, bool]
 def test_messages_wait_until_the_count_is_reached(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     publish(giver, 4, qos)
     assert c.come() == []
     publish(giver, 1, qos, start=4)
@@ -70,7 +70,7 @@ def test_messages_wait_until_the_count_is_reached(path: Path) -> None:
 def test_idle_time_flushes_the_rest_in_idle_time_and_interval(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     publish(giver, 2, qos)
     assert b.router.wake_at() == b.now + 100  # the driver must not sleep longer
     b.advance(BOUND_MS - 1)
@@ -86,7 +86,7 @@ def test_idle_time_flushes_the_rest_in_idle_time_and_interval(path: Path) -> Non
 def test_another_packet_flushes_buffered_messages_in_order(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     publish(giver, 3, qos)
     c.link.send(b"\xc0\x00")
     came = c.come()
@@ -99,7 +99,7 @@ def test_another_packet_flushes_buffered_messages_in_order(path: Path) -> None:
 def test_retained_messages_after_a_subscribe_leave_at_once(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     giver.publish("kept", b"7", qos, retain=True)
     publish(giver, 2, qos)
     assert c.come() == []
@@ -112,7 +112,7 @@ def test_retained_messages_after_a_subscribe_leave_at_once(path: Path) -> None:
 def test_a_retained_message_that_had_to_wait_for_the_disk_leaves_at_once() -> None:
     """QoS 2: behind the SUBACK, when message and packet id are stored."""
     b = broker(DEVICE)
-    c, giver = taker(b, "c", 2), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", 2), TimedClient(b, "p", persistent=False)
     giver.publish("kept", b"7", 2, retain=True)
     c.link.send(mqtt.subscribe([("kept", 2)], 9, 5, []))
     assert numbers(c.come()) == [7]
@@ -121,7 +121,7 @@ def test_a_retained_message_that_had_to_wait_for_the_disk_leaves_at_once() -> No
 def test_pubrel_flushes_buffered_messages() -> None:
     for settings, persistent in ((DIRECT, False), (DEVICE, True)):
         b = broker({**settings, "mqtt.buffered-msg-count": 2})
-        c, giver = taker(b, "c", 2, persistent=persistent), Station(b, "p", persistent=False)
+        c, giver = taker(b, "c", 2, persistent=persistent), TimedClient(b, "p", persistent=False)
         giver.publish("t", b"0", 2)
         b.advance(BOUND_MS)
         (first,) = c.come()
@@ -135,7 +135,7 @@ def test_a_full_window_flushes_for_nothing_can_follow() -> None:
     for settings, persistent in ((DIRECT, False), (DEVICE, True)):
         key = next(iter(settings)).replace("write-and-flush", "buffered-msg-count")
         b = broker({**settings, key: 50, "mqtt.max_inflight": 3})
-        c, giver = taker(b, "c", 1, persistent=persistent), Station(b, "p", persistent=False)
+        c, giver = taker(b, "c", 1, persistent=persistent), TimedClient(b, "p", persistent=False)
         publish(giver, 2, 1)
         assert c.come() == []
         publish(giver, 2, 1, start=2)
@@ -148,7 +148,7 @@ def test_cache_evicts_the_least_recently_used_and_logs_it(path: Path) -> None:
     settings, qos, persistent = path
     b = broker({**settings, "mqtt.buffered-delivery.session-cache-max-size": 2})
     takers = [taker(b, f"c{i}", qos, filter=f"t/{i}", persistent=persistent) for i in range(3)]
-    giver = Station(b, "p", persistent=False)
+    giver = TimedClient(b, "p", persistent=False)
     giver.publish("t/0", b"0", qos)
     giver.publish("t/1", b"1", qos)
     giver.publish("t/0", b"2", qos)
@@ -162,7 +162,7 @@ def test_expiry_of_an_entry_flushes(path: Path) -> None:
     settings, qos, persistent = path
     times = {"session-cache-expiration-ms": 40, "idle-session-flush-timeout-ms": 60_000}
     b = broker({**settings, **{f"mqtt.buffered-delivery.{name}": ms for name, ms in times.items()}})
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     publish(giver, 1, qos)
     b.advance(39)
     assert c.come() == []
@@ -177,7 +177,7 @@ def test_shutdown_flushes_all_buffers(path: Path) -> None:
     settings, qos, persistent = path
     for version in (4, 5):
         b = broker(settings)
-        c, giver = taker(b, "c", qos, version, persistent=persistent), Station(b, "p", persistent=False)
+        c, giver = taker(b, "c", qos, version, persistent=persistent), TimedClient(b, "p", persistent=False)
         publish(giver, 3, qos)
         assert c.come() == []
         b.router.shutdown(b.now)
@@ -191,7 +191,7 @@ def test_shutdown_flushes_all_buffers(path: Path) -> None:
 def test_a_reconnect_leaves_no_dead_entry(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     flush = core_of(b).flush
     assert flush is not None
     for _ in range(3):
@@ -208,7 +208,7 @@ def test_a_reconnect_leaves_no_dead_entry(path: Path) -> None:
 @pytest.mark.parametrize("count", [0, 1])
 def test_count_of_zero_or_one_disables_buffering(count: int) -> None:
     b = broker({**DIRECT, "mqtt.buffered-msg-count": count})
-    c, giver = taker(b, "c", 0, persistent=False), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", 0, persistent=False), TimedClient(b, "p", persistent=False)
     publish(giver, 1)
     assert numbers(c.come()) == [0]
 
@@ -216,7 +216,7 @@ def test_count_of_zero_or_one_disables_buffering(count: int) -> None:
 def test_buffered_bytes_count_towards_congestion() -> None:
     b = broker({**DIRECT, "mqtt.buffered-msg-count": 1000})
     b.limits.out_high_bytes = 2000
-    c, giver = taker(b, "c", 0, persistent=False), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", 0, persistent=False), TimedClient(b, "p", persistent=False)
     publish(giver, 1)
     assert c.come() == []
     giver.publish("t", b"1".zfill(2000))
@@ -228,7 +228,7 @@ def test_buffered_bytes_count_towards_congestion() -> None:
 def test_messages_of_one_turn_are_counted_one_by_one(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     giver.link.send(b"".join(mqtt.publish("t", b"%d" % n, qos, False, False, n + 1, 5, []) for n in range(7)))
     assert numbers(c.come()) == list(range(7))  # the turn's write takes all of it
 
@@ -240,7 +240,7 @@ def test_with_both_flags_true_there_is_no_cache_and_nothing_waits() -> None:
     assert flush_cache(Limits()) is None
     for persistent in (False, True):
         b = broker({})
-        c, giver = taker(b, "c", 1, persistent=persistent), Station(b, "p", persistent=False)
+        c, giver = taker(b, "c", 1, persistent=persistent), TimedClient(b, "p", persistent=False)
         publish(giver, 1, 1)
         assert numbers(c.come()) == [0]
         assert core_of(b).flush is None
@@ -250,14 +250,14 @@ def test_each_path_has_its_own_flag() -> None:
     for settings, waits in ((DIRECT, [True, False]), (DEVICE, [False, True])):
         b = broker(settings)
         direct, device = taker(b, "a", 1, persistent=False), taker(b, "b", 1)
-        publish(Station(b, "p", persistent=False), 1, 1)
+        publish(TimedClient(b, "p", persistent=False), 1, 1)
         assert [not numbers(c.come()) for c in (direct, device)] == waits
 
 
 def test_a_reload_flushes_and_counts_for_those_who_are_connected(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
-    c, giver = taker(b, "c", qos, persistent=persistent), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
     publish(giver, 1, qos)
     b.router.reload(broker({}).limits, b.now)
     b.pump()
@@ -274,11 +274,11 @@ def test_a_reload_flushes_and_counts_for_those_who_are_connected(path: Path) -> 
 # The application path
 
 
-def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> Station:
+def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> TimedClient:
     """Return an APPLICATION client that resumes a session with a backlog."""
     taker(b, "app", qos).disconnect()
-    publish(Station(b, "p", persistent=False), queued, qos)
-    return Station(b, "app", **options)
+    publish(TimedClient(b, "p", persistent=False), queued, qos)
+    return TimedClient(b, "app", **options)
 
 
 def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> None:
@@ -289,7 +289,7 @@ def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> No
         c = application(b, 25)
         assert numbers(c.early) == list(range(25))
         c.take()
-        giver = Station(b, "p", persistent=False)
+        giver = TimedClient(b, "p", persistent=False)
         publish(giver, 1, 1, start=25)
         publish(giver, 1, 0, start=26)  # QoS 0 is a batch of its own
         assert numbers(c.come()) == [25, 26]
@@ -331,9 +331,9 @@ def test_a_batch_holds_200_and_the_next_follows_behind_its_write() -> None:
     for settings, sizes in ((APPLICATIONS, [200, 200, 50]), ({}, [450])):
         b = broker({**settings, "mqtt.max_inflight": 65_535})
         taker(b, "app", 1).disconnect()
-        publish(Station(b, "p", persistent=False), 450, 1)
+        publish(TimedClient(b, "p", persistent=False), 450, 1)
         b.hold()
-        Station(b, "app")
+        TimedClient(b, "app")
         found = writes(b, "app")
         assert [len(one) for one in found] == sizes
         assert [number for one in found for number in one] == list(range(450))
@@ -342,9 +342,9 @@ def test_a_batch_holds_200_and_the_next_follows_behind_its_write() -> None:
 def test_a_rate_limited_drain_uses_the_same_batch_size() -> None:
     b = broker({**APPLICATIONS, "mqtt.max_inflight": 65_535, "application_log.drain_rate": 20_000})
     taker(b, "app", 1).disconnect()
-    publish(Station(b, "p", persistent=False), 250, 1)
+    publish(TimedClient(b, "p", persistent=False), 250, 1)
     b.hold()
-    Station(b, "app")
+    TimedClient(b, "app")
     found = writes(b, "app")
     assert [len(one) for one in found] == [200, 50]
     assert [number for one in found for number in one] == list(range(250))
@@ -358,7 +358,7 @@ def test_pubrels_and_publishes_of_a_batch_share_a_write() -> None:
     c.link.send(mqtt.ack(mqtt.PUBREC, first[0]["pid"], 5))
     assert [packet.type for packet in c.come()] == [mqtt.PUBREL]
     c.drop()
-    back = Station(b, "app")
+    back = TimedClient(b, "app")
     kinds = [packet.type for packet in back.early]
     assert kinds == [mqtt.PUBREL, mqtt.PUBLISH, mqtt.PUBLISH]
 
@@ -373,14 +373,14 @@ def test_an_application_without_a_persistent_session_goes_the_direct_path() -> N
         row = b.router.session("app", b.now)
         assert row is not None
         assert row["path"] == shown
-        publish(Station(b, "p", persistent=False), 1)
+        publish(TimedClient(b, "p", persistent=False), 1)
         assert bool(numbers(c.come())) == persistent
 
 
 def test_changing_client_type_keeps_the_queue() -> None:
     b = broker({})
     taker(b, "c", 1).disconnect()
-    giver = Station(b, "p", persistent=False)
+    giver = TimedClient(b, "p", persistent=False)
     publish(giver, 3, 1)
     for rules, shown, queued in (
         ([ClientRule("c", "", True)], "application", 3),
@@ -388,7 +388,7 @@ def test_changing_client_type_keeps_the_queue() -> None:
         ([ClientRule("c", "", True)], "application", 5),
     ):
         b.limits.client_types = rules
-        back = Station(b, "c")
+        back = TimedClient(b, "c")
         row = b.router.session("c", b.now)
         assert row is not None
         assert row["path"] == shown
@@ -413,7 +413,7 @@ def test_a_limit_keeps_the_newest_of_a_device_and_counts_the_rest() -> None:
 
 def test_a_limit_does_not_count_what_is_in_flight() -> None:
     b = broker({"mqtt.persistent-session.device.persisted-messages.limit": 2, "mqtt.max_inflight": 3})
-    c, giver = taker(b, "c", 1), Station(b, "p", persistent=False)
+    c, giver = taker(b, "c", 1), TimedClient(b, "p", persistent=False)
     publish(giver, 8, 1)
     taken = c.take()
     while more := c.take():
@@ -426,10 +426,10 @@ def test_default_expiry_applies_to_messages_without_one() -> None:
     for settings, kept in (({}, [1, 2]), (APPLICATIONS, [0, 1, 2])):
         b = broker({**ttl, **settings})
         taker(b, "app", 1).disconnect()
-        giver = Station(b, "p", persistent=False)
+        giver = TimedClient(b, "p", persistent=False)
         giver.publish("t", b"0")
         giver.publish("t", b"1", props=[(mqtt.MESSAGE_EXPIRY, 3600)])
         b.advance(50_000)
         giver.publish("t", b"2")
         b.advance(11_000)
-        assert numbers(Station(b, "app").early) == kept
+        assert numbers(TimedClient(b, "app").early) == kept

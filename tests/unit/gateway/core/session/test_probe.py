@@ -5,7 +5,7 @@ import pytest
 from gateway.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, Watch
 from gateway.core.session import probe
 from tests.support.core.memory import MemoryBroker
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 WILL = "spBv1.0/g/NDEATH/e"
@@ -27,14 +27,14 @@ def kinds(w: Watch) -> list[int]:
 
 
 def test_captures_from_the_current_connection_on(broker: MemoryBroker) -> None:
-    press, other = Station(broker, "press"), Station(broker, "other")
+    press, other = TimedClient(broker, "press"), TimedClient(broker, "other")
     press.publish("before")
     w = watch(broker)
     press.publish("a", b"1", qos=1)
     press.publish("a", b"2", qos=0)
     other.publish("a", b"3")
     press.drop()
-    Station(broker, "press").publish("b", b"4", qos=2)
+    TimedClient(broker, "press").publish("b", b"4", qos=2)
     seen = w.take()
     assert [(one.kind, one.connection) for one in seen] == [
         (CONNECTED, 1), (PUBLISHED, 1), (PUBLISHED, 1), (CLOSED, 1), (CONNECTED, 2), (PUBLISHED, 2),
@@ -60,8 +60,8 @@ def test_a_device_with_a_new_id_each_time_is_known_by_its_will(broker: MemoryBro
 @pytest.mark.parametrize("kept", [True, False], ids=["for a durable session", "for nobody"])
 def test_acknowledgements_are_withheld_and_released_in_order(broker: MemoryBroker, qos: int, kept: bool) -> None:
     if kept:
-        Station(broker, "collector").subscribe("a", qos=2)
-    press = Station(broker, "press")
+        TimedClient(broker, "collector").subscribe("a", qos=2)
+    press = TimedClient(broker, "press")
     answer = mqtt.PUBACK if qos == 1 else mqtt.PUBREC
     first = press.publish("a", b"0", qos)
     broker.advance(100)
@@ -83,13 +83,13 @@ def test_acknowledgements_are_withheld_and_released_in_order(broker: MemoryBroke
 
 
 def test_the_next_connection_is_acknowledged_again(broker: MemoryBroker) -> None:
-    press = Station(broker, "press")
+    press = TimedClient(broker, "press")
     w = watch(broker)
     assert w.client is not None
     probe.withhold(w.client)
     press.publish("a")
     press.drop()
-    press = Station(broker, "press")
+    press = TimedClient(broker, "press")
     assert press.pids(mqtt.PUBACK) == []
     pid = press.publish("a")
     assert press.pids(mqtt.PUBACK) == [pid]
@@ -102,14 +102,14 @@ def test_a_refused_client_gets_no_answer_and_others_do(broker: MemoryBroker) -> 
     link.send(mqtt.connect("press"))
     assert (link.closed, bytes(link.inbox)) == (True, b"")
     assert kinds(w) == [REFUSED]
-    assert Station(broker, "other").connack is not None
+    assert TimedClient(broker, "other").connack is not None
     w.refuse = False
-    assert Station(broker, "press").connack is not None
+    assert TimedClient(broker, "press").connack is not None
     assert kinds(w) == [CONNECTED]
 
 
 def test_unwatch_undoes_all_actions(broker: MemoryBroker) -> None:
-    press = Station(broker, "press")
+    press = TimedClient(broker, "press")
     w = watch(broker)
     c = w.client
     assert c is not None
@@ -123,15 +123,15 @@ def test_unwatch_undoes_all_actions(broker: MemoryBroker) -> None:
     press.publish("a")
     assert w.take() == []
     assert c.watch is None
-    assert Station(broker, "press").connack is not None
+    assert TimedClient(broker, "press").connack is not None
     probe.unwatch(broker.router.core, w)
     assert broker.router.core.watches == []
 
 
 def test_a_takeover_moves_the_watch(broker: MemoryBroker) -> None:
-    first = Station(broker, "press")
+    first = TimedClient(broker, "press")
     w = watch(broker)
-    second = Station(broker, "press")
+    second = TimedClient(broker, "press")
     assert first.link.closed
     second.publish("a")
     seen = w.take()

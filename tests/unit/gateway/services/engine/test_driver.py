@@ -10,7 +10,7 @@ from gateway.services.engine import driver
 from gateway.services.engine.base.protocol import Record
 from tests.support.core.engine_rig import application
 from tests.support.core.memory_engine import MemoryCursor
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.services.engine.engine_gateway import EngineGateway
 
@@ -26,8 +26,8 @@ async def gateway(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EngineGatewa
     assert "defect" not in made.text.getvalue()
 
 
-def publisher(gateway: EngineGateway) -> Station:
-    return Station(gateway.broker, "p", persistent=False)
+def publisher(gateway: EngineGateway) -> TimedClient:
+    return TimedClient(gateway.broker, "p", persistent=False)
 
 
 async def test_publisher_is_acknowledged_after_the_append(gateway: EngineGateway) -> None:

@@ -9,7 +9,7 @@ from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.engine import application, driver
 from gateway.services.engine.base.protocol import EngineDown, Entry, Record, Rejected, Unconfirmed
 from tests.support.core import engine_rig
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.services.engine.engine_gateway import EngineGateway
 
@@ -31,8 +31,8 @@ async def gateway(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EngineGatewa
     assert "Traceback" not in made.text.getvalue()
 
 
-def publish(gateway: EngineGateway, numbers: Iterable[int], qos: int = 1) -> Station:
-    publisher = Station(gateway.broker, "p", persistent=False)
+def publish(gateway: EngineGateway, numbers: Iterable[int], qos: int = 1) -> TimedClient:
+    publisher = TimedClient(gateway.broker, "p", persistent=False)
     for n in numbers:
         publisher.publish("plant/a", b"%d" % n, qos=qos)
     return publisher

@@ -17,7 +17,7 @@ from gateway.settings.table import Sources, load
 from gateway.util.log import Log
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.memory_engine import MemoryEngine
-from tests.support.core.timed_client import Station
+from tests.support.core.timed_client import TimedClient
 
 
 async def test_sqlite_log_has_no_engine() -> None:
@@ -37,7 +37,7 @@ async def test_held_engine_does_not_connect_and_messages_queue(monkeypatch: pyte
     broker = MemoryBroker({"client_type": "app-*=application"})
     turn = Turn(broker.router, lambda: broker.now, lambda run: None, lambda now: None, lambda peer, e: None)
     late = LazyEngine(turn, Log(sys.stderr), load(Sources(sets=("application_log.engine=kafka",)), {}), True)
-    Station(broker, "p", persistent=False).publish("plant/a", b"1")
+    TimedClient(broker, "p", persistent=False).publish("plant/a", b"1")
     late.run()
     view = late.view(broker.now)
     assert (view["name"], view["state"], view["waiting"]) == ("kafka", "down", 1)
@@ -64,7 +64,7 @@ async def test_failed_engine_creation_is_reported_and_messages_queue(
     late = LazyEngine(turn, Log(text, "info"), load(Sources(sets=("application_log.engine=kafka",)), {}), held)
     late.release()
     assert "another package is needed" in text.getvalue()
-    Station(broker, "p", persistent=False).publish("plant/a", b"1")
+    TimedClient(broker, "p", persistent=False).publish("plant/a", b"1")
     late.run()
     view = late.view(broker.now)
     assert (view["state"], view["error"], view["waiting"]) == ("refused", "another package is needed", 1)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from gateway.services.nodes.observer import Observer
-from gateway.services.nodes.rebirths import Asking, can_rebirth
+from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from sparkplug.payload import decode
 from tests.conformance.client import Client
 from tests.support.sparkplug.memory_plant import TOPIC, Plant, T
@@ -26,7 +26,7 @@ class Asked(Plant):
     def __init__(self, per_minute: int = 60, **limits: Any) -> None:
         super().__init__(**limits)
         self.observer = Observer()
-        self.asking = Asking(self.broker.router.bridge, self.observer)
+        self.asking = RebirthScheduler(self.broker.router.bridge, self.observer)
         self.asking.configure(2000, per_minute)
         self.edge.subscribe(TOPIC.format("NCMD"), qos=0)
 
