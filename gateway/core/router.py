@@ -489,6 +489,10 @@ class Router:
         """Iterate over the sessions; safe across event-loop iterations."""
         return report.session_rows(self.core, now)
 
+    def all_sessions(self) -> list[Session]:
+        """List the sessions, which the caller must not change."""
+        return list(self.core.sessions.values())
+
     def longest(self, most: int, now: int) -> list[dict[str, object]]:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)

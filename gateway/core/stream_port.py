@@ -1,10 +1,10 @@
-"""The core's interface to services that read the stored Sparkplug stream.
+"""The core's interface to services that read a stored queue and publish.
 
 A stream is an internal session that never connects. Its service reads from any offset without consuming anything,
 and releases messages separately. It can therefore keep several cursors, and rewind, with the backlog on disk.
 """
 
-from typing import Final, final
+from typing import final
 
 from mypy_extensions import i64
 
@@ -25,8 +25,6 @@ from gateway.core.session.lifecycle import end_session
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.mqtt.packets import Filter
-
-NODE_TYPES: Final = ("NBIRTH", "NDATA", "NDEATH", "DBIRTH", "DDATA", "DDEATH")
 
 
 @final
@@ -55,33 +53,27 @@ class Read:
 class StreamPort:
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._scopes: dict[str, list[str]] = {}  # of the configured streams, by client id
+        self._filters: dict[str, list[str]] = {}  # of the configured streams, by client id
         self._refused: dict[int, int] = {}  # by sid
 
-    def open(self, name: str, scopes: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
-        """Create or update a stream; return True if it is new. A scope is "GROUP/NODE", where either may be +."""
+    def open(self, name: str, filters: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
+        """Create or update a stream; return True if it is new."""
         core = self._core
         new = STREAM_PREFIX + name not in core.sessions
         s = ensure_session(core, STREAM_PREFIX + name)
-        self._scopes[s.client_id] = scopes
+        self._filters[s.client_id] = filters
         core.nodes.streams = True
-        filters: list[Filter] = []
-        for scope in scopes:
-            group, _, node = scope.partition("/")
-            for kind in NODE_TYPES:
-                device = "/+" if kind.startswith("D") else ""
-                filters.append(Filter(f"spBv1.0/{group}/{kind}/{node}{device}", 1, False, False, 2))
-        set_subscriptions(core, s, filters, now)
+        set_subscriptions(core, s, [Filter(text, 1, False, False, 2) for text in filters], now)
         core.nodes.stream_limits[s.client_id] = (max_bytes, max_age_s)
         apply(core, s)
         return new
 
     def removed(self, client_id: str, now: int) -> None:
         """Recreate a configured stream, empty, after an operator removed its session."""
-        scopes = self._scopes.get(client_id)
-        if scopes is not None:
+        filters = self._filters.get(client_id)
+        if filters is not None:
             max_bytes, max_age_s = self._core.nodes.stream_limits[client_id]
-            self.open(client_id[len(STREAM_PREFIX) :], scopes, max_bytes, max_age_s, now)
+            self.open(client_id[len(STREAM_PREFIX) :], filters, max_bytes, max_age_s, now)
 
     def names(self) -> list[str]:
         """List the streams, including those that are no longer configured."""
@@ -107,7 +99,7 @@ class StreamPort:
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
         core = self._core
-        self._scopes.pop(STREAM_PREFIX + name, None)
+        self._filters.pop(STREAM_PREFIX + name, None)
         s = core.sessions.get(STREAM_PREFIX + name)
         if s is None:
             return True

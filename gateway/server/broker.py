@@ -36,12 +36,9 @@ from gateway.server.safe_mode import SafeMode
 from gateway.server.settings_faults import SettingsFaults
 from gateway.server.status import Reporter, compiled
 from gateway.server.web_process import StatusPage
-from gateway.services.alarms.service import Alarms
-from gateway.services.decoded.late import LazyDecoding, decoded_rows
-from gateway.services.engine.late import LazyEngine
+from gateway.services.base import Context
 from gateway.services.nodes.bridge import Bridge
-from gateway.services.replay.late import LazyReplays, stored_rows
-from gateway.services.uplink.late import LazyUplinks
+from gateway.services.registry import Services
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import JOURNALED
@@ -141,7 +138,7 @@ class Broker:
         self._stopping = asyncio.Event()
         disk = disk_of(settings.data_dir)
         storage = "" if disk is None else disk.storage()
-        name = settings.on_board
+        name = self._board_name = settings.on_board
         self._board = None if name == NONE else board_of(name, settings.store_endurance, storage)
         self._wear = Wear(disk, self._board)
         self._clock = Clock()
@@ -173,11 +170,9 @@ class Broker:
         self._systemd.beat(self._store.call)
         self._page.configure(self._settings)
         self._certificates.start()
-        self._alarms.start()
         with announced(self._settings.control_socket):
             await self._stopping.wait()
         self._certificates.stop()
-        await self._alarms.stop()
         await self._drain()
         await self._page.stop()
         control.close()
@@ -205,28 +200,14 @@ class Broker:
         except StoreError:
             self._safe_mode.withdrawn()
             raise
-        self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
         self._driver.start(self._store, self._router, self._turn.touch)
-        quiet = self._safe_mode.safe or bool(self._read_only)
-        self._uplinks = LazyUplinks(self._turn, self._log, settings.data_dir, quiet)
-        self._replays = LazyReplays(
-            self._turn, self._log, self._replay_rows, self._bridge.want_birth, self._uplinks.rows, quiet
-        )
-        self._decoding = LazyDecoding(self._turn, self._log, self._decoded_rows, self._bridge.want_birth, quiet)
-        self._engine = LazyEngine(self._turn, self._log, settings, quiet)
         self._access.open(self._turn, settings)
         self._apply(settings)
-        reporter = Reporter(
-            self._router, self._bridge, self._store, self._driver, self._log,
-            lambda: [str(listener) for listener in self._access.listeners.all], self._uplinks.rows, self._engine.view,
-            self._wear.report, self._safe_mode.report, self._certificates.report,
-            settings.on_board, self._read_only, self.now(),
-            self._replays.rows, self._decoding.view, self._faults.report,
-        )  # fmt: skip
-        self._alarms = Alarms(self._turn, self._log, lambda: self._settings, reporter.brief)
+        reporter = Reporter(self._services, self._bridge, self._store, self._driver, self._own_status)
+        self._services.context.broker_status = lambda: reporter.brief(self.now())
         self._commands = Commands(
-            self._turn, self._bridge, self._uplinks, reporter, self._access, self._log, settings,
-            self._reload, self._reload_users, self._leave_safe_mode, self._alarms,
+            self._services, self._bridge, reporter, self._access, settings, self._reload, self._reload_users,
+            self._leave_safe_mode,
         )  # fmt: skip
         try:
             control = await ControlServer.start(settings.control_socket, self._commands.answer)
@@ -266,7 +247,7 @@ class Broker:
         return self._open_store()
 
     def _load(self) -> None:
-        """Open the store and build the router from its snapshot."""
+        """Open the store and build the router and the services from its snapshot."""
         settings, snapshot = self._settings, self._open_store()
         path = settings.data_dir / DATABASE
         if settings.import_mosquitto_db is not None:
@@ -291,8 +272,9 @@ class Broker:
         self._router.bridge.begin_era(snapshot.meta, _era(clocks.boot_id, path), now)
         alive = snapshot.meta.get(ALIVE_KEY)
         self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
-        self._decoded_rows = decoded_rows(snapshot.bridge)
-        self._replay_rows = stored_rows(snapshot.bridge)
+        self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
+        held = self._safe_mode.safe or bool(self._read_only)
+        self._services = Services(Context(self._turn, self._log, self._bridge.want_birth, held=held), snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
 
@@ -311,19 +293,24 @@ class Broker:
         self._driver.pacer.configure(fixed_ms, settings.store_paced_interval_ms, settings.store_wear_allowance)
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
-        self._uplinks.configure(settings.uplink, self.now())
-        self._replays.configure(settings)
-        self._decoding.configure(settings)
+        self._services.configure(settings)
+
+    def _own_status(self, now: int) -> dict[str, Any]:
+        return {
+            **self._faults.report(),
+            "board": self._board_name,
+            "wear": self._wear.report(now),
+            "safe_mode": self._safe_mode.report(),
+            "certificates": self._certificates.report(),
+            "read_only": self._read_only or None,
+            "listeners": [str(listener) for listener in self._access.listeners.all],
+        }
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
         self._driver.run(now)
         self._access.run()
-        self._uplinks.run()
-        if self._router.streams.take_news():
-            self._replays.wake()
-            self._decoding.wake()
-        self._engine.run()
+        self._services.run()
         if self._driver.fatal:
             self._stopping.set()
         wake = self._router.wake_at()
@@ -378,10 +365,7 @@ class Broker:
             self._safe_mode.stays(str(e))
             raise
         self._safe_mode.left()
-        self._uplinks.release()
-        self._replays.release()
-        self._decoding.release()
-        self._engine.release()
+        self._services.release()
         self._turn.touch()
 
     def _arm(self, due: int, now: int) -> None:
@@ -424,7 +408,6 @@ class Broker:
         self._log.info("reloaded: settings, users, certificates")
         self._systemd.ready("reloaded")
         self._page.configure(new)
-        self._alarms.reload()
         return later
 
     def _reload_users(self) -> None:
@@ -448,13 +431,11 @@ class Broker:
         end = self._loop.time() + DRAIN_S
         self._access.close()
         self._commands.close()
-        self._replays.stop()
-        self._decoding.stop()
-        self._uplinks.stop()
+        self._services.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
         self._bridge.leave(self.now())
         self._router.shutdown(self.now())
-        await self._engine.stop()
+        await self._services.finish()
         if await self._until(lambda: self._driver.idle and not self._turn.open_connections, end):
             self._bridge.stop(self.now())
             self._driver.finish()

@@ -6,14 +6,13 @@ from typing import Any, Final, final
 
 import gateway.core.router
 from gateway import __version__
-from gateway.core.router import Router
 from gateway.services.nodes.bridge import Bridge
+from gateway.services.registry import Services
 from gateway.store.driver import StoreDriver
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.store.stats import BOUNDS_MS, StoreStats
 from gateway.system.clock import ntp_synchronised
-from gateway.util.log import Log
 from gateway.util.masking import mask_urls_in
 
 SESSIONS_MAX: Final = 1000  # in one report
@@ -21,33 +20,15 @@ SESSIONS_MAX: Final = 1000  # in one report
 
 @final
 class Reporter:
-    """All methods run on the event loop; ``now`` is gateway time in ms."""
+    """All methods run on the event loop; ``now`` is gateway time in ms. ``own`` gives the broker process's own keys."""
 
     def __init__(
-        self, router: Router, bridge: Bridge, store: Store | ReadOnlyStore, pump: StoreDriver, log: Log,
-        listeners: Callable[[], list[str]], uplinks: Callable[[int], list[dict[str, Any]]],
-        engine: Callable[[int], dict[str, Any]],
-        wear: Callable[[int], dict[str, Any]], safe_mode: Callable[[], dict[str, Any] | None],
-        certificates: Callable[[], list[dict[str, Any]]], board: str,
-        frozen: str, now: int, replays: Callable[[], list[dict[str, Any]]] = list,
-        decoded: Callable[[], dict[str, Any] | None] = lambda: None, faults: Callable[[], dict[str, Any]] = dict,
+        self, services: Services, bridge: Bridge, store: Store | ReadOnlyStore, driver: StoreDriver,
+        own: Callable[[int], dict[str, Any]],
     ) -> None:  # fmt: skip
-        self._router = router
-        self._bridge = bridge
-        self._store = store
-        self._pump = pump
-        self._log = log
-        self._listeners = listeners
-        self._uplinks: Callable[[int], list[dict[str, Any]]] = lambda now: mask_urls_in(uplinks(now))
-        self._replays: Callable[[], list[dict[str, Any]]] = lambda: mask_urls_in(replays())
-        self._decoded = decoded
-        self._faults = faults
-        self._wear = wear
-        self._safe_mode = safe_mode
-        self._certificates = certificates
-        self._board = board
-        self._frozen = frozen
-        self._engine = engine
+        router, now = services.context.turn.router, services.context.turn.now()
+        self._router, self._log = router, services.context.log
+        self._services, self._bridge, self._store, self._driver, self._own = services, bridge, store, driver, own
         self._started_ms = now
         loaded = router.status(now)
         self._before = {"counters": loaded["counters"], "drops": loaded["drops"], "sparkplug": bridge.totals()}
@@ -77,10 +58,11 @@ class Reporter:
             "log": self._log.after(log_after),
         }
 
-    def uplinks(self, now: int) -> list[dict[str, Any]]:
+    def uplinks(self) -> list[dict[str, Any]]:
         """Return the rows of ``forebay uplink list``, each with the status of its Sparkplug replay or None."""
-        replays = {row["uplink"]: row for row in self._replays()}
-        return [{**row, "sparkplug": replays.get(row["name"])} for row in self._uplinks(now)]
+        replays = {row["uplink"]: row for row in self._services.status_of("replays")}
+        rows = [{**row, "sparkplug": replays.get(row["name"])} for row in self._services.status_of("uplinks")]
+        return list(mask_urls_in(rows))
 
     def _status(self, now: int, stats: StoreStats, brief: bool = False) -> dict[str, Any]:
         status = self._router.status(now, brief)
@@ -97,25 +79,16 @@ class Reporter:
         store["commit_ms_p50"] = stats.p50_commit_ms
         store["commit_ms_p99"] = stats.p99_commit_ms
         store["commit_ms_max"] = stats.max_commit_ms
-        store["pacing"] = self._pump.pacer.report(now)
+        store["pacing"] = self._driver.pacer.report(now)
         store["error"] = store["error"] or stats.last_error or None
         return {
             **status,
-            **self._faults(),
-            "uplinks": self._uplinks(now),
-            "replays": self._replays(),
-            "board": self._board,
-            "wear": self._wear(now),
-            "safe_mode": self._safe_mode(),
-            "certificates": self._certificates(),
-            "read_only": self._frozen or None,
-            "engine": mask_urls_in(self._engine(now)),
-            "decoded": self._decoded(),
+            **self._own(now),
+            **mask_urls_in(self._services.status()),
             "version": __version__,
             "compiled": compiled(),
             "uptime_s": (now - self._started_ms) // 1000,
-            "listeners": self._listeners(),
-            "exact": self._pump.exact,
+            "exact": self._driver.exact,
             "clock": {"gateway_ms": now, "synchronised": ntp_synchronised()},
         }
 

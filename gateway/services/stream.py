@@ -1,11 +1,11 @@
-"""Durable, repeatable reading of the stored Sparkplug stream, for services inside the gateway."""
+"""The port through which a service reads a durable queue, and publishes with a durable confirmation."""
 
 import asyncio
-from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.message import Message
+from gateway.core.uplink.dead_letter import is_durable
 from gateway.net.connection import Turn
 from sparkplug._cache.stored_message import Origin, Record
 
@@ -25,12 +25,24 @@ class Batch(NamedTuple):
     more: bool
 
 
+class Confirmation(NamedTuple):
+    """The state of a message that a service has published."""
+
+    message: Message
+
+    @property
+    def durable(self) -> bool:
+        """Whether every persistent subscriber has acknowledged it or has it on disk."""
+        return is_durable(self.message)
+
+
 @final
 class Stream:
-    """The births, data and deaths that the gateway has stored for one service, as the session ``$sparkplug/NAME``.
+    """The messages that the gateway has queued for one service, as the session ``$sparkplug/NAME``.
 
-    Reading consumes nothing: a message stays until ``release``, or until the quota or a limit drops it.
-    The owner must call ``wake`` after each event-loop iteration.
+    Reading consumes nothing: a message stays until ``release``, or until the quota or a limit drops it. To lose
+    nothing in a crash, release a message only when the confirmations of its output are ``durable``.
+    The owner must call ``wake`` from ``Service.wake``.
     """
 
     def __init__(self, turn: Turn, name: str) -> None:
@@ -41,10 +53,9 @@ class Stream:
         self._news = asyncio.Event()
         self._rows: dict[int, int] = {}  # where recent reads ended: offset -> stored row
 
-    def open(self, nodes: Sequence[str] = (), max_bytes: int = 0, max_age_s: int = 0) -> bool:
-        """Subscribe to these groups or "GROUP/NODE" names, or to all. Return True if the stream is new."""
-        scopes = [name if "/" in name else f"{name}/+" for name in nodes] or ["+/+"]
-        new = self._port.open(self.name, scopes, max_bytes, max_age_s, self._turn.now())
+    def open(self, filters: list[str], max_bytes: int = 0, max_age_s: int = 0) -> bool:
+        """Subscribe to these topic filters at QoS 1. Return True if the stream is new."""
+        new = self._port.open(self.name, filters, max_bytes, max_age_s, self._turn.now())
         self._turn.touch()
         return new
 
@@ -88,7 +99,17 @@ class Stream:
         self._port.release(self.name, offset, self._turn.now())
         self._turn.touch()
 
-    def dead_letter(self, record: Record, why: str, keep: bool = True) -> list[Message]:
+    def has_room(self) -> bool:
+        """Tell whether the store takes messages. While it does not, wait instead of publishing."""
+        return self._port.has_room()
+
+    def publish(self, topic: str, payload: bytes, retain: bool = False) -> Confirmation:
+        """Publish at QoS 1 as the gateway, also on a topic that is closed to clients."""
+        message = self._port.publish(topic, payload, retain, self._turn.time())
+        self._turn.touch()
+        return Confirmation(message)
+
+    def dead_letter(self, record: Record, why: str, keep: bool = True) -> list[Confirmation]:
         """Count a message as refused, and ``keep`` a copy, which is on disk no later than the original's release."""
         self._port.refused(self.name)
         copies = []
@@ -96,7 +117,7 @@ class Stream:
             message = Message(record.topic.encode(), record.payload, 1, False)
             copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
-        return copies
+        return [Confirmation(copy) for copy in copies]
 
 
 def _record(m: Message, late: tuple[int, int] | None) -> Record:

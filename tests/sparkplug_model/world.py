@@ -10,12 +10,13 @@ import random
 from types import SimpleNamespace
 
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
+from gateway.services.base import Context
 from gateway.services.decoded.keys import POSITION_KEY
-from gateway.services.decoded.service import Decoding
+from gateway.services.decoded.publisher import Decoding
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.replay.checkpoint import prefix_of
 from gateway.services.replay.direct import Direct
-from gateway.services.replay.pump import Options, Pump, Site
+from gateway.services.replay.pump import Options, Pump
 from gateway.settings.table import Sources, load
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -93,17 +94,17 @@ class World:
         self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0))
         self.bridge.configure(self.settings, broker.now)
         self.bridge.run(broker.now)  # as after the gateway's first turn
-        site = Site(turn, Log(), self.bridge.want_birth)
+        context = Context(turn, Log(), self.bridge.want_birth)
         self.pumps = {}
         for name, live_first in self.live_first.items():
             own = {key: data for key, data in rows.items() if key.startswith(prefix_of(name))}
             options = Options(live_first, WINDOW_MS, default_rate=True, relayed=name == "uplink")
-            self.pumps[name] = Pump(site, name, options, own)
+            self.pumps[name] = Pump(context, name, options, own)
         self.central.pump = self.pumps["uplink"]
         self.central.pump.destination = self.central
         self.driver = self.pumps["host"].destination = Direct(self.pumps["host"], "scada", False)
         self.driver.paused = False
-        self.decoding = Decoding(site, self.settings, int(rows.get(POSITION_KEY, 0)))
+        self.decoding = Decoding(context, self.settings, int(rows.get(POSITION_KEY, 0)))
         for name, service in {**self.pumps, "decoded": self.decoding}.items():
             service.stream.dead_letter = functools.partial(self.dead_letter, name)
 

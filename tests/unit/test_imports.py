@@ -1,4 +1,4 @@
-"""No modules under gateway/ import each other at run time, not even inside functions."""
+"""No modules under gateway/ import each other, not even inside functions or for type checking."""
 
 import ast
 from collections.abc import Iterator
@@ -17,8 +17,7 @@ def imported(node: ast.AST, modules: dict[str, Path]) -> Iterator[str]:
             name = f"{node.module}.{alias.name}"
             yield name if name in modules else node.module
     else:
-        typing_only = isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
-        for child in node.orelse if typing_only else ast.iter_child_nodes(node):
+        for child in ast.iter_child_nodes(node):
             yield from imported(child, modules)
 
 

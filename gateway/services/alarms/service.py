@@ -7,13 +7,13 @@ import json
 import os
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 
-from gateway.net.connection import Turn
 from gateway.services.alarms.collectors import sessions_by_collector
 from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Observed
+from gateway.services.base import Context, Service
 from gateway.settings.table import Settings
 from gateway.util.files import replace
 from gateway.util.log import Log
@@ -30,14 +30,14 @@ Notice = dict[str, Any]
 
 
 @final
-class Alarms:
+class Alarms(Service):
     """Runs on the event loop. The file and the webhook have a task each, since either may hang."""
 
-    def __init__(
-        self, turn: Turn, log: Log, settings: Callable[[], Settings], status: Callable[[int], dict[str, Any]]
-    ) -> None:
-        self._turn, self._log, self._settings, self._status = turn, log, settings, status
-        self._path = settings().data_dir / FILE
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        turn, log = context.turn, context.log
+        self._turn, self._log, self._settings = turn, log, settings
+        self._path = settings.data_dir / FILE
         active, dropped, self._pending = _read(self._path, log)
         self._conditions = Conditions(active, dropped, turn.now())
         self._error = ""  # of the last attempt
@@ -47,10 +47,16 @@ class Alarms:
         self._saving = False
         self._webhook: Webhook | None = None
 
-    def start(self) -> None:
-        self._tasks = [asyncio.create_task(work()) for work in (self._watch, self._deliver, self._save)]
+    def configure(self, settings: Settings) -> None:
+        """Read the webhook's files again, and retry a pending notice."""
+        self._settings = settings
+        self._tasks = self._tasks or [asyncio.create_task(work()) for work in (self._watch, self._deliver, self._save)]
+        self._due.set()
 
-    async def stop(self) -> None:
+    def stop(self) -> None:
+        self._tasks[0].cancel()  # the shutdown must raise no alarm
+
+    async def finish(self) -> None:
         """Give a pending write a moment, so that a restart repeats no notice."""
         for _ in range(20):
             if self._changed.is_set() or self._saving:
@@ -58,19 +64,18 @@ class Alarms:
         for task in self._tasks:
             task.cancel()
 
-    def reload(self) -> None:
-        """Read the webhook's files again, and retry a pending notice."""
-        self._due.set()
-
-    def report(self) -> dict[str, Any]:
+    def status(self) -> dict[str, Any]:
         webhook = {"pending": len(self._pending), "dropped": self._undelivered, "error": self._error or None}
         return {"active": self._active(), "webhook": webhook if self._has_webhook() else None}
 
-    def test(self) -> None:
+    def command(self, name: str, request: Mapping[str, Any]) -> dict[str, Any] | None:
+        if name == "alarms":
+            return self.status()
         self._tell(Key("test", ""), "test", "this is a test notice")
+        return None
 
     def _has_webhook(self) -> bool:
-        settings = self._settings()
+        settings = self._settings
         return bool(settings.alarms_webhook or settings.alarms_webhook_file)
 
     def _active(self) -> list[dict[str, str]]:
@@ -85,12 +90,12 @@ class Alarms:
                 self._log.defect("alarms", error)
 
     def check(self) -> None:
-        now, settings = self._turn.now(), self._settings()
+        now, settings = self._turn.now(), self._settings
         if self._conditions.dropped is None:
             self._changed.set()
         declared = [(rule.name, rule.client_id) for rule in settings.collector]
-        collectors = sessions_by_collector(declared, self._turn.router.core.sessions.values())
-        seen = Observed(self._status(now), collectors)
+        collectors = sessions_by_collector(declared, self._turn.router.all_sessions())
+        seen = Observed(self.context.broker_status(), collectors)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
 
@@ -101,7 +106,7 @@ class Alarms:
             "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, **key._asdict(),
             "state": state, "text": f"{gateway}: {state}: {text}", "active": self._active(),
         }  # fmt: skip
-        if topic := self._settings().alarms_topic:
+        if topic := self._settings.alarms_topic:
             self._turn.router.publish_own(topic, json.dumps(notice).encode(), self._turn.now())
             self._turn.touch()
         if self._has_webhook():
@@ -133,7 +138,7 @@ class Alarms:
 
     async def _attempt(self, notice: Notice | None) -> None:
         """Post the notice, or without one read the webhook's files ahead, and record the result."""
-        settings, error = self._settings(), ""
+        settings, error = self._settings, ""
         if self._has_webhook() and (notice or settings.alarms_webhook_file or settings.alarms_webhook_ca):
             try:
                 error = await in_thread(lambda: self._call_webhook(settings, notice))

@@ -5,14 +5,12 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
-from gateway.core.sparkplug.births import KEY as BIRTH
 from gateway.core.sparkplug.port import BridgePort
 from gateway.services.nodes.commands import WriteError, write
 from gateway.services.nodes.host_state import KEY as HOST_KEY
 from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
 from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
-from gateway.services.replay.late import KEY as REPLAY
 from gateway.settings.table import Settings
 
 COUNTERS_MS: Final = 30_000  # between two rounds in which counters are stored
@@ -30,12 +28,12 @@ class Bridge:
     """All methods run on the event loop; ``now`` is gateway time in ms."""
 
     def __init__(self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> None:
-        found = [(key, data) for key, data in rows if not key.startswith((BIRTH, REPLAY))]
+        found = [(key, data) for key, data in rows if key.startswith((KEY, HOST_KEY))]
         self.observer = Observer(port.retained)
         self.notes = self.observer.load(found, alive_ms)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
-        self._asking = RebirthScheduler(port, self.observer)
+        self._rebirths = RebirthScheduler(port, self.observer)
         self._counters_at = 0
         self._round: list[Node] = []  # whose counters are still to be looked at
         self._switching: dict[Node, int] = {}  # until when their data may predate a write
@@ -43,7 +41,7 @@ class Bridge:
 
     def configure(self, settings: Settings, now: int) -> None:
         self._host.configure(settings.bridge_host_id, now)
-        self._asking.configure(settings.bridge_reorder_timeout, settings.bridge_rebirths_per_minute)
+        self._rebirths.configure(settings.bridge_reorder_timeout, settings.bridge_rebirths_per_minute)
 
     def run(self, now: int) -> None:
         """Handle the core's node events and store the changes. Called after each event-loop iteration."""
@@ -52,14 +50,14 @@ class Bridge:
                 self.observer.forget(event.node.key)
                 self._port.keep(KEY + event.node.key, None, now)
             self.observer.event(event)
-            self._asking.event(event, now)
+            self._rebirths.event(event, now)
         if self.observer.changed:
             self._store(now)
 
     def tick(self, now: int) -> None:
         """Run the timers. Called about once a second."""
         self._host.tick(now)
-        self._asking.tick(now)
+        self._rebirths.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].tap = None
         for node in [node for node, until in self._switching.items() if now >= until]:
@@ -146,7 +144,7 @@ class Bridge:
         """Ask a node for a rebirth when its backoff and the budget allow it."""
         node = self._port.node(key)
         if node is not None:
-            self._asking.want(node)
+            self._rebirths.want(node)
 
     def rebirth(self, key: str, now: int) -> None:
         """Request a rebirth for an operator, ignoring the rate limit. Raises BridgeError."""
@@ -157,7 +155,7 @@ class Bridge:
             raise BridgeError(
                 f"{key} has no Node Control/Rebirth in its birth, so it does not support rebirth requests"
             )
-        if not self._asking.ask(key, now):
+        if not self._rebirths.ask(key, now):
             raise BridgeError(f"{key} is not connected, or not subscribed to commands")
         self.run(now)
 

@@ -30,8 +30,8 @@ class Direct:
         self.paused = True
         self._host = HostView(NAMESPACE)  # on its current connection
         self._states: dict[str, bytes] = {}  # the last payloads that it was given, by topic
-        self._pump, self._site = pump, pump.site
-        self._port = pump.site.turn.router.host
+        self._pump, self._context = pump, pump.context
+        self._port = pump.context.turn.router.host
         self._client: Client | None = None  # while it is online
         self._connection: Client | None = None
         self._online_at = 0
@@ -66,7 +66,7 @@ class Direct:
         online = client if self.online and not bypass else None
         if online is not self._client or ended:
             self._end_all()
-            self._client, self._online_at, self._receives = online, self._site.turn.now(), False
+            self._client, self._online_at, self._receives = online, self._context.turn.now(), False
             self._pump.replay.touched.update(self._pump.replay.nodes.values())
         if bypass != self._bypass:
             self._bypass = bypass
@@ -79,7 +79,7 @@ class Direct:
         return 0 if client is None or client.congested else BUFFER_BYTES_MAX - client.unsent - client.out.size
 
     def serve(self, node: NodeReplay, ready: bool) -> None:
-        client, utc = self._client, self._site.utc()
+        client, utc = self._client, self._context.utc()
         if client is None or client is not self._port.client():
             return
         if not node.connected:
@@ -97,13 +97,13 @@ class Direct:
         if node.unconfirmed:
             node.window.length_ms = max(self._pump.options.window_ms, client.keep_alive_ms + WINDOW_MARGIN_MS)
             node.ask()
-            node.confirmed(self._site.turn.now())
+            node.confirmed(self._context.turn.now())
         if node.finished:
             self._end(node)
             self._pump.wake(node)
 
     def abort(self, node: NodeReplay, error: str) -> None:
-        self._failures[node.id] = (self._site.turn.now() + RETRY_MS, error)
+        self._failures[node.id] = (self._context.turn.now() + RETRY_MS, error)
         with suppress(Exception):  # sending the NDEATH may fail like the send that was just logged
             self._end(node)
         node.rewind(False)
@@ -112,7 +112,7 @@ class Direct:
         self.look()
         client = self._client
         if client is not None and not self._host.in_doubt:
-            at = client.heard if client.keep_alive_ms else self._site.turn.now()
+            at = client.heard if client.keep_alive_ms else self._context.turn.now()
             for node in self._pump.replay.nodes.values():
                 node.host_seen(at)
 
@@ -120,9 +120,12 @@ class Direct:
         session = None if self._connection is None else self._connection.session
         waiting = "disconnected" if self._connection is None else "waiting_for_host"
         wanted = any(node.wanted for node in self._pump.replay.nodes.values())
-        failing = [f"node {id}: {why}" for id, (at, why) in self._failures.items() if self._site.turn.now() < at]
+        failing = [f"node {id}: {why}" for id, (at, why) in self._failures.items() if self._context.turn.now() < at]
         deaf = (
-            self.available and wanted and not self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
+            self.available
+            and wanted
+            and not self._receives
+            and self._context.turn.now() - self._online_at > SUBSCRIBE_MS
         )
         return {
             "uplink": None,
@@ -146,12 +149,12 @@ class Direct:
         self._port.bypass(False)
 
     def _may_start(self, node: NodeReplay) -> bool:
-        if self._site.turn.now() < self._failures.get(node.id, (0, ""))[0]:
+        if self._context.turn.now() < self._failures.get(node.id, (0, ""))[0]:
             return False
         if self._port.receives(topic_of(node.id, "BIRTH", None)):
             self._receives = True
             return True
-        return self._receives and self._site.turn.now() - self._online_at > SUBSCRIBE_MS
+        return self._receives and self._context.turn.now() - self._online_at > SUBSCRIBE_MS
 
     def _on_state(self, topic: str, payload: bytes) -> bool:
         """Return True if the host's session has ended, or may have."""
@@ -172,14 +175,14 @@ class Direct:
 
     def _report_ignored(self) -> None:
         if self._host.ignored:
-            self._site.log.noise("state host", f"primary host {self.host_id}: {self._host.ignored}", "warning")
+            self._context.log.noise("state host", f"primary host {self.host_id}: {self._host.ignored}", "warning")
 
     def _on_request(self, topic: str, payload: bytes) -> None:
         found = parse(topic)
         node = self._pump.replay.nodes.get(found.id) if isinstance(found, Topic) else None
         if node is not None:
             try:
-                node.command(None, payload, self._site.utc())
+                node.command(None, payload, self._context.utc())
             except PayloadError:
                 return  # it is not a rebirth request; routing has dealt with it
             self._pump.wake(node)
@@ -193,10 +196,10 @@ class Direct:
     def _end(self, node: NodeReplay) -> None:
         self._port.set_outdated(str(node.id), False)
         if node.end() and self._client is self._port.client():
-            self._send([node_death(node.id, node.bd_seq, self._site.utc())])
+            self._send([node_death(node.id, node.bd_seq, self._context.utc())])
 
     def _send(self, messages: list[tuple[str, bytes]]) -> None:
-        turn = self._site.turn
+        turn = self._context.turn
         for topic, payload in messages:
             self._port.send(topic, payload, turn.time())
         if messages:

@@ -1,33 +1,55 @@
 """One upstream connection of one edge node, with its own will and bdSeq."""
 
 import asyncio
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, Protocol, final
 
 from gateway.mqtt.packets import Will
-from gateway.services.replay.host_watch import view_of
+from gateway.services.base import Context
+from gateway.services.replay.host_watch import HostWatch, view_of
 from gateway.services.replay.link import Link, LinkError
+from gateway.services.replay.pump import Pump
 from gateway.services.uplink.connect import DialError
+from gateway.settings.replay import SparkplugRow
+from gateway.settings.uplink import UplinkRow
 from sparkplug._replay.node_replay import LIVE_MS, NodeReplay
 from sparkplug._replay.outbound_session import node_death, topic_of
 from sparkplug._republish.device_names import own_device
-
-if TYPE_CHECKING:
-    from gateway.services.replay.upstream import Upstream
 
 CONFIRM_MS: Final = 1000  # between two confirmations of live data
 BUFFER_BYTES_MAX: Final = 262_144  # unsent; beyond it, live data becomes backlog
 STORE_WAIT_S: Final = 2.0  # for the bdSeq to reach a failing disk
 
 
+class SessionOwner(Protocol):
+    """What a session needs of its uplink. ``upstream.Upstream`` implements it."""
+
+    pump: Pump
+    context: Context
+    row: UplinkRow
+    sparkplug: SparkplugRow
+    dialling: asyncio.Semaphore
+
+    @property
+    def watch(self) -> HostWatch: ...
+
+    def ping_ms(self, link: Link) -> int: ...
+
+    def confirmed(self, round_trip_ms: int) -> None: ...
+
+    def command(self, node: NodeReplay, topic: str, payload: bytes, age_ms: int | None) -> None: ...
+
+    def ended(self, session: "EdgeSession", error: str) -> None: ...
+
+
 @final
 class EdgeSession:
-    """It runs from its creation until ``Upstream.ended`` is called."""
+    """It runs from its creation until ``SessionOwner.ended`` is called."""
 
-    def __init__(self, upstream: "Upstream", node: NodeReplay, bd_seq: int) -> None:
+    def __init__(self, upstream: SessionOwner, node: NodeReplay, bd_seq: int) -> None:
         self.node = node
         self.bd_seq = bd_seq
-        self.link = Link(upstream.row.version, upstream.site.turn.now, self._on_message)
-        self.began_at = upstream.site.turn.now()
+        self.link = Link(upstream.row.version, upstream.context.turn.now, self._on_message)
+        self.began_at = upstream.context.turn.now()
         self.history_bytes = 0  # sent and not confirmed
         self._upstream = upstream
         self._host = view_of(upstream.sparkplug)
@@ -42,7 +64,7 @@ class EdgeSession:
 
     def serve(self, ready: bool) -> None:
         """Send the node's output, and start or finish its session when that is due."""
-        node, link, site = self.node, self.link, self._upstream.site
+        node, link, context = self.node, self.link, self._upstream.context
         if self._leaving or not self._subscribed or link.closed.done():
             return
         if not self._started:
@@ -50,12 +72,14 @@ class EdgeSession:
                 return
             self._started = True
             node.start(
-                self.bd_seq, site.utc(), min(filter(None, (link.max_bytes, self._upstream.row.max_payload)), default=0)
+                self.bd_seq,
+                context.utc(),
+                min(filter(None, (link.max_bytes, self._upstream.row.max_payload)), default=0),
             )
         if link.buffered > BUFFER_BYTES_MAX or (link.waiting_ms or 0) > LIVE_MS:
             node.suspend()
         elif ready:
-            node.advance(site.utc())
+            node.advance(context.utc())
         if out := node.drain():
             size = link.publish(out)
             if node.sent_history != self._history:
@@ -63,13 +87,13 @@ class EdgeSession:
                 self.history_bytes += size
         if node.finished:
             self._finish()
-        elif not self._asking and (self.history_bytes or (node.unconfirmed and site.turn.now() >= self._ask_at)):
+        elif not self._asking and (self.history_bytes or (node.unconfirmed and context.turn.now() >= self._ask_at)):
             self._ask()
 
     def tick(self) -> None:
         link = self.link
         if self._subscribed:
-            if self._upstream.site.turn.now() - link.pinged_at >= self._upstream.ping_ms(link):
+            if self._upstream.context.turn.now() - link.pinged_at >= self._upstream.ping_ms(link):
                 link.ping()
             link.check()
 
@@ -77,7 +101,7 @@ class EdgeSession:
         """Publish the node's death and disconnect. The next session repeats what the host may have missed."""
         born = self.node.end() if self._started and not self._leaving else False
         if born:
-            self.link.publish_death(*node_death(self.node.id, self.bd_seq, self._upstream.site.utc()))
+            self.link.publish_death(*node_death(self.node.id, self.bd_seq, self._upstream.context.utc()))
         self.link.disconnect(born or self._leaving)
         self._task.cancel()
         self.node.rewind(host_lost)
@@ -93,7 +117,7 @@ class EdgeSession:
         except (DialError, LinkError) as e:
             error = str(e)
         except Exception as e:  # a bug must not stop the retries
-            upstream.site.log.defect(f"uplink {upstream.row.name}: {self.node.id}", e)
+            upstream.context.log.defect(f"uplink {upstream.row.name}: {self.node.id}", e)
             error = type(e).__name__
         self.link.abort(error)
         if self._leaving and not self._asking:
@@ -108,7 +132,7 @@ class EdgeSession:
             if upstream.pump.checkpoints.stored(id):
                 break
             await asyncio.sleep(0.005)
-        topic, payload = node_death(id, self.bd_seq, upstream.site.utc())
+        topic, payload = node_death(id, self.bd_seq, upstream.context.utc())
         connect = upstream.watch.connect_packet(own_device(id, None), Will(topic.encode(), payload, 1, False))
         filters = [topic_of(id, "CMD", None), topic_of(id, "CMD", "#"), *filter(None, [self._host.topic])]
         refused = await self.link.open(await upstream.watch.dial(), connect, filters)
@@ -116,17 +140,17 @@ class EdgeSession:
             raise LinkError(f"the subscription to {self._host.topic} is refused")
         for name in refused:
             text = f"uplink {upstream.row.name}: the subscription to {name} is refused, so its commands cannot arrive"
-            upstream.site.log.noise(f"commands {upstream.row.name}", text, "warning")
+            upstream.context.log.noise(f"commands {upstream.row.name}", text, "warning")
         self._subscribed = True
 
     def _ask(self) -> None:
         self._asking, self._asked_bytes = True, self.history_bytes
-        self._ask_at = self._upstream.site.turn.now() + CONFIRM_MS
+        self._ask_at = self._upstream.context.turn.now() + CONFIRM_MS
         self.node.ask()
         self.link.ping(self._on_confirmed)
 
     def _on_confirmed(self, sent_at: int) -> None:
-        now = self._upstream.site.turn.now()
+        now = self._upstream.context.turn.now()
         self._asking = False
         self.history_bytes -= self._asked_bytes
         self.node.confirmed(now)
@@ -142,12 +166,12 @@ class EdgeSession:
             return
         self._leaving = True
         if self.node.end():
-            self.link.publish_death(*node_death(self.node.id, self.bd_seq, self._upstream.site.utc()))
+            self.link.publish_death(*node_death(self.node.id, self.bd_seq, self._upstream.context.utc()))
         self._ask()
 
     def _on_message(self, topic: str, payload: bytes, retained: bool) -> None:
         if topic != self._host.topic:
-            age_ms = self._upstream.site.turn.now() - self.link.fresh_at
+            age_ms = self._upstream.context.turn.now() - self.link.fresh_at
             self._upstream.command(self.node, topic, payload, None if retained else age_ms)
         elif self._host.update(payload) and self._started:
             self.close(True)

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from typing import Final, final
 
 from gateway.mqtt.packets import V5, Connect, Properties, Will
+from gateway.services.base import Context
 from gateway.services.replay.host_view import HostView
 from gateway.services.replay.link import Link, LinkError
-from gateway.services.replay.pump import Site
 from gateway.services.uplink.connect import DialError, OpenConnection, dial, tls_context
 from gateway.services.uplink.core_config import password_of
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
@@ -40,20 +40,20 @@ class HostWatch:
     """
 
     def __init__(
-        self, site: Site, row: UplinkRow, sparkplug: SparkplugRow, client_id: str, lost: Callable[[bool], None],
+        self, context: Context, row: UplinkRow, sparkplug: SparkplugRow, client_id: str, lost: Callable[[bool], None],
         found: Callable[[int], None], seen: Callable[[int], None],
     ) -> None:  # fmt: skip
         self.host = view_of(sparkplug)
         self.link: Link | None = None
         self.error = ""
         self.client_id = client_id
-        self._site, self._row, self._sparkplug = site, row, sparkplug
+        self._context, self._row, self._sparkplug = context, row, sparkplug
         self._lost, self._found, self._seen = lost, found, seen
         self._address = 0
         self._tls: ssl.SSLContext | None = None
         self._files = Files((row.ca, row.cert, row.key))
         self._session: tuple[int, state.State | None] | None = None  # of the host, with its broker
-        self._seen_at = self._waiting_since = site.turn.now()
+        self._seen_at = self._waiting_since = context.turn.now()
         self._announced = False
         self._moving = False  # the connection was closed to try the next address
         self._moves = 0  # since the host was last online
@@ -85,7 +85,7 @@ class HostWatch:
         )
 
     def tick(self) -> None:
-        link, now = self.link, self._site.turn.now()
+        link, now = self.link, self._context.turn.now()
         if link is None:
             return
         if now - link.pinged_at >= min(link.keep_alive_ms // 2, max(self._sparkplug.replay_window_ms // 4, 250)):
@@ -118,18 +118,18 @@ class HostWatch:
     async def _run(self) -> None:
         failures = 0
         while True:
-            began, lasting = self._site.turn.now(), False
+            began, lasting = self._context.turn.now(), False
             try:
                 error = await self._watch()
-                failures = 0 if self.host.online and self._site.turn.now() - began >= STEADY_MS else failures + 1
+                failures = 0 if self.host.online and self._context.turn.now() - began >= STEADY_MS else failures + 1
             except (DialError, LinkError) as e:
                 error, lasting, failures = str(e), e.refused if isinstance(e, DialError) else e.lasting, failures + 1
             except Exception as e:  # a bug must not stop the retries
-                self._site.log.defect(f"uplink {self._row.name}", e)
+                self._context.log.defect(f"uplink {self._row.name}", e)
                 error, failures = type(e).__name__, failures + 1
             self._end(False)
             if (text := f"{self.address}: {error}") != self.error:
-                self._site.log.noise(f"sparkplug {self._row.name}", f"uplink {self._row.name}: Sparkplug: {text}")
+                self._context.log.noise(f"sparkplug {self._row.name}", f"uplink {self._row.name}: Sparkplug: {text}")
             self.error, count = text, len(self._row.addresses)
             moving, self._moving = self._moving, False
             if failures or moving:
@@ -145,11 +145,11 @@ class HostWatch:
         connect = self.connect_packet("state", None)
         self.host = view_of(self._sparkplug)
         held = await self.dial()
-        link = Link(self._row.version, self._site.turn.now, self._on_message)
+        link = Link(self._row.version, self._context.turn.now, self._on_message)
         try:
             if await link.open(held, connect, [self.host.topic] if self.host.topic else []):
                 raise LinkError(f"the subscription to {self.host.topic} is refused", True)
-            self.link, self.error, self._waiting_since = link, "", self._site.turn.now()
+            self.link, self.error, self._waiting_since = link, "", self._context.turn.now()
             self._announce()
             return await asyncio.shield(link.closed)
         finally:
@@ -158,22 +158,24 @@ class HostWatch:
 
     def _on_message(self, topic: str, payload: bytes, retained: bool) -> None:
         if topic == self.host.topic and self.host.update(payload):
-            self._site.log.info(f"uplink {self._row.name}: the primary host's session has ended")
-            self._waiting_since = self._site.turn.now()
+            self._context.log.info(f"uplink {self._row.name}: the primary host's session has ended")
+            self._waiting_since = self._context.turn.now()
             self._end(True)
         if topic == self.host.topic and self.host.ignored:
-            self._site.log.noise(f"state {self._row.name}", f"uplink {self._row.name}: {self.host.ignored}", "warning")
+            self._context.log.noise(
+                f"state {self._row.name}", f"uplink {self._row.name}: {self.host.ignored}", "warning"
+            )
         self._announce()
 
     def _announce(self) -> None:
         if self._announced or self.link is None or not self.host.online:
             return
-        now, session = self._site.turn.now(), (self._address, self.host.state)
+        now, session = self._context.turn.now(), (self._address, self.host.state)
         anonymous = self._sparkplug.legacy_state or (self.host.state and self.host.state.timestamp) is None
         if session != self._session or anonymous:  # a 2.2 STATE does not identify a session
             self._lost(True)
         self._session, self._announced, self._moves = session, True, 0
-        self._site.log.info(f"uplink {self._row.name}: forwarding Sparkplug nodes to {self.address}")
+        self._context.log.info(f"uplink {self._row.name}: forwarding Sparkplug nodes to {self.address}")
         self._found(now - self._seen_at)
         self._seen_at = now
 

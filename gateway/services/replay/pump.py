@@ -1,19 +1,18 @@
 """Drive one replay: read the stream with a live and a history cursor, and release what the host has."""
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, final
+from typing import Any, Final, Protocol, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
-from gateway.net.connection import Turn
+from gateway.services.base import Context
+from gateway.services.nodes.filters import node_filters
 from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.services.replay.forecast import Forecast
 from gateway.services.replay.missed_births import MissedBirths, birth_at
 from gateway.services.replay.rate_limit import Pace
 from gateway.services.stream import Batch, Stream, StreamError
-from gateway.util.log import Log
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.stream_replay import Replay
@@ -25,17 +24,6 @@ STEP_BYTES: Final = 1_048_576  # of history between two reads of the live cursor
 STEP_READS: Final = 5
 MESSAGE_BYTES: Final = 48  # that a topic and the MQTT header add to a payload, roughly
 BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded then, so the nodes count as dead
-
-
-class Site(NamedTuple):
-    """The state that all replays share. ``ask`` requests a rebirth from a local "GROUP/NODE", within the rate limit."""
-
-    turn: Turn
-    log: Log
-    ask: Callable[[str], None]
-
-    def utc(self) -> int:
-        return self.turn.router.bridge.utc_ms(self.turn.now())
 
 
 @final
@@ -86,21 +74,21 @@ class Destination(Protocol):
 class Pump:
     """Runs on the event loop between ``start`` and ``stop``."""
 
-    def __init__(self, site: Site, name: str, options: Options, rows: dict[str, bytes]) -> None:
-        self.site = site
-        self.stream = Stream(site.turn, name)
+    def __init__(self, context: Context, name: str, options: Options, rows: dict[str, bytes]) -> None:
+        self.context = context
+        self.stream = Stream(context.turn, name)
         self.replay = Replay(options.live_first, options.window_ms)
-        self.checkpoints = Checkpoints(site.turn, name, self.replay)
+        self.checkpoints = Checkpoints(context.turn, name, self.replay)
         self.options = options
         self.destination: Destination | None = None
         self.error = ""
-        self._port = site.turn.router.streams
+        self._port = context.turn.router.streams
         self._task: asyncio.Task[None] | None = None
         self._pace = Pace(0, 0)
         self._forecast = Forecast()
         self._missed = MissedBirths(self.replay)
         self._checked_lost: int | None = None  # when the live cursor last looked for lost births
-        self._stored_at = site.turn.now()  # when the store last worked
+        self._stored_at = context.turn.now()  # when the store last worked
         self._history: Batch | None = None  # read, and not sent yet
         self._room = 0  # bytes of history that this step may still send
         self._history_at = 0  # arrival time of the last message that the history cursor has read
@@ -112,7 +100,7 @@ class Pump:
         self._dead_lettered = 0
         self._unrepeated = 0
         for warning in self.checkpoints.load(rows):
-            site.log.warning(warning)
+            context.log.warning(warning)
         self.configure(options)
 
     def configure(self, options: Options) -> None:
@@ -123,7 +111,7 @@ class Pump:
         nodes = self._selected()
         name = self.stream.name
         missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
-        self.stream.open(options.nodes, options.max_bytes, options.max_age_s)
+        self.stream.open(node_filters(options.nodes), options.max_bytes, options.max_age_s)
         self._seed(missed)
 
     def start(self) -> None:
@@ -148,7 +136,7 @@ class Pump:
 
     def view(self) -> dict[str, Any]:
         """Return this replay's row of the status."""
-        turn, nodes = self.site.turn, self.replay.nodes.values()
+        turn, nodes = self.context.turn, self.replay.nodes.values()
         row = self._port.row(self.stream.name, turn.now())
         behind = [node for node in nodes if node.position < node.backlog_end]
         queued = row.get("queue_messages", 0)
@@ -169,7 +157,9 @@ class Pump:
             "seconds_left": self._forecast.seconds_left() if sending else None,
             "rate": self._pace.rate or None,
             "unlimited": not (self.options.default_rate or self.options.max_rate or self.options.max_bytes_per_s),
-            "history_age_s": max(self.site.utc() - self._history_at, 0) // 1000 if sending and self._history_at else 0,
+            "history_age_s": max(self.context.utc() - self._history_at, 0) // 1000
+            if sending and self._history_at
+            else 0,
             "queued": queued,
             "dropped": max(self._port.lost(self.stream.name), 0),
             "sent_live": self.replay.sent_live,
@@ -180,7 +170,7 @@ class Pump:
         }
 
     def _selected(self) -> list[Node]:
-        return [node for node in self.site.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
+        return [node for node in self.context.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
 
     async def _run(self) -> None:
         while True:
@@ -191,7 +181,7 @@ class Pump:
                 self.error, wait_s = str(e), RETRY_S
                 await asyncio.sleep(RETRY_S)
             except Exception as e:  # a bug must not stop the retries
-                self.site.log.defect(self.stream.client_id, e)
+                self.context.log.defect(self.stream.client_id, e)
                 self.error, wait_s = type(e).__name__, RETRY_S
                 await asyncio.sleep(RETRY_S)
             await asyncio.sleep(min(wait_s, GATHER_S))
@@ -204,7 +194,7 @@ class Pump:
             await self._read_live()
             wait_s = await self._read_history() if self._current else 0
         finally:
-            if self.site.turn.now() >= self._tick_at:
+            if self.context.turn.now() >= self._tick_at:
                 self._tick()
             self._serve()
         return wait_s
@@ -217,7 +207,7 @@ class Pump:
             self._read_commit = commit
         if batch is None:
             return
-        now, utc = self.site.turn.now(), self.site.utc()
+        now, utc = self.context.turn.now(), self.context.utc()
         replay.expecting = self.destination is not None and self.destination.available
         if self._checked_lost != (lost := self._port.lost(self.stream.name)):
             self._checked_lost = lost
@@ -247,7 +237,7 @@ class Pump:
                 return idle_s
             if self._room <= 0:
                 return GATHER_S / 2
-            if wait_ms := self._pace.wait_ms(self.site.turn.now()):
+            if wait_ms := self._pace.wait_ms(self.context.turn.now()):
                 return min(wait_ms / 1000, idle_s)
             await self._recall(start)
         return 0
@@ -259,8 +249,8 @@ class Pump:
             records = [record for record in batch.records if record.offset <= self.replay.head]
             batch = Batch(records, start, min(batch.upto, self.replay.head), False)
             self._skip_dropped()
-        self.replay.burst = self.options.relayed and self._pace.is_burst(self.site.turn.now())
-        used = self.replay.recall(batch.records, batch.after, batch.upto, self.site.utc(), self._spend)
+        self.replay.burst = self.options.relayed and self._pace.is_burst(self.context.turn.now())
+        used = self.replay.recall(batch.records, batch.after, batch.upto, self.context.utc(), self._spend)
         self._history = None
         if used:
             last = batch.records[used - 1]
@@ -270,7 +260,7 @@ class Pump:
 
     def _spend(self, size: int) -> bool:
         self._room -= size + MESSAGE_BYTES
-        return self._pace.spend(size, self.site.turn.now()) and self._room > 0
+        return self._pace.spend(size, self.context.turn.now()) and self._room > 0
 
     def _serve(self) -> None:
         replay = self.replay
@@ -290,24 +280,24 @@ class Pump:
                 node.refused = []
             if node.host_missed:
                 node.host_missed = False
-                if self._pace.host_missed(self.site.turn.now()):
+                if self._pace.host_missed(self.context.turn.now()):
                     self._slowed()
             if node.needs_birth:
                 node.needs_birth = False
-                self.site.ask(str(node.id))
+                self.context.request_rebirth(str(node.id))
         for record, why in replay.refused:
             self._dead_letter(record, why)
         for record, error in replay.failed:
             self._message_failed(record, error)
         for id in replay.unknown:
-            self.site.ask(str(id))
+            self.context.request_rebirth(str(id))
         for id in replay.forgotten:
             self.checkpoints.forget(id)
         replay.refused, replay.failed, replay.forgotten, replay.unknown = [], [], [], set()
 
     def _slowed(self) -> None:
         text = f"the host has missed messages; history is repeated at {self._pace.rate} messages/s"
-        self.site.log.warning(f"{self.stream.client_id}: {text}")
+        self.context.log.warning(f"{self.stream.client_id}: {text}")
         for node in self.replay.nodes.values():
             node.allow_rewinds()
 
@@ -316,17 +306,17 @@ class Pump:
             f"{self.stream.client_id}: the host keeps requesting rebirths of node {node.id}; "
             f"it may have missed up to {node.unrepeated} messages, which are not repeated"
         )
-        self.site.log.noise(f"unrepeated {self.stream.name}", text, "warning")
+        self.context.log.noise(f"unrepeated {self.stream.name}", text, "warning")
         self._unrepeated += node.unrepeated
         node.unrepeated = 0
 
     def _node_failed(self, node: NodeReplay, error: Exception) -> None:
-        self.site.log.defect(f"{self.stream.client_id}: node {node.id}", error)
+        self.context.log.defect(f"{self.stream.client_id}: node {node.id}", error)
         if self.destination is not None:
             self.destination.abort(node, f"internal error: {type(error).__name__}")
 
     def _message_failed(self, record: Record, error: Exception) -> None:
-        self.site.log.defect(self.stream.client_id, error)
+        self.context.log.defect(self.stream.client_id, error)
         self._dead_letter(record, f"internal error: {type(error).__name__}")
 
     def _dead_letter(self, record: Record, why: str) -> None:
@@ -334,10 +324,10 @@ class Pump:
         self.stream.dead_letter(record, why, self.options.keep_dead_letters)
 
     def _tick(self) -> None:
-        now, utc = self.site.turn.now(), self.site.utc()
+        now, utc = self.context.turn.now(), self.context.utc()
         self._tick_at = now + TICK_MS
         self._skip_dropped()
-        if not self.site.turn.router.host.store_fails():
+        if not self.context.turn.router.host.store_fails():
             self._stored_at = now
         blind = now - self._stored_at > BLIND_MS
         for node in self.replay.nodes.values():
@@ -357,7 +347,7 @@ class Pump:
         self.stream.release(min(self.replay.floor(), self.checkpoints.head))
 
     def _source_lost(self, node: NodeReplay, now: int, utc: int, gone: bool) -> None:
-        local = self.site.turn.router.bridge.node(str(node.id))
+        local = self.context.turn.router.bridge.node(str(node.id))
         left = gone and local is not None and local.client is None and local.heard > 0  # and not before a restart
         node.source_lost(utc, left)
         if left:
@@ -378,7 +368,7 @@ class Pump:
 
     def _is_suspect(self, node: NodeReplay) -> bool:
         """Tell whether a node that is alive in the cache has left or is deselected. Its NDEATH may be unread."""
-        local = self.site.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
+        local = self.context.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
         if local is None or (local.client is not None and _selects(self.options.nodes, local)):
             self._suspects.pop(node, None)
             return False
@@ -393,7 +383,7 @@ class Pump:
         self._lost = lost
         for node in self.replay.nodes.values():
             if node.safe < min(start, node.last):
-                node.dropped(start, partial(birth_at, self.site.turn.router.bridge.node(str(node.id))))
+                node.dropped(start, partial(birth_at, self.context.turn.router.bridge.node(str(node.id))))
             node.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:

@@ -1,13 +1,13 @@
 """Run the configured Sparkplug replays: one for each Sparkplug uplink, and one for a directly connected host."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Any, Final, final
 
+from gateway.services.base import Context, Service
 from gateway.services.replay.checkpoint import prefix_of
 from gateway.services.replay.direct import Direct
 from gateway.services.replay.local_state import LocalState
-from gateway.services.replay.pump import Options, Pump, Site
+from gateway.services.replay.pump import Options, Pump
 from gateway.services.replay.upstream import Upstream
 from gateway.services.uplink.state_machine import PAUSED
 from gateway.settings.replay import AUTO, LIVE_FIRST
@@ -17,19 +17,17 @@ LOOK_S: Final = 0.25
 
 
 @final
-class Replays:
-    """``rows`` has the stored state; ``uplinks`` returns the rows of ``forebay uplink list``."""
-
-    def __init__(self, site: Site, rows: dict[str, bytes], uplinks: Callable[[int], list[dict[str, Any]]]) -> None:
-        self.held = False  # in safe mode or on a read-only disk: messages queue, but nothing is replayed
-        self._site, self._rows, self._uplinks = site, rows, uplinks
+class Replays(Service):
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        self._rows = context.take_rows("replay ")  # of the replays that have no pump yet
         self._pumps: dict[str, Pump] = {}
         self._retired: dict[str, Pump] = {}  # no longer configured, but with queued messages
-        self._state = LocalState(site.turn)
+        self._state = LocalState(context.turn)
         self._timer: asyncio.TimerHandle | None = None
 
-    def configure(self, settings: Settings) -> set[str]:
-        """Apply the settings without interrupting unchanged replays, and return the names of their streams."""
+    def configure(self, settings: Settings) -> None:
+        """Apply the settings without interrupting unchanged replays."""
         wanted = set()
         for row, sparkplug in settings.sparkplug_uplinks:
             options = Options(
@@ -62,13 +60,18 @@ class Replays:
             self._retired[name] = self._pumps.pop(name)
             self._retired[name].stop()
         self._look()
-        return wanted
+        self._retire(wanted)
 
-    def forget(self, name: str) -> None:
-        """Delete the state of a replay whose stream has ended."""
-        pump = self._retired.pop(name, None)
-        if pump is not None:
-            pump.checkpoints.delete()
+    def _retire(self, wanted: set[str]) -> None:
+        """End the streams that are no longer configured once they are empty, and delete their state."""
+        router, now = self.context.turn.router, self.context.turn.now()
+        for name in router.streams.names():
+            ours = name == "host" or name.startswith("uplink/")
+            if ours and name not in wanted and router.streams.retire(name, now) and name in self._retired:
+                self._retired.pop(name).checkpoints.delete()
+        for key in [key for key in self._rows if not router.streams.exists(key.split(" ")[1])]:
+            del self._rows[key]
+            router.bridge.keep(key, None, now)
 
     def wake(self) -> None:
         for pump in self._pumps.values():
@@ -85,17 +88,17 @@ class Replays:
             pump.stop()
         self._pumps.clear()
 
-    def rows(self) -> list[dict[str, Any]]:
+    def status(self) -> list[dict[str, Any]]:
         return [pump.view() for pump in self._pumps.values()]
 
     def _pump(self, name: str, options: Options) -> Pump:
         pump = self._pumps.get(name) or self._retired.pop(name, None)
-        if pump is not None and name not in self._pumps and not self._site.turn.router.streams.exists(name):
+        if pump is not None and name not in self._pumps and not self.context.turn.router.streams.exists(name):
             pump.checkpoints.delete()  # its queue was removed, so its cache is outdated
             pump = None
         if pump is None:
             keys = [key for key in self._rows if key.startswith(prefix_of(name))]
-            pump = Pump(self._site, name, options, {key: self._rows.pop(key) for key in keys})
+            pump = Pump(self.context, name, options, {key: self._rows.pop(key) for key in keys})
         elif options != pump.options or name not in self._pumps:
             pump.configure(options)
         self._pumps[name] = pump
@@ -106,36 +109,36 @@ class Replays:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(LOOK_S, self._look) if self._pumps else None
-        uplinks = {row["name"]: row for row in self._uplinks(self._site.turn.now())}
+        uplinks = {row["name"]: row for row in self.context.service_status("uplinks")}
         for pump in self._pumps.values():
             destination = pump.destination
-            if not self.held:
+            if not self.context.held:
                 pump.start()
             if isinstance(destination, Direct):
-                destination.paused = self.held
+                destination.paused = self.context.held
                 destination.look()
             elif isinstance(destination, Upstream):
                 row = uplinks.get(destination.row.name)
-                if row is not None and row["state"] != PAUSED and not self.held:
+                if row is not None and row["state"] != PAUSED and not self.context.held:
                     destination.resume(row["remote_client_id"])
                 elif destination.running:
                     destination.close()
         self._publish_states()
 
     def _publish_states(self) -> None:
-        stores = self._site.turn.router.bridge.healthy()
+        stores = self.context.turn.router.bridge.healthy()
         states: dict[str, tuple[bool, int]] = {}
         direct: Direct | None = None
         for pump in self._pumps.values():
             one = pump.destination
             if isinstance(one, Upstream) and (host := one.sparkplug.primary_host):
                 standing_in = one.sparkplug.stand_in and stores
-                said = (True, self._site.utc()) if standing_in else (one.available, one.host_timestamp)
+                said = (True, self.context.utc()) if standing_in else (one.available, one.host_timestamp)
                 states[host] = max(said, states.get(host, said))  # one of several uplinks is enough
             elif isinstance(one, Direct):
                 direct = one
                 if one.stand_in:
-                    states[one.host_id] = (stores or one.online, self._site.utc())
+                    states[one.host_id] = (stores or one.online, self.context.utc())
         for host in self._state.hosts:
             if host not in states:
                 self._state.say(host, direct is not None and direct.host_id == host and direct.online, 0)

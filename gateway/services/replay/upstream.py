@@ -28,7 +28,7 @@ class Upstream:
     """``command_expiry_ms``: the age that a command may have; 0 = one keep alive."""
 
     def __init__(self, pump: Pump, row: UplinkRow, sparkplug: SparkplugRow, command_expiry_ms: int) -> None:
-        self.pump, self.site, self.row, self.sparkplug = pump, pump.site, row, sparkplug
+        self.pump, self.context, self.row, self.sparkplug = pump, pump.context, row, sparkplug
         self.command_expiry_ms = command_expiry_ms
         self.dialling = asyncio.Semaphore(DIALS_MAX)
         self._watch: HostWatch | None = None
@@ -61,7 +61,9 @@ class Upstream:
 
     def resume(self, client_id: str) -> None:
         if self._watch is None:
-            self._watch = HostWatch(self.site, self.row, self.sparkplug, client_id, self._lost, self._found, self._seen)
+            self._watch = HostWatch(
+                self.context, self.row, self.sparkplug, client_id, self._lost, self._found, self._seen
+            )
 
     def close(self) -> None:
         """Disconnect until ``resume``."""
@@ -79,7 +81,12 @@ class Upstream:
         session = self._sessions.get(node)
         if session is not None:
             session.serve(ready)
-        elif ready and self.available and node.wanted and self.site.turn.now() >= self._retries.get(node.id, (0, 0))[1]:
+        elif (
+            ready
+            and self.available
+            and node.wanted
+            and self.context.turn.now() >= self._retries.get(node.id, (0, 0))[1]
+        ):
             bd_seq = (
                 self._unused.pop(node.id) if node.id in self._unused else self.pump.checkpoints.next_bd_seq(node.id)
             )
@@ -123,7 +130,7 @@ class Upstream:
 
     def confirmed(self, round_trip_ms: int) -> None:
         """Adapt the window, at most once per round trip."""
-        now = self.site.turn.now()
+        now = self.context.turn.now()
         self._round_trip_ms = min(self._round_trip_ms, round_trip_ms)
         if now - self._adapted_at < round_trip_ms:
             return
@@ -134,7 +141,7 @@ class Upstream:
         self._limited = False
 
     def ended(self, session: EdgeSession, error: str) -> None:
-        node, now = session.node, self.site.turn.now()
+        node, now = session.node, self.context.turn.now()
         if self._sessions.get(node) is not session:
             return
         del self._sessions[node]
@@ -145,19 +152,19 @@ class Upstream:
             failures = failures + 1 if now - session.began_at < STEADY_MS else 1
             self._retries[node.id] = (failures, now + pause_ms(failures + 1, random.random()), error)
             if error != before and failures > 1:
-                self.site.log.noise(f"node {self.row.name}", f"uplink {self.row.name}: node {node.id}: {error}")
+                self.context.log.noise(f"node {self.row.name}", f"uplink {self.row.name}: node {node.id}: {error}")
         self.pump.wake(node)
 
     def command(self, node: NodeReplay, topic: str, payload: bytes, age_ms: int | None) -> None:
         """Handle Rebirth and Next Server; deliver the rest at once or never. ``age_ms`` is an upper bound."""
-        turn = self.site.turn
+        turn = self.context.turn
         try:
             found = parse(topic)
             if not isinstance(found, Topic) or found.type not in COMMANDS or found.id != node.id:
                 raise TopicError("it is not a command for this node")
             if age_ms is None:
                 raise PayloadError("it is retained, so its age is unknown")
-            rest = node.command(found.device, payload, self.site.utc())
+            rest = node.command(found.device, payload, self.context.utc())
             if rest is None and not node.next_server:
                 return
             if not self.sparkplug.commands:
@@ -171,7 +178,7 @@ class Upstream:
         except (TopicError, PayloadError) as e:
             self._commands_dropped += 1
             text = f"uplink {self.row.name}: dropped a command on {quoted(topic)}: {e}"
-            self.site.log.noise(f"command {self.row.name}", text, "warning")
+            self.context.log.noise(f"command {self.row.name}", text, "warning")
             return
         finally:
             node.next_server = False

@@ -1,31 +1,30 @@
 """Manage all uplinks: configuration, commands and status."""
 
 import asyncio
-from collections.abc import Sequence
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, final
 
-from gateway.net.connection import Turn
 from gateway.net.control import CommandError
+from gateway.services.base import Context, Service
+from gateway.services.uplink import orphans
 from gateway.services.uplink.core_config import uplink_of
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.supervisor import Site, Supervisor
+from gateway.settings.table import Settings
 from gateway.settings.uplink import UplinkRow
-from gateway.util.log import Log
 from gateway.util.masking import mask_urls_in
 
 HOPS_MAX: Final = 8  # gateways that a message may come through
 
 
 @final
-class Uplinks:
-    """Runs on the event loop."""
-
-    def __init__(self, turn: Turn, log: Log, folder: Path, held: bool = False) -> None:
-        self._turn = turn
-        self._held = held  # do not connect yet
-        self._log = log
-        self._remembered = SavedState(folder)
+class Uplinks(Service):
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        turn, log = context.turn, context.log
+        self._turn, self._log = turn, log
+        self._held = context.held
+        self._remembered = SavedState(settings.data_dir)
         if self._remembered.note:
             log.warning(self._remembered.note)
         self._site = Site(turn, log, self._remembered)
@@ -33,7 +32,12 @@ class Uplinks:
         self._renaming = ("", "")  # the old and the new name, announced for the next settings
         self._uplinks: dict[str, Supervisor] = {}
 
-    def configure(self, rows: Sequence[UplinkRow], now: int) -> None:
+    def configure(self, settings: Settings) -> None:
+        self.apply(settings.uplink, self._turn.now())
+        if self._held and not self.context.held:
+            self._release()
+
+    def apply(self, rows: Sequence[UplinkRow], now: int) -> None:
         """Apply the configuration without interrupting unchanged uplinks."""
         wanted = {row.name: row for row in rows}
         old, new = self._renaming
@@ -60,7 +64,7 @@ class Uplinks:
                 self._uplinks[name] = Supervisor(row, self._site, name in self._remembered.paused, self._held)
                 self._uplinks[name].start()
 
-    def release(self) -> None:
+    def _release(self) -> None:
         """Allow the uplinks that are not paused to connect."""
         self._held = False
         for name, supervisor in self._uplinks.items():
@@ -78,23 +82,31 @@ class Uplinks:
         for supervisor in self._uplinks.values():
             supervisor.stop()
 
-    def rows(self, now: int) -> list[dict[str, Any]]:
+    def status(self) -> list[dict[str, Any]]:
         """Return the rows of ``forebay uplink list``."""
-        return [supervisor.view(now) for supervisor in self._uplinks.values()]
+        now = self._turn.now()
+        return [one.view(now) for one in self._uplinks.values()] + orphans.rows(self._turn.router.uplinks, now)
 
-    def command(self, name: str, uplink: object) -> "asyncio.Future[dict[str, Any]]":
-        """Handle ``uplink_pause`` and ``uplink_resume``; the result follows once it is saved. Raises CommandError."""
-        supervisor = self._named(uplink)
-        self._remembered.pause(supervisor.row.name, name == "uplink_pause")
-        if name == "uplink_pause":
+    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+        uplink, to = request.get("name"), str(request.get("to"))
+        if name == "uplink_rename":  # its state is carried over if the next settings have the new name
+            self._renaming = (self._named(uplink).row.name, to)
+        elif name == "uplink_move":
+            if refusal := self._turn.router.queue_editor.move(str(uplink), to, self._turn.now()):
+                raise CommandError(refusal)
+            self._turn.touch()
+        else:
+            return self._pause(self._named(uplink), name == "uplink_pause")
+        return None
+
+    def _pause(self, supervisor: Supervisor, paused: bool) -> "asyncio.Future[dict[str, Any]]":
+        """Pause or resume an uplink. The result follows once the change is saved."""
+        self._remembered.pause(supervisor.row.name, paused)
+        if paused:
             supervisor.pause()
         else:
             supervisor.resume()
         return asyncio.ensure_future(self._saved(supervisor))
-
-    def expect_rename(self, old: object, new: str) -> None:
-        """Carry the uplink's state over if the next settings replace its name by ``new``. Raises CommandError."""
-        self._renaming = (self._named(old).row.name, new)
 
     async def _saved(self, supervisor: Supervisor) -> dict[str, Any]:
         try:
@@ -106,7 +118,9 @@ class Uplinks:
         return dict(mask_urls_in(supervisor.view(self._turn.now())))
 
     def _named(self, name: object) -> Supervisor:
+        if not self._uplinks:
+            raise CommandError("no uplink is configured")
         supervisor = self._uplinks.get(name) if isinstance(name, str) else None
         if supervisor is None:
-            raise CommandError(f"no uplink {name}: expected one of {', '.join(self._uplinks) or 'none'}")
+            raise CommandError(f"no uplink {name}: expected one of {', '.join(self._uplinks)}")
         return supervisor

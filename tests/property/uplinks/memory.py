@@ -10,10 +10,11 @@ from unittest import mock
 from gateway.core.router import Router
 from gateway.net.connection import Connection, Turn
 from gateway.services.alarms.conditions import Conditions, Observed
+from gateway.services.base import Context
 from gateway.services.uplink.connect import OpenConnection
 from gateway.services.uplink.health import Traffic
 from gateway.services.uplink.uplinks import Uplinks
-from gateway.settings.table import Sources, load
+from gateway.settings.table import Settings, Sources, load
 from gateway.settings.uplink import parsed
 from gateway.util.log import Log
 from tests.property.uplinks.network import Route
@@ -114,7 +115,7 @@ class Process:
         self.router = Router(SETTINGS.limits(), store.snapshot(), start, 1, utc_ms=start + UTC_OFFSET_MS)
         self.router.finish_load(store.read_now(self.router.needed_segments()), start)
         self.turn = Turn(self.router, self.now, self._loop.call_soon, self._after, self._fault)
-        self.uplinks = Uplinks(self.turn, log, folder)
+        self.uplinks = Uplinks(Context(self.turn, log), Settings(data_dir=folder))
         self._timer = self._loop.call_soon(self._tick)
 
     def now(self) -> int:
@@ -177,7 +178,7 @@ class Gateway:
         self._configure()
 
     def _configure(self) -> None:
-        self.process.uplinks.configure([parsed(self._uplink, "")] if self._uplink else [], self.process.now())
+        self.process.uplinks.apply([parsed(self._uplink, "")] if self._uplink else [], self.process.now())
         self.process.turn.touch()
 
     def protocol(self) -> Connection:
@@ -199,7 +200,7 @@ class Gateway:
     async def look(self) -> tuple[dict, bool]:
         """Return the uplink's row, and whether its offline alarm is active."""
         at = self.process.now()
-        rows = self.process.uplinks.rows(at)
+        rows = self.process.uplinks.status()
         rest = {"uplinks": rows, "replays": [], "certificates": [], "read_only": None, "safe_mode": None}
         self._conditions.update(Observed(self.process.router.status(at) | rest, {}), SETTINGS, at)
         return rows[0], any(key.alarm == "uplink_offline" for key in self._active)

@@ -7,6 +7,7 @@ import pytest
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.sparkplug.ingest import ID_BLOCK
+from gateway.services.nodes.filters import node_filters
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.memory import UTC_OFFSET_MS
 from tests.support.sparkplug.memory_plant import TOPIC, Plant
@@ -68,7 +69,7 @@ def test_which_subscribers_get_data_before_its_commit(limits: dict[str, Any], co
 @pytest.mark.parametrize("elide", [False, True])
 def test_data_for_a_replay_is_always_committed(elide: bool) -> None:
     plant = settled(bridge_elide=elide)
-    plant.broker.router.streams.open("up", ["+/+"], 0, 0, plant.broker.now)
+    plant.broker.router.streams.open("up", node_filters([]), 0, 0, plant.broker.now)
     plant.say("NDATA", data(1))
     plant.broker.advance(70)
     plant.broker.crash()

@@ -7,8 +7,9 @@ import pytest
 
 from gateway.core.base.ingest_properties import EARLIER
 from gateway.mqtt.packets import Will
+from gateway.services.base import Context
 from gateway.services.replay.direct import NO_WILL, Direct
-from gateway.services.replay.pump import Options, Pump, Site
+from gateway.services.replay.pump import Options, Pump
 from sparkplug.topic import NodeId
 from tests.sparkplug_model.peer import Peer
 from tests.support.core.memory import MemoryBroker
@@ -23,7 +24,7 @@ WILL = Will(STATE.encode(), OFFLINE, 1, True)
 def rig():
     b = MemoryBroker({"primary_host.id": "h"})
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, time=lambda: b.now, touch=b.pump)
-    pump = Pump(Site(turn, Mock(), lambda _: None), "host", Options(True, 0), {})
+    pump = Pump(Context(turn, Mock(), lambda _: None), "host", Options(True, 0), {})
     direct = Direct(pump, "h", False)
     direct.paused = False
     return SimpleNamespace(broker=b, pump=pump, direct=direct)

@@ -8,8 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.services.base import Context
 from gateway.services.replay.direct import RETRY_MS, Direct
-from gateway.services.replay.pump import Options, Pump, Site
+from gateway.services.replay.pump import Options, Pump
 from sparkplug._cache.last_values import NodeCache
 from sparkplug.topic import NodeId
 from tests.support.core.core_rig import broker, connect
@@ -23,7 +24,7 @@ class Rig:
         self.router = b.router
         turn: Any = SimpleNamespace(router=b.router, now=lambda: b.now, time=lambda: b.now, touch=lambda: None)
         self.log = log = Mock()
-        self.pump = Pump(Site(turn, log, lambda _: None), "host", Options(True, 0), {})
+        self.pump = Pump(Context(turn, log, lambda _: None), "host", Options(True, 0), {})
         self.source = Source("n", connect(b, "n", clean=True, expiry=0).publish, lambda: T0)
 
     @property

@@ -7,8 +7,10 @@ import pytest
 
 from gateway.mqtt.packets import Unsubscribe
 from gateway.net.control import CommandError
+from gateway.services.base import Context
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.uplinks import Uplinks
+from gateway.settings.table import Settings
 from gateway.settings.uplink import UplinkRow, parsed
 from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.services.uplink.test_supervisor import Gateway
@@ -25,14 +27,14 @@ class Site(Gateway):
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
-        self.uplinks = Uplinks(self.turn, self.log, folder)
+        self.uplinks = Uplinks(Context(self.turn, self.log), Settings(data_dir=folder))
 
     def after(self, now: int) -> None:
         self.commit(now)
         self.uplinks.run()
 
     def states(self) -> dict[str, str]:
-        return {one["name"]: one["state"] for one in self.uplinks.rows(self.now())}
+        return {one["name"]: one["state"] for one in self.uplinks.status()}
 
     async def forwarding(self, *names: str) -> None:
         await self.until(lambda: self.states() == dict.fromkeys(names, "forwarding"), "forwarding")
@@ -47,13 +49,13 @@ async def test_unchanged_uplinks_are_not_interrupted(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Site(tmp_path)
         one, two = row(remote, "one"), row(remote, "two")
-        here.uplinks.configure([one, two], here.now())
+        here.uplinks.apply([one, two], here.now())
         await here.forwarding("one", "two")
-        here.uplinks.configure([one, row(remote, "two", keep_alive="10s"), row(remote, "three")], here.now())
+        here.uplinks.apply([one, row(remote, "two", keep_alive="10s"), row(remote, "three")], here.now())
         await here.forwarding("one", "two", "three")
         names = [connect.client_id.rpartition("-")[2] for connect in remote.connects]
         assert sorted(names) == ["one", "three", "two", "two"]
-        here.uplinks.configure([one], here.now())
+        here.uplinks.apply([one], here.now())
         await here.until(lambda: len(remote.links) == 1, "the end of the others")
         await here.forwarding("one")
         await here.stop()
@@ -62,14 +64,14 @@ async def test_unchanged_uplinks_are_not_interrupted(tmp_path: Path) -> None:
 async def test_a_pause_is_remembered(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Site(tmp_path)
-        here.uplinks.configure([row(remote, "one")], here.now())
+        here.uplinks.apply([row(remote, "one")], here.now())
         await here.forwarding("one")
-        assert (await here.uplinks.command("uplink_pause", "one"))["state"] == "paused"
+        assert (await here.uplinks.command("uplink_pause", {"name": "one"}))["state"] == "paused"
         await here.stop()
         again = Site(tmp_path)
-        again.uplinks.configure([row(remote, "one")], again.now())
+        again.uplinks.apply([row(remote, "one")], again.now())
         assert again.states() == {"one": "paused"}
-        await again.uplinks.command("uplink_resume", "one")
+        await again.uplinks.command("uplink_resume", {"name": "one"})
         await again.forwarding("one")
         first, second = remote.connects
         assert first.client_id == second.client_id
@@ -79,14 +81,14 @@ async def test_a_pause_is_remembered(tmp_path: Path) -> None:
 async def test_unknown_uplink_name(tmp_path: Path) -> None:
     here = Site(tmp_path)
     for name in ("x", None, 5):
-        with pytest.raises(CommandError, match=f"no uplink {name}: expected one of none"):
-            here.uplinks.command("uplink_pause", name)
+        with pytest.raises(CommandError, match="no uplink is configured"):
+            here.uplinks.command("uplink_pause", {"name": name})
 
 
 async def test_disabled_certificate_verification_is_warned_of(tmp_path: Path) -> None:
     here = Site(tmp_path)
     rules = [{"direction": "out", "filter": "t/#"}]
-    here.uplinks.configure(
+    here.uplinks.apply(
         [parsed({"name": "u", "addresses": ["mqtts://127.0.0.1:1"], "rules": rules, "insecure": True}, "")], here.now()
     )
     assert "insecure = true" in here.text.getvalue()
@@ -102,21 +104,21 @@ async def test_removed_rules_are_unsubscribed_after_a_restart(tmp_path: Path) ->
 
     async with FakeRemote() as remote:
         here = Site(tmp_path)
-        here.uplinks.configure([row(remote, "one", **rules("a/#", "b/#", "c/#"))], here.now())
+        here.uplinks.apply([row(remote, "one", **rules("a/#", "b/#", "c/#"))], here.now())
         await here.until(lambda: remote.links and remote.links[0].filters, "the subscriptions")
         assert ended() == []
         await here.stop()
         remote.present, remote.forgets = True, False
         here = Site(tmp_path)  # another process
-        here.uplinks.configure([row(remote, "one", **rules("a/#"))], here.now())
+        here.uplinks.apply([row(remote, "one", **rules("a/#"))], here.now())
         await here.until(lambda: ended() == [["b/#", "c/#"]], "the UNSUBSCRIBE")
         await here.stop()
         remote.forgets = True
         here = Site(tmp_path)
-        here.uplinks.configure([row(remote, "one", **rules("c/#"))], here.now())
+        here.uplinks.apply([row(remote, "one", **rules("c/#"))], here.now())
         await here.until(lambda: ended()[1:] == [["a/#", "b/#"]], "what was not answered is asked for again")
         await here.until(lambda: SavedState(tmp_path).asked("one", f"127.0.0.1:{remote.port}") == {"c/#"}, "an answer")
-        here.uplinks.configure([row(remote, "one", **rules("c/#", "d/#"))], here.now())
+        here.uplinks.apply([row(remote, "one", **rules("c/#", "d/#"))], here.now())
         await here.until(lambda: remote.dials == 4 and remote.links[-1].filters == ["c/#", "d/#"], "a new rule")
         assert len(ended()) == 2
         await here.stop()
@@ -127,7 +129,7 @@ async def test_no_unsubscribe_for_a_new_remote_session(tmp_path: Path) -> None:
         for filter in ("a/#", "b/#"):
             here = Site(tmp_path)
             rules = [{"direction": "in", "filter": filter}]
-            here.uplinks.configure([row(remote, "one", rules=rules, heartbeat=0)], here.now())
+            here.uplinks.apply([row(remote, "one", rules=rules, heartbeat=0)], here.now())
             await here.until(lambda: remote.links and remote.links[0].filters, "the subscription")
             await here.stop()
         assert not any(isinstance(packet, Unsubscribe) for packet in remote.packets)

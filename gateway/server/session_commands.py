@@ -1,0 +1,76 @@
+"""The control commands for one session and its queue. They raise CommandError."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from gateway.core.session.purge import NO_QUEUE, PRESENT
+from gateway.net.control import CommandError
+from gateway.services.base import Context
+
+
+def client_id_of(request: dict[str, Any]) -> str:
+    client_id = request.get("client_id")
+    if not isinstance(client_id, str):
+        raise CommandError(f"{request['cmd']} needs a client_id")
+    return client_id
+
+
+def show(context: Context, request: dict[str, Any]) -> Mapping[str, object]:
+    turn, client_id = context.turn, client_id_of(request)
+    session = turn.router.session(client_id, turn.now())
+    if session is None:
+        raise CommandError(f"no session for {client_id}")
+    return session
+
+
+def remove(context: Context, request: dict[str, Any]) -> bool:
+    turn, client_id = context.turn, client_id_of(request)
+    if not turn.router.remove_session(client_id, turn.now()):
+        raise CommandError(f"no session for {client_id}")
+    turn.touch()
+    return True
+
+
+def reassign(context: Context, request: dict[str, Any]) -> bool:
+    turn, client_id, user = context.turn, client_id_of(request), request.get("user")
+    if not isinstance(user, str) or not user.isprintable() or len(user.encode()) > 65_535:
+        raise CommandError('reassign needs a user: a user name, or "" for none')
+    if refusal := turn.router.reassign(client_id, user, turn.now()):
+        raise CommandError(refusal)
+    turn.touch()
+    return True
+
+
+def discard(context: Context, request: dict[str, Any]) -> int:
+    turn, client_id = context.turn, client_id_of(request)
+    dropped = turn.router.discard(client_id, turn.now())
+    if dropped == NO_QUEUE:
+        raise CommandError(f"no session for {client_id} with a queue on disk")
+    if dropped == PRESENT:
+        raise CommandError(f"{client_id} is connected: stop it first, because inflight messages cannot be recalled")
+    context.log.warning(f"the queue of {client_id} was dropped: {dropped} messages")
+    turn.touch()
+    return dropped
+
+
+def start_edit(context: Context, request: dict[str, Any]) -> dict[str, Any]:
+    """Start ``queue_drop`` or ``queue_requeue``."""
+    turn, client_id = context.turn, client_id_of(request)
+    name, editor = request["cmd"], turn.router.queue_editor
+    positions: Any = request.get("positions")
+    valid = isinstance(positions, list) and all(type(one) is int and 0 < one < 2**62 for one in positions)
+    if not valid and (positions is not None or name == "queue_drop"):
+        raise CommandError(f"{name} needs positions: a list of positive whole numbers")
+    if refusal := (editor.drop if name == "queue_drop" else editor.requeue)(client_id, positions, turn.now()):
+        raise CommandError(refusal)
+    what = "all messages" if positions is None else f"{len(positions)} positions"
+    context.log.warning(f"{name.replace('_', ' ')} on {client_id}: {what}")
+    turn.touch()
+    return edit_progress(context, request)
+
+
+def edit_progress(context: Context, request: dict[str, Any]) -> dict[str, Any]:
+    client_id, edit = client_id_of(request), context.turn.router.queue_editor.edit
+    if edit is None or edit.session.client_id != client_id:
+        raise CommandError(f"the queue of {client_id} is not being changed")
+    return {"done": edit.is_done(), "messages": edit.count, "expired": edit.expired, "error": edit.error or None}

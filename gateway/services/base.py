@@ -1,0 +1,58 @@
+"""The interface between the broker and its services. ``registry.py`` lists the services and loads them."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, final
+
+from gateway.net.connection import Turn
+from gateway.settings.table import Settings
+from gateway.util.log import Log
+
+
+@final
+@dataclass(slots=True)
+class Context:
+    """What the broker offers to every service. To read a queue and to publish, see ``stream.Stream``."""
+
+    turn: Turn
+    log: Log
+    request_rebirth: Callable[[str], None] = lambda node: None  # of a local "GROUP/NODE", within the rate limit
+    broker_status: Callable[[], dict[str, Any]] = dict  # without the totals over all sessions
+    service_status: Callable[[str], Any] = lambda name: None
+    rows: dict[str, bytes] = field(default_factory=dict)  # stored by the last run, until their service takes them
+    held: bool = False  # in safe mode or on a read-only disk: messages queue, but no service sends any
+
+    def utc(self) -> int:
+        return self.turn.router.bridge.utc_ms(self.turn.now())
+
+    def take_rows(self, prefix: str) -> dict[str, bytes]:
+        return {key: self.rows.pop(key) for key in list(self.rows) if key.startswith(prefix)}
+
+
+class Service:
+    """An optional feature that runs on the broker's event loop. A subclass overrides the methods that it needs."""
+
+    def __init__(self, context: Context, settings: Settings) -> None:
+        self.context = context
+
+    def configure(self, settings: Settings) -> None:
+        """Start, change or end the work. Called at the start, after each reload, and when ``context.held`` ends."""
+
+    def run(self) -> None:
+        """Handle the core's events. Called after each event-loop iteration, so it must be cheap."""
+
+    def wake(self) -> None:
+        """Called when a commit or a read of a stream has completed."""
+
+    def stop(self) -> None:
+        """Begin the shutdown, while the broker's connections are still open."""
+
+    async def finish(self) -> None:
+        """Complete the shutdown, after they were closed and before the last commit. It must bound its own time."""
+
+    def status(self) -> Any:
+        """Return the service's part of the status, as JSON values."""
+
+    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+        """Run one of the control commands in the service's registration. Raises CommandError."""
+        raise NotImplementedError(name)

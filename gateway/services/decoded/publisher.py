@@ -1,0 +1,186 @@
+"""Publish the decoded topics from the stored Sparkplug stream.
+
+The position is stored only when the output up to it is durable, and the stream is released only when the position is.
+A crash therefore repeats messages but skips none. Names need no state of their own: the gateway keeps a birth for as
+long as a queued message refers to it.
+"""
+
+import asyncio
+from typing import Any, Final, final
+
+from gateway.services.base import Context
+from gateway.services.decoded.decoder import Decoder, Result, Shape
+from gateway.services.decoded.keys import POSITION_KEY, STREAM
+from gateway.services.nodes.filters import node_filters
+from gateway.services.stream import Confirmation, Stream, StreamError
+from gateway.settings.decoded import PER_METRIC
+from gateway.settings.table import Settings
+from sparkplug._cache.stored_message import Record
+from sparkplug.topic import Topic
+
+IDLE_S: Final = 0.25
+GATHER_S: Final = 0.01  # between two reads, so that each takes several commits
+RETRY_S: Final = 1.0
+CHECKPOINT_MS: Final = 1000
+SLICE: Final = 100  # messages published in one iteration of the event loop
+
+
+@final
+class Decoding:
+    """Runs on the event loop between ``start`` and ``stop``. ``position``: the stored offset of the last run."""
+
+    def __init__(self, context: Context, settings: Settings, position: int) -> None:
+        self.stream = Stream(context.turn, STREAM)
+        self._context, self._settings = context, settings
+        self._port = context.turn.router.streams
+        self._task: asyncio.Task[None] | None = None
+        self._decoder = Decoder(Shape("", True), self._births)
+        self._published_to = self._stored = min(position, self._port.end())
+        self._storing: tuple[int, list[Confirmation]] | None = None  # a position, and the output that it waits for
+        self._output: list[Confirmation] = []  # later output that is not durable yet
+        self._checkpoint_at = 0
+        self._error = ""
+        self._waits = False
+        self._counts = {"decoded": 0, "published": 0, "refused": 0}
+        self.configure(settings)
+        self._read_to = self.stream.start
+        self._lost = self._port.lost(STREAM)
+
+    def configure(self, settings: Settings) -> None:
+        if settings.decoded_nodes != self._settings.decoded_nodes:
+            self._decoder.forget()  # a node that returns to the list may have other births
+        self._settings = settings
+        per_metric = settings.decoded_format == PER_METRIC
+        self._decoder.shape = Shape(settings.decoded_prefix, per_metric, self._port.levels_max())
+        self.stream.open(node_filters(settings.decoded_nodes))
+
+    def start(self) -> None:
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    def stop(self) -> None:
+        """Stop, and store the position in the same commit as the remaining output."""
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+            if self.stream.has_room():
+                self._store(self._published_to)
+
+    def finish(self) -> int:
+        """Stop for good, release what was published, and return the position."""
+        self.stop()
+        self.stream.release(self._stored)
+        return self._stored
+
+    def view(self) -> dict[str, Any]:
+        """Return the ``decoded`` part of the status."""
+        turn = self._context.turn
+        return {
+            "prefix": self._settings.decoded_prefix,
+            "format": self._settings.decoded_format,
+            "state": "paused" if self._task is None else "waiting" if self._waits or self._error else "running",
+            "error": self._error or ("the store has no room" if self._waits else None),
+            "session": self.stream.client_id,
+            "queued": self._port.row(STREAM, turn.now()).get("queue_messages", 0),
+            **self._counts,
+            "dropped": max(self._port.lost(STREAM), 0),
+            "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
+        }
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                more = await self._step()
+                self._error = ""
+            except StreamError as e:
+                self._error, more = str(e), False
+            except Exception as e:  # a bug must not stop the retries
+                self._context.log.defect(self.stream.client_id, e)
+                self._error, more = type(e).__name__, False
+            await asyncio.sleep(RETRY_S if self._error else 0 if more else GATHER_S)
+            if not more:
+                await self.stream.wait(IDLE_S)
+
+    async def _step(self) -> bool:
+        """Decode one batch; return True if more messages are waiting."""
+        if not self._port.exists(STREAM):  # an operator removed the session
+            self.stream.open(node_filters(self._settings.decoded_nodes))
+        self._checkpoint()
+        batch = await self.stream.read(self._read_to)
+        if batch is None:
+            return False
+        if self._lost != (lost := self._port.lost(STREAM)):  # births may be among the dropped messages
+            self._lost = lost
+            self._decoder.forget()
+        work = 0
+        for record in batch.records:
+            await self._room()
+            work += self._take(record)
+            self._read_to = record.offset
+            if work >= SLICE:
+                work = 0
+                self._context.turn.touch()
+                await asyncio.sleep(0)
+        self._read_to = batch.upto
+        self._published_to = max(self._published_to, batch.upto)
+        self._context.turn.touch()
+        return batch.more
+
+    async def _room(self) -> None:
+        while not self.stream.has_room():
+            self._waits = True
+            self._context.turn.touch()
+            await self.stream.wait(IDLE_S)
+            self._checkpoint()
+        self._waits = False
+
+    def _take(self, record: Record) -> int:
+        """Decode and publish a message, and return the amount of work. One from before a restart only yields names."""
+        try:
+            result = self._decoder.decode(record)
+        except Exception as e:  # one message must not block all others
+            self._context.log.defect(self.stream.client_id, e)
+            result = Result([], f"internal error: {type(e).__name__}")
+        if record.offset <= self._published_to:
+            return 1
+        retain = self._settings.decoded_retain
+        for output in result.outputs:
+            confirmation = self.stream.publish(output.topic, output.payload, retain and output.live)
+            if not confirmation.durable:
+                self._output.append(confirmation)
+        if result.fault:
+            self._counts["refused"] += 1
+            self._output += self.stream.dead_letter(record, result.fault)
+        else:
+            self._counts["decoded"] += 1
+        if result.doubt:
+            self._context.log.noise("alias doubt", f"{self.stream.client_id}: {result.doubt}", "warning")
+        if result.unnamed:
+            self._context.request_rebirth(result.unnamed)
+        self._counts["published"] += len(result.outputs)
+        self._published_to = record.offset
+        return len(result.outputs) + 1
+
+    def _checkpoint(self) -> None:
+        self._output = [one for one in self._output if not one.durable]
+        if self._storing is not None and all(one.durable for one in self._storing[1]):
+            self._store(self._storing[0])
+            self._storing = None
+        now = self._context.turn.now()
+        if now < self._checkpoint_at or self._storing is not None or not self._port.is_stored(POSITION_KEY):
+            return
+        self._checkpoint_at = now + CHECKPOINT_MS
+        self.stream.release(min(self._stored, self._read_to))
+        if self._published_to > self._stored:
+            self._storing, self._output = (self._published_to, self._output), []
+
+    def _store(self, position: int) -> None:
+        turn = self._context.turn
+        self._stored = position
+        turn.router.bridge.keep(POSITION_KEY, b"%d" % position, turn.now())
+        turn.touch()
+
+    def _births(self, topic: Topic, offset: int) -> list[Record]:
+        node = self._context.turn.router.bridge.node(str(topic.id))
+        found = [] if node is None else node.births_until(topic.device or "", offset)
+        return [Record(birth.id, source.topic, birth.payload, birth.received) for source, birth in found]

@@ -1,0 +1,59 @@
+"""Start the configured engine. While it is held or cannot be created, its messages queue locally."""
+
+from typing import Any, Final, final
+
+from gateway.services.base import Context, Service
+from gateway.services.engine.base.protocol import EngineRefused
+from gateway.services.engine.driver import Driver
+from gateway.settings.table import Settings
+
+LOCAL: Final = "sqlite"
+
+
+@final
+class EngineService(Service):
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        self._name = settings.application_log_engine
+        self._driver: Driver | None = None
+        self._refused = ""
+        context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
+
+    def configure(self, settings: Settings) -> None:
+        if self._name == LOCAL or self._driver is not None or self._refused or self.context.held:
+            return
+        try:
+            self._driver = Driver(settings, self.context.turn, self.context.log)
+        except EngineRefused as e:
+            self._refused = str(e)
+            self.context.log.error(self._refused)
+        else:
+            self._driver.start()
+
+    def run(self) -> None:
+        if self._driver is not None:
+            self._driver.run()
+
+    async def finish(self) -> None:
+        if self._driver is not None:
+            await self._driver.stop()
+
+    def status(self) -> dict[str, Any]:
+        now = self.context.turn.now()
+        if self._driver is not None:
+            return self._driver.view(now)
+        if self._name == LOCAL:
+            return {"name": LOCAL}
+        row = self.context.turn.router.engine.row(now) or {}
+        return {
+            "name": self._name,
+            "state": "refused" if self._refused else "down",
+            "since_s": 0,
+            "error": self._refused or "safe mode, or a disk that cannot be written",
+            "waiting": row.get("queue_messages", 0),
+            "waiting_bytes": row.get("queue_bytes", 0),
+            "in_flight": row.get("inflight", 0),
+            "log": {},
+            "dead_letters": 0,
+            "applications": [],
+        }

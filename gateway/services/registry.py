@@ -1,0 +1,117 @@
+"""The table of services, and the loader that imports each one only if it is needed, to save RAM."""
+
+import asyncio
+import importlib
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, final
+
+from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.model.engine_state import ENGINE_ID
+from gateway.services.base import Context, Service
+from gateway.settings.table import Settings
+
+
+class Registration(NamedTuple):
+    """A service is loaded when the settings want it, or at the start if it has left sessions or rows behind."""
+
+    name: str  # its key in the status
+    source: str  # MODULE:CLASS
+    wanted: Callable[[Settings], object]
+    absent: Any = None  # its status while it is not loaded
+    sessions: tuple[str, ...] = ()  # prefixes of the client ids that it looks after
+    rows: tuple[str, ...] = ()  # prefixes of its keys in the store's ``bridge`` table
+    commands: tuple[str, ...] = ()  # of the control socket
+    in_status: bool = True
+
+
+SERVICES: Final = (  # configured in this order, and stopped in reverse
+    Registration(
+        "uplinks", "gateway.services.uplink.uplinks:Uplinks", lambda settings: settings.uplink, [],
+        sessions=(SESSION_PREFIX, REPLAY_PREFIX),
+        commands=("uplink_pause", "uplink_resume", "uplink_rename", "uplink_move"),
+    ),
+    Registration(
+        "replays", "gateway.services.replay.service:Replays",
+        lambda settings: settings.sparkplug_uplinks or settings.primary_host_id, [],
+        sessions=(REPLAY_PREFIX, STREAM_PREFIX + "host"), rows=("replay ",),
+    ),
+    Registration(
+        "decoded", "gateway.services.decoded.service:DecodedTopics",
+        lambda settings: settings.decoded_enabled and settings.bridge_enabled,
+        sessions=(STREAM_PREFIX + "decoded",), rows=("decoded ",),
+    ),
+    Registration(
+        "engine", "gateway.services.engine.service:EngineService",
+        lambda settings: settings.application_log_engine != "sqlite", {"name": "sqlite"}, sessions=(ENGINE_ID,),
+    ),
+    Registration(
+        "alarms", "gateway.services.alarms.service:Alarms", lambda settings: True,
+        commands=("alarms", "alarm_test"), in_status=False,
+    ),
+)  # fmt: skip
+
+
+@final
+class Services:
+    """Runs the loaded services. ``rows`` are those of the ``bridge`` table. A service stays loaded until the end."""
+
+    def __init__(
+        self, context: Context, rows: Iterable[tuple[str, bytes]], table: Sequence[Registration] = SERVICES
+    ) -> None:
+        self.context = context
+        self.commands = {command: entry for entry in table for command in entry.commands}
+        self._table = {entry.name: entry for entry in table}
+        self._loaded: dict[str, Service] = {}
+        prefixes = tuple(prefix for entry in table for prefix in entry.rows)
+        context.rows = {key: data for key, data in rows if key.startswith(prefixes)}
+        context.service_status = self.status_of
+        internal = [s.client_id for s in context.turn.router.all_sessions() if s.client_id.startswith("$")]
+        self._left_state = {
+            entry.name
+            for entry in table
+            if any(name.startswith(entry.sessions) for name in internal)
+            or any(key.startswith(entry.rows) for key in context.rows)
+        }
+
+    def configure(self, settings: Settings) -> None:
+        self._settings = settings
+        for name, entry in self._table.items():
+            if name in self._loaded or name in self._left_state or entry.wanted(settings):
+                self._load(entry).configure(settings)
+
+    def release(self) -> None:
+        """Let the services send, at the end of safe mode."""
+        self.context.held = False
+        self.configure(self._settings)
+
+    def run(self) -> None:
+        news = self.context.turn.router.streams.take_news()
+        for service in self._loaded.values():
+            service.run()
+            if news:
+                service.wake()
+
+    def stop(self) -> None:
+        for name in reversed(self._table):
+            if name in self._loaded:
+                self._loaded[name].stop()
+
+    async def finish(self) -> None:
+        await asyncio.gather(*(service.finish() for service in self._loaded.values()))
+
+    def status(self) -> dict[str, Any]:
+        return {name: self.status_of(name) for name, entry in self._table.items() if entry.in_status}
+
+    def status_of(self, name: str) -> Any:
+        service = self._loaded.get(name)
+        return self._table[name].absent if service is None else service.status()
+
+    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+        """Raises CommandError."""
+        return self._load(self.commands[name]).command(name, request)
+
+    def _load(self, entry: Registration) -> Service:
+        if entry.name not in self._loaded:
+            module, _, name = entry.source.partition(":")
+            self._loaded[entry.name] = getattr(importlib.import_module(module), name)(self.context, self._settings)
+        return self._loaded[entry.name]

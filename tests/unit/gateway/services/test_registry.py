@@ -1,0 +1,134 @@
+"""The service loader, the table of services, and a service that is built on the stream port alone."""
+
+import asyncio
+import io
+import subprocess
+import sys
+
+import pytest
+
+from gateway.net.connection import Turn
+from gateway.net.control import CommandError
+from gateway.services.base import Context, Service
+from gateway.services.registry import SERVICES, Registration, Services
+from gateway.services.stream import Stream
+from gateway.settings.table import Settings
+from gateway.util.log import Log
+from tests.support.core.memory import MemoryBroker
+from tests.support.core.timed_client import TimedClient
+
+WITHOUT_ALARMS = [entry for entry in SERVICES if entry.name != "alarms"]
+
+
+def services_of(broker, table=WITHOUT_ALARMS, **options):
+    turn = Turn(broker.router, lambda: broker.now, lambda run: None, lambda now: None, lambda peer, e: None)
+    return Services(Context(turn, Log(io.StringIO()), **options), broker.store.bridge.items(), table)
+
+
+class Copier(Service):
+    """Copies in/# to out."""
+
+    def __init__(self, context, settings):
+        super().__init__(context, settings)
+        self.stream = Stream(context.turn, "copier")
+
+    def configure(self, settings):
+        self.stream.open(["in/#"])
+
+    def wake(self):
+        self.stream.wake()
+
+    def status(self):
+        return "running"
+
+    def command(self, name, request):
+        return self
+
+
+@pytest.fixture
+def copier(monkeypatch):
+    monkeypatch.setitem(sys.modules, "copier", type(sys)("copier"))
+    sys.modules["copier"].Copier = Copier
+    return Registration(
+        "copier", "copier:Copier", lambda settings: settings.decoded_enabled, "off", ("$sparkplug/copier",),
+        commands=("copier",),
+    )  # fmt: skip
+
+
+def test_the_broker_imports_no_optional_service():
+    optional = ("uplink", "replay", "decoded", "engine", "alarms")
+    heavy = ("nats", "aiokafka", "tenacity", "wsproto", "google.protobuf", *(f"gateway.services.{s}" for s in optional))
+    code = f"import gateway.server.broker, sys; print([m for m in sys.modules if m.startswith({heavy})])"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
+
+
+async def test_default_settings_load_nothing(tmp_path):
+    services = services_of(MemoryBroker())
+    services.configure(Settings(data_dir=tmp_path))
+    services.run()
+    assert services.status() == {"uplinks": [], "replays": [], "decoded": None, "engine": {"name": "sqlite"}}
+    services.stop()
+    await services.finish()
+    assert list(tmp_path.iterdir()) == []
+
+
+async def test_command_of_an_unconfigured_service_is_refused(tmp_path):
+    services = services_of(MemoryBroker())
+    services.configure(Settings(data_dir=tmp_path))
+    with pytest.raises(CommandError, match="no uplink is configured"):
+        services.command("uplink_pause", {"name": "x"})
+
+
+def test_service_is_loaded_by_a_reload_and_by_its_leftover_session(copier):
+    broker = MemoryBroker()
+    services = services_of(broker, [copier])
+    services.configure(Settings())
+    assert services.status() == {"copier": "off"}
+    services.configure(Settings(decoded_enabled=True))
+    assert services.status() == {"copier": "running"}
+    broker.advance(2000)
+    broker.crash()
+    services = services_of(broker, [copier])
+    services.configure(Settings())
+    assert services.status() == {"copier": "running"}
+
+
+async def test_disabled_services_remove_their_state_and_are_not_loaded_again():
+    broker = MemoryBroker()
+    services = services_of(broker)
+    services.configure(Settings(decoded_enabled=True, decoded_retain=True, primary_host_id="scada"))
+    services.stop()
+    broker.advance(2000)
+    assert broker.router.streams.names() == ["host", "decoded"]
+    broker.crash()
+    services_of(broker).configure(Settings())
+    broker.advance(2000)
+    assert broker.router.streams.names() == []
+    assert [key for key in broker.store.bridge if key.startswith(("decoded", "replay"))] == []
+
+
+async def test_service_reads_a_plain_queue_and_gets_a_durable_confirmation(copier):
+    broker = MemoryBroker()
+    services = services_of(broker, [copier])
+    services.configure(Settings(decoded_enabled=True))
+    stream = services.command("copier", {}).stream
+    collector = TimedClient(broker, "collector")
+    collector.subscribe("out")
+    TimedClient(broker, "plc", persistent=False).publish("in/a", b"21.5")
+    broker.advance(100)
+    reading = asyncio.ensure_future(stream.read(stream.start))
+    while not reading.done():
+        await asyncio.sleep(0)
+        broker.pump()
+        services.run()
+    batch = reading.result()
+    assert [(record.topic, record.payload) for record in batch.records] == [("in/a", b"21.5")]
+    broker.hold()
+    confirmation = stream.publish("out", batch.records[0].payload)
+    broker.advance(100)
+    assert not confirmation.durable
+    broker.release()
+    assert confirmation.durable
+    stream.release(batch.upto)
+    assert broker.router.streams.queued("copier") == 0
+    assert collector.take() == [b"21.5"]
