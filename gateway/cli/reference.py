@@ -1,11 +1,10 @@
-"""docs/reference/settings.md from the settings table: ``python -m gateway.cli.reference >
-docs/reference/settings.md``."""
+"""Generate the settings page: ``python -m gateway.cli.reference > docs/reference/settings.md``."""
 
 import sys
 from collections.abc import Iterator
 
-from gateway.settings.table import TABLE
-from gateway.settings.uplink import FIELDS
+from gateway.settings.groups.uplink import FIELDS
+from gateway.settings.table import GROUPS
 
 _HEAD = """# Settings
 
@@ -24,10 +23,17 @@ Keys are lower case. Units and keywords may have any case, as in `"1.5 GB"`, `"7
 UTF-8 or UTF-16, with any line ends and with curly quotes; Windows-1252 works if all values are ASCII. Commands that
 edit it save it as UTF-8.
 
-| Key | Default | Allowed | Environment | Description |
-|---|---|---|---|---|
+"Applies" says when a change takes effect: at a reload (`forebay config set` does one), or only after a restart.
+"""
+_GROUP = """
+## {}
+
+| Key | Default | Allowed | Applies | Environment | Description |
+|---|---|---|---|---|---|
 """
 _TAIL = """
+## Tables in the file
+
 `min_session_expiry` in the file:
 
 ```toml
@@ -64,7 +70,7 @@ topics = ["line/1/#"]
 
 ## Keys of an uplink
 
-Each `[[uplink]]` table accepts these keys; [uplinks.md](uplinks.md) explains their use.
+Each `[[uplink]]` table accepts these keys, which a reload applies; [uplinks.md](uplinks.md) explains their use.
 
 | Key | Default | Allowed | Description |
 |---|---|---|---|
@@ -73,10 +79,13 @@ Each `[[uplink]]` table accepts these keys; [uplinks.md](uplinks.md) explains th
 
 def lines() -> Iterator[str]:
     yield _HEAD
-    for entry in TABLE.values():
-        default = entry.kind.show(entry.kind.parse(entry.default))
-        env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
-        yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, env, entry.help)
+    for title, entries in GROUPS.items():
+        yield _GROUP.format(title)
+        for entry in entries:
+            default = entry.kind.show(entry.kind.parse(entry.default))
+            env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
+            applies = "restart" if entry.restart else "reload"
+            yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, applies, env, entry.help)
     yield _TAIL
     for key, field in FIELDS.items():
         default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"

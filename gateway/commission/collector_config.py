@@ -5,7 +5,7 @@ import zlib
 from typing import Any, Final
 
 from gateway.commission.collector_presets import CollectorSpec
-from gateway.settings.collector import PRODUCTS, WINDOW, is_sparkplug
+from gateway.settings.groups.collector import PRODUCTS, WINDOW, is_sparkplug
 from gateway.settings.kinds import quoted
 
 PAYLOADS: Final = ("json", "number", "text")

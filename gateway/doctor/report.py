@@ -10,7 +10,7 @@ from gateway.commission.profiles import Profile, load
 from gateway.doctor.doctor import examine
 from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, routes_of, sessions_of
 from gateway.services.nodes.facts import NodeFacts
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 
 
 def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:

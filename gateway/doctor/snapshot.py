@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, final
 
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 
 
 @final

@@ -11,7 +11,7 @@ from gateway.core.base.topics import split_share
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor.products import Product, is_generated, product_of, stem
 from gateway.doctor.snapshot import Ask, Client, Route, Session, Snapshot
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
 
 QOS_BITS: Final = 3  # of what a SUBACK grants

@@ -11,7 +11,7 @@ from gateway.imports.mosquitto_access import refuse
 from gateway.imports.mosquitto_file import Line, flag, number
 from gateway.imports.table import ImportFileError
 from gateway.settings.entry import RowError
-from gateway.settings.uplink import parsed
+from gateway.settings.groups.uplink import parsed
 
 _VERSIONS: Final = {"mqttv31": "3.1.1", "mqttv311": "3.1.1", "mqttv50": "5"}
 _PLAIN: Final = {  # their keys whose value is ours as it stands

@@ -14,7 +14,7 @@ from gateway.provisioning import setup_code
 from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_wifi, table_of
 from gateway.provisioning.ssh import parse_keys
 from gateway.provisioning.topology import parse_networks
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.groups.collector import PRODUCTS
 from gateway.util import typed_toml
 from gateway.util.text import TextError
 

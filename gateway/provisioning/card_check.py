@@ -14,7 +14,7 @@ from gateway.provisioning.applying import apply
 from gateway.provisioning.card_files import is_name, read_files
 from gateway.provisioning.effects import Places
 from gateway.provisioning.network import MANAGEMENT, MQTT
-from gateway.settings.collector import is_sparkplug
+from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.table import TABLE
 from gateway.util import typed_toml
 from gateway.util.text import TextError

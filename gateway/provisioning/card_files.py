@@ -13,9 +13,9 @@ from gateway.imports.table import ImportFileError
 from gateway.net.tls import TlsError, client_context
 from gateway.provisioning.card import BYTES_MAX, SECRET, Card
 from gateway.provisioning.network import CardError
+from gateway.settings.groups.uplink import FIELDS
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
-from gateway.settings.uplink import FIELDS
 from gateway.util.files import locked, replace
 from gateway.util.pem import PemError, normalized
 from gateway.util.text import TextError, decode

@@ -31,7 +31,6 @@ from gateway.server.announcement import announced
 from gateway.server.certificate_watch import CertificateWatch
 from gateway.server.control_api import Commands
 from gateway.server.format_gate import FormatGate
-from gateway.server.reloading import NEEDS_RESTART
 from gateway.server.safe_mode import SafeMode
 from gateway.server.settings_faults import SettingsFaults
 from gateway.server.status import Reporter, compiled
@@ -394,7 +393,7 @@ class Broker:
         later = []
         for entry in TABLE.values():
             name = entry.field
-            if name in NEEDS_RESTART and getattr(new, name) != getattr(old, name):
+            if entry.restart and getattr(new, name) != getattr(old, name):
                 self._log.warning(f"reload: restart required to apply {entry.name}")
                 setattr(new, name, getattr(old, name))
                 later.append(entry.name)

@@ -17,12 +17,11 @@ from gateway.auth.passwords import AuthError, Passwords
 from gateway.doctor import start_check
 from gateway.net import served_https
 from gateway.net.tls import TlsError, server_context
-from gateway.server.reloading import NEEDS_RESTART
 from gateway.settings import sources as source_files
+from gateway.settings.groups.security import SecuritySettings
 from gateway.settings.kinds import Addresses
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port
-from gateway.settings.security import SecuritySettings
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.util.files import replace_durably
 
@@ -142,7 +141,7 @@ def _repairs(sources: Sources, now: Values, good: Values, own: Collection[Port])
     if any(one.key == "listeners.unix" for one in found) and now.get("listeners.unix") != good.get("listeners.unix"):
         repairs["listeners.unix"] = None
     if not found:  # the cause is unknown, so undo what this start was the first to read
-        repairs = {name: good.get(name) for name in changed if TABLE[name].field in NEEDS_RESTART}
+        repairs = {name: good.get(name) for name in changed if TABLE[name].restart}
     yield from repairs.items()
 
 

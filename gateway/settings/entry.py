@@ -3,12 +3,15 @@
 import dataclasses
 import json
 import re
-from typing import Any, Final, final
+from collections.abc import Callable
+from typing import Any, Final, TypeVar, dataclass_transform, final
 
 from gateway.settings.kinds import Kind
 from gateway.util.masking import mask_urls
 
 PREFIX: Final = "FOREBAY_"
+T = TypeVar("T")
+_TITLES: dict[type, str] = {}
 _SHOWN_MAX: Final = 120  # characters of a value in an error
 
 
@@ -51,6 +54,7 @@ class Entry:
     limit: str
     default: object
     foreign_env: str = ""
+    restart: bool = False  # a reload cannot apply it
 
     @property
     def env(self) -> str:
@@ -61,7 +65,25 @@ class Entry:
         return self.name.replace(".", "_").replace("-", "_")
 
 
-def setting(name: str, kind: Kind, default: object, help: str, limit: str = "", foreign_env: str = "") -> Any:
-    """A field of ``Settings``; ``default`` is written as in TOML."""
-    entry = Entry(name, kind, help, limit, default, foreign_env)
+def setting(
+    name: str, kind: Kind, default: object, help: str, limit: str = "", foreign_env: str = "", restart: bool = False
+) -> Any:
+    """Declare a field of a group. ``default`` is written as in TOML."""
+    entry = Entry(name, kind, help, limit, default, foreign_env, restart)
     return dataclasses.field(default_factory=lambda: kind.parse(default), metadata={"entry": entry})
+
+
+@dataclass_transform(kw_only_default=True)
+def group(title: str) -> Callable[[type[T]], type[T]]:
+    """Declare a class of settings. It gets no generated methods, which would slow down the start of every command."""
+
+    def declare(cls: type[T]) -> type[T]:
+        _TITLES[cls] = title
+        return dataclasses.dataclass(kw_only=True, init=False, repr=False, eq=False)(cls)
+
+    return declare
+
+
+def entries_of(cls: type) -> tuple[str, list[Entry]]:
+    """Return the title and the entries of a group."""
+    return _TITLES[cls], [field.metadata["entry"] for field in dataclasses.fields(cls)]

@@ -1,4 +1,4 @@
-"""Every setting of Forebay, declared once.
+"""Combine the groups of settings, and load them from their sources.
 
 The file, the environment, ``--set``, ``config show``, docs/reference/settings.md and the core's limits all come from
 the fields of ``Settings``. Later sources win: default, the board's, file, environment, ``--set``, options such as
@@ -15,340 +15,71 @@ from typing import Any, final
 
 from gateway.core.base.acl import Acl
 from gateway.core.base.limits import (
-    DROP_NEWEST,
-    DROP_OLDEST,
-    HASH_TOPIC,
-    LEAST_INFLIGHT,
-    NEVER,
-    PUSH_BACK,
-    ROUND_ROBIN,
-    STICKY,
-    ClientRule,
     Limits,
 )
 from gateway.core.base.uplink_config import SESSION_PREFIX
-from gateway.settings.board import board_of, defaults_of
-from gateway.settings.bridge import state_topics
-from gateway.settings.client_types import ClientTypes
-from gateway.settings.collector import CollectorSettings
-from gateway.settings.entry import PREFIX, Entry, RowError, setting, shown
+from gateway.settings.entry import PREFIX, Entry, RowError, entries_of, shown
+from gateway.settings.groups.alarms import AlarmSettings
+from gateway.settings.groups.application import ApplicationSettings
+from gateway.settings.groups.board import BoardSettings, board_of, defaults_of
+from gateway.settings.groups.bridge import BridgeSettings, state_topics
+from gateway.settings.groups.collector import CollectorSettings
+from gateway.settings.groups.decoded import DecodedSettings
+from gateway.settings.groups.engine import EngineSettings
+from gateway.settings.groups.general import GeneralSettings
+from gateway.settings.groups.http import HttpSettings
+from gateway.settings.groups.kafka import KafkaSettings
+from gateway.settings.groups.listeners import ListenerSettings
+from gateway.settings.groups.mqtt import POLICIES, STRATEGIES, MqttSettings
+from gateway.settings.groups.outbound import OutboundSettings
+from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
+from gateway.settings.groups.security import SecuritySettings
+from gateway.settings.groups.store import StoreSettings
+from gateway.settings.groups.uplink import UplinkSettings, inbound_only
 from gateway.settings.kinds import (
-    Address,
     Addresses,
     AmbiguousError,
-    Boolean,
-    Choice,
-    Duration,
     EntryError,
-    Expiries,
-    FilePath,
-    Integer,
-    Ratio,
-    Size,
     quoted,
 )
 from gateway.settings.realm_kinds import UNIX_SOCKET, stray_listener
-from gateway.settings.replay import NODE_TOPICS
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
 from gateway.settings.sources import read
-from gateway.settings.uplink import inbound_only
 from gateway.system.boards import NONE
 from gateway.system.partition_quota import appliance_quota
 
-POLICIES = {"drop_oldest": DROP_OLDEST, "drop_newest": DROP_NEWEST, "push_back": PUSH_BACK}
-STRATEGIES = {
-    "round_robin": ROUND_ROBIN,
-    "least_inflight": LEAST_INFLIGHT,
-    "hash_topic": HASH_TOPIC,
-    "sticky": STICKY,
-}
 STARTS = {"end": 0, "earliest": 1}
 _CODES: dict[str, dict[str, int]] = {  # limit -> word -> value
     "mqueue_policy": POLICIES,
     "shared_strategy": STRATEGIES,
     "app_start": STARTS,
 }
-_UNLIMITED = {"unlimited": 0}
-_FOREVER = {"never": NEVER}
 _OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET")  # variables that are no settings
 
 
 @final
-# Its base classes generate no methods: for so many inherited fields, that would slow down every command.
 @dataclasses.dataclass(kw_only=True, slots=True)
-class Settings(CollectorSettings):
+class Settings(
+    GeneralSettings,
+    ListenerSettings,
+    SecuritySettings,
+    MqttSettings,
+    StoreSettings,
+    BoardSettings,
+    OutboundSettings,
+    ApplicationSettings,
+    CollectorSettings,
+    BridgeSettings,
+    ReplaySettings,
+    DecodedSettings,
+    UplinkSettings,
+    EngineSettings,
+    KafkaSettings,
+    HttpSettings,
+    AlarmSettings,
+):
     """The effective values; a field is its dotted name with dots and hyphens as underscores."""
-
-    listen: list[Address] = setting("listen", Addresses(), ["127.0.0.1:1883"], "Plain TCP listeners.")
-    listeners_tls: list[Address] = setting(
-        "listeners.tls", Addresses(8883), [], "TLS listeners; they need tls.cert and tls.key."
-    )
-    tls_cert: Path | None = setting(
-        "tls.cert", FilePath(), "", "Certificate chain of the TLS listeners: PEM, DER, PKCS#7 or PKCS#12."
-    )
-    tls_key: Path | None = setting(
-        "tls.key", FilePath(), "", "Private key of tls.cert, without a passphrase. It may be the same file."
-    )
-    tls_min_version: str = setting("tls.min_version", Choice("1.2", "1.3"), "1.2", "Oldest TLS version accepted.")
-    data_dir: Path = setting(
-        "data_dir", FilePath(required=True), "var", "Folder of the database, the password file and the control socket."
-    )
-    durability: str = setting(
-        "durability",
-        Choice("fsync", "os"),
-        "fsync",
-        'Durability of acknowledged messages: "fsync" survives a power cut, "os" only a broker crash.',
-    )
-    allow_anonymous: str = setting(
-        "allow_anonymous",
-        Choice("auto", "true", "false"),
-        "auto",
-        'Accept clients without a user name; "auto" = on loopback listeners only.',
-    )
-    password_file: Path | None = setting(
-        "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir."
-    )
-
-    import_mosquitto_db: Path | None = setting(
-        "import.mosquitto_db",
-        FilePath(),
-        "",
-        "A mosquitto.db whose sessions, queues and retained messages the next start imports, once per data_dir.",
-    )
-
-    mqtt_max_inflight: int = setting(
-        "mqtt.max_inflight",
-        Integer(1, 65535),
-        32,
-        "Maximum unacknowledged outgoing QoS 1 and 2 messages per client. The client's Receive Maximum can lower it.",
-        "max_inflight",
-    )
-    mqtt_receive_maximum: int = setting(
-        "mqtt.receive_maximum",
-        Integer(1, 65535),
-        1000,
-        "Maximum unacknowledged incoming QoS 1 and 2 messages per client.",
-        "receive_maximum",
-    )
-    mqtt_max_packet_size: int = setting(
-        "mqtt.max_packet_size",
-        Size(128, 268_435_460),
-        "1MiB",
-        "Largest packet that a client may send.",
-        "max_packet_bytes",
-    )
-    mqtt_max_topic_levels: int = setting(
-        "mqtt.max_topic_levels", Integer(1, 65535), 128, "Maximum levels in a topic or filter.", "max_topic_levels"
-    )
-    mqtt_max_clientid_len: int = setting(
-        "mqtt.max_clientid_len",
-        Integer(23, 65535),
-        65535,
-        "Maximum length of a client id, in characters.",
-        "max_clientid_chars",
-    )
-    mqtt_max_topic_alias: int = setting(
-        "mqtt.max_topic_alias",
-        Integer(0, 65535),
-        10,
-        "Topic aliases that a client may set, 0 = none.",
-        "max_topic_alias",
-    )
-    mqtt_max_mqueue_len: int = setting(
-        "mqtt.max_mqueue_len",
-        Integer(0, 2**31, _UNLIMITED),
-        1000,
-        "Maximum messages queued for a non-persistent session. Persistent sessions queue on disk.",
-        "max_mqueue_len",
-    )
-    mqtt_max_mqueue_bytes: int = setting(
-        "mqtt.max_mqueue_bytes",
-        Size(words=_UNLIMITED),
-        "64MiB",
-        "Maximum bytes queued for a non-persistent session.",
-        "max_mqueue_bytes",
-    )
-    mqtt_mqueue_store_qos0: bool = setting(
-        "mqtt.mqueue_store_qos0",
-        Boolean(),
-        True,
-        "Queue QoS 0 messages for slow clients with non-persistent sessions.",
-        "mqueue_store_qos0",
-    )
-    mqtt_mqueue_store_qos0_persistent: bool = setting(
-        "mqtt.mqueue_store_qos0_persistent",
-        Boolean(),
-        False,
-        "Queue QoS 0 messages for persistent sessions too.",
-        "mqueue_store_qos0_persistent",
-    )
-    mqtt_mqueue_policy: str = setting(
-        "mqtt.mqueue_policy",
-        Choice(*POLICIES),
-        "drop_oldest",
-        'Policy for a full queue: "drop_oldest" (QoS 0 first), "drop_newest" or "push_back" (backpressure).',
-        "mqueue_policy",
-    )
-    mqtt_upgrade_qos: bool = setting(
-        "mqtt.upgrade_qos",
-        Boolean(),
-        False,
-        "Deliver at the higher of publish and subscription QoS instead of the lower.",
-        "upgrade_qos",
-    )
-    mqtt_session_expiry_interval: int = setting(
-        "mqtt.session_expiry_interval",
-        Duration(1, words=_FOREVER),
-        "never",
-        "Session expiry interval for persistent sessions of 3.1 and 3.1.1 clients.",
-        "session_expiry_s",
-    )
-    mqtt_max_session_expiry_interval: int = setting(
-        "mqtt.max_session_expiry_interval",
-        Duration(1, words=_FOREVER),
-        "never",
-        "Maximum session expiry interval granted to 5.0 clients.",
-        "max_session_expiry_s",
-    )
-    mqtt_message_expiry_interval: int = setting(
-        "mqtt.message_expiry_interval",
-        Duration(words={"never": 0}),
-        "never",
-        "Default expiry for messages without their own.",
-        "message_expiry_s",
-    )
-    mqtt_server_keepalive: int = setting(
-        "mqtt.server_keepalive",
-        Duration(0, 65535),
-        0,
-        "Keep alive forced on 5.0 clients; 0 = the client's own.",
-        "server_keep_alive_s",
-    )
-    mqtt_max_keepalive: int = setting(
-        "mqtt.max_keepalive",
-        Duration(1, 65535, _UNLIMITED),
-        "unlimited",
-        "Longest keep alive. A 5.0 client that asks for more, or for none, gets this value; older clients are refused.",
-        "max_keep_alive_s",
-    )
-    mqtt_keepalive_multiplier: int = setting(
-        "mqtt.keepalive_multiplier",
-        Ratio(1, 10),
-        1.5,
-        "Close a connection after this many keep alive intervals without a packet.",
-        "keepalive_percent",
-    )
-    mqtt_connect_timeout: int = setting(
-        "mqtt.connect_timeout",
-        Duration(0.1, 3600, ms=True),
-        "10s",
-        "Time allowed for a new connection to send CONNECT. The TLS and WebSocket handshakes each get as long, and at "
-        "least 10 s.",
-        "connect_timeout_ms",
-    )
-    mqtt_max_connections: int = setting(
-        "mqtt.max_connections",
-        Integer(0, 2**31, _UNLIMITED),
-        "unlimited",
-        "Maximum concurrent connections.",
-        "max_connections",
-    )
-    min_session_expiry: list[tuple[str, int]] = setting(
-        "min_session_expiry",
-        Expiries(),
-        [],
-        "Minimum session expiry by client id pattern, for collectors that cannot request one. The first match applies.",
-        "min_session_expiry",
-    )
-
-    mqtt_shared_subscription_strategy: str = setting(
-        "mqtt.shared_subscription_strategy",
-        Choice(*STRATEGIES),
-        "round_robin",
-        "How a shared subscription picks a member: in turn, fewest inflight messages, by topic hash, or the same one "
-        "while it is connected.",
-        "shared_strategy",
-    )
-
-    client_type: list[ClientRule] = setting(
-        "client_type",
-        ClientTypes(),
-        [],
-        "Rules that assign clients the type APPLICATION or DEVICE (default). The first match applies "
-        "(docs/reference/delivery.md).",
-        "client_types",
-    )
-    store_max_bytes: int = setting(
-        "store.max_bytes",
-        Size(1_048_576),
-        "1GiB",
-        "Disk quota of the message store, in compressed bytes. On an appliance the default is sized from the data "
-        "partition.",
-        "store_bytes_max",
-    )
-    store_format: str = setting(
-        "store.format",
-        Choice("auto", "compatible", "compressed"),
-        "auto",
-        'When a store switches to the newest format, which 0.1.0 and 0.2.0 cannot open. "auto": a new store at once, '
-        'an existing one when the update is confirmed or, without an appliance, after 10 minutes; "compressed" does '
-        'not wait those minutes; "compatible": never. A store never switches back.',
-    )
-    store_when_full: str = setting(
-        "store.when_full",
-        Choice("drop_oldest", "block"),
-        "drop_oldest",
-        'At the quota: "drop_oldest" applies backpressure for store.push_back_s, then evicts the oldest messages of '
-        'the largest queues; "block" keeps applying backpressure and never evicts.',
-        "when_full",
-    )
-    store_min_free_bytes: int = setting(
-        "store.min_free_bytes", Size(), "64MiB", "Minimum free space to leave on the file system."
-    )
-    store_commit_window_ms: int = setting(
-        "store.commit_window_ms",
-        Integer(0, 1000),
-        20,
-        "How long a write is deferred, in ms. It is skipped if all subscribers acknowledge in time; 0 = always write.",
-        "commit_window_ms",
-    )
-    store_retained_interval: int = setting(
-        "store.retained_interval",
-        Duration(0, 3600, ms=True),
-        "0s",
-        "Save retained values at this interval, to reduce flash wear; a crash then brings back values up to this "
-        "old. Queues stay durable. 0 = save before each PUBACK.",
-        "retained_interval_ms",
-    )
-    store_error_hold_s: int = setting(
-        "store.error_hold_s",
-        Duration(0, 86400, ms=True),
-        "30s",
-        "How long a publish waits for a failing disk before it is refused.",
-        "error_hold_ms",
-    )
-    store_push_back_s: int = setting(
-        "store.push_back_s",
-        Duration(0, 86400, ms=True),
-        "30s",
-        "How long a full store applies backpressure, once, before it starts to evict (see store.when_full).",
-        "push_back_ms",
-    )
-    sys_interval: int = setting(
-        "sys_interval",
-        Duration(0, 86400, ms=True),
-        "10s",
-        "Time between $SYS publications; 0 = none.",
-        "sys_interval_ms",
-    )
-    log_level: str = setting("log.level", Choice("debug", "info", "warning", "error"), "info", "Minimum log level.")
-    log_format: str = setting(
-        "log.format",
-        Choice("console", "json"),
-        "console",
-        "Log format: human-readable lines, or one JSON object per line.",
-    )
 
     sources: Sources = dataclasses.field(default_factory=Sources)
     on_board: str = NONE  # the board whose defaults count
@@ -397,12 +128,8 @@ class Settings(CollectorSettings):
         return load(self.sources)
 
 
-_INHERITED = {field.name for field in dataclasses.fields(CollectorSettings)}
-TABLE: dict[str, Entry] = {
-    field.metadata["entry"].name: field.metadata["entry"]
-    for field in sorted(dataclasses.fields(Settings), key=lambda field: field.name in _INHERITED)
-    if "entry" in field.metadata
-}
+GROUPS: dict[str, list[Entry]] = dict(map(entries_of, Settings.__bases__))  # by title
+TABLE: dict[str, Entry] = {entry.name: entry for entries in GROUPS.values() for entry in entries}
 
 
 def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings:

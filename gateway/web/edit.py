@@ -11,9 +11,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from gateway.manage.operations import config
-from gateway.settings.bridge import AUTO, AutoBoolean
 from gateway.settings.entry import Entry, discreet
 from gateway.settings.file import check, diffable, planned, read
+from gateway.settings.groups.bridge import AUTO, AutoBoolean
 from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.table import TABLE, Settings, SettingsError
 from gateway.util.masking import MASK

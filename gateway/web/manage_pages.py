@@ -22,7 +22,7 @@ from gateway.manage.operations import (
     users,
 )
 from gateway.provisioning import setup_code
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.groups.collector import PRODUCTS
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError

@@ -13,7 +13,7 @@ from gateway.cli.common.terminal import stdout
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import collectors
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.groups.collector import PRODUCTS
 
 app = typer.Typer(
     help="Set up collectors: subscribers such as Telegraf that must not miss messages.", no_args_is_help=True

@@ -25,7 +25,7 @@ from gateway.manage.errors import RefusedError
 from gateway.manage.operations import broker, collectors, machine
 from gateway.manage.operations import config as configuration
 from gateway.manage.operations import sessions as session_list
-from gateway.settings.collector import BATCHING
+from gateway.settings.groups.collector import BATCHING
 from gateway.settings.kinds import Size
 from gateway.system.boards import CLASSES, NONE, Board
 from gateway.system.boards import board as board_of

@@ -13,7 +13,7 @@ from gateway.cli.common.terminal import stdout
 from gateway.cli.monitor.status import JsonOption, say, size
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import machine
-from gateway.settings.board import defaults_of
+from gateway.settings.groups.board import defaults_of
 from gateway.settings.table import Settings
 from gateway.system.boards import CLASSES, NONE, Board, board, names
 from gateway.system.disk_info import disk_of

@@ -16,8 +16,8 @@ from gateway.cli.common.transfer import open_upload
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import certificates, uplinks
-from gateway.settings.replay import KEYS
-from gateway.settings.uplink import FIELDS
+from gateway.settings.groups.replay import KEYS
+from gateway.settings.groups.uplink import FIELDS
 from gateway.settings.uplink_presets import PRESETS, publish_prefix
 
 SPARKPLUG = "sparkplug."  # the prefix of its keys in --set

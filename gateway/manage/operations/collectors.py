@@ -16,9 +16,9 @@ from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import save
-from gateway.settings.bridge import state_topics
-from gateway.settings.collector import PRODUCTS, is_sparkplug
 from gateway.settings.file import check, planned, read
+from gateway.settings.groups.bridge import state_topics
+from gateway.settings.groups.collector import PRODUCTS, is_sparkplug
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import Settings
 from sparkplug.topic import TopicError, check_id

@@ -8,7 +8,7 @@ from gateway.appliance import privileged
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
-from gateway.settings.board import defaults_of, found
+from gateway.settings.groups.board import defaults_of, found
 from gateway.settings.table import TABLE
 from gateway.system import boards
 from gateway.system.clock import read_clocks, was_set

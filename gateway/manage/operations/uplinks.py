@@ -16,8 +16,8 @@ from gateway.manage.settings_edit import save
 from gateway.services.uplink.orphans import ORPHANED
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
+from gateway.settings.groups.uplink import UplinkRow, parsed
 from gateway.settings.rows import with_keys, with_rows, without_rows
-from gateway.settings.uplink import UplinkRow, parsed
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.util.masking import mask_urls_in
 

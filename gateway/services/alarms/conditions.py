@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, final
 from gateway.auth.certificates import WARN_S, kind_of
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
 from gateway.core.base.uplink_config import SESSION_PREFIX
-from gateway.settings.alarms import AlarmSettings
+from gateway.settings.groups.alarms import AlarmSettings
 from gateway.system.commit_pacer import life_text
 from gateway.util.units import size, span
 

@@ -14,7 +14,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from gateway import __version__
 from gateway.net.tls import TlsError, trusting
-from gateway.settings.alarms import AlarmSettings, is_webhook
+from gateway.settings.groups.alarms import AlarmSettings, is_webhook
 from gateway.util.text import decode
 
 TIMEOUT_S: Final = 10

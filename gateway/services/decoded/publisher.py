@@ -13,7 +13,7 @@ from gateway.services.decoded.decoder import Decoder, Result, Shape
 from gateway.services.decoded.keys import POSITION_KEY, STREAM
 from gateway.services.nodes.filters import node_filters
 from gateway.services.stream import Confirmation, Stream, StreamError
-from gateway.settings.decoded import PER_METRIC
+from gateway.settings.groups.decoded import PER_METRIC
 from gateway.settings.table import Settings
 from sparkplug._cache.stored_message import Record
 from sparkplug.topic import Topic

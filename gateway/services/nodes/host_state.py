@@ -7,7 +7,7 @@ A device with this primary host buffers its data as soon as the gateway cannot. 
 from typing import Final, final
 
 from gateway.core.sparkplug.port import BridgePort
-from gateway.settings.bridge import state_topics
+from gateway.settings.groups.bridge import state_topics
 from sparkplug.state import State, encode
 
 KEY: Final = "host"  # the row with the id that was used last

@@ -9,8 +9,8 @@ from gateway.services.replay.host_watch import HostWatch, view_of
 from gateway.services.replay.link import Link, LinkError
 from gateway.services.replay.pump import Pump
 from gateway.services.uplink.connect import DialError
-from gateway.settings.replay import SparkplugRow
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.replay import SparkplugRow
+from gateway.settings.groups.uplink import UplinkRow
 from sparkplug._replay.node_replay import LIVE_MS, NodeReplay
 from sparkplug._replay.outbound_session import node_death, topic_of
 from sparkplug._republish.device_names import own_device

@@ -17,8 +17,8 @@ from gateway.services.uplink.connect import DialError, OpenConnection, dial, tls
 from gateway.services.uplink.core_config import password_of
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
 from gateway.services.uplink.tls_files import Files
-from gateway.settings.replay import SparkplugRow
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.replay import SparkplugRow
+from gateway.settings.groups.uplink import UplinkRow
 from sparkplug import state
 from sparkplug.topic import build_state
 

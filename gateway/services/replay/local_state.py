@@ -3,7 +3,7 @@
 from typing import final
 
 from gateway.net.connection import Turn
-from gateway.settings.bridge import state_topics
+from gateway.settings.groups.bridge import state_topics
 from sparkplug import state
 
 

@@ -274,7 +274,7 @@ class Pump:
             if node.unrepeated:
                 self._report_unrepeated(node)
             while node.doubts:
-                self.site.log.noise("alias doubt", f"{self.stream.client_id}: {node.doubts.pop(0)}", "warning")
+                self.context.log.noise("alias doubt", f"{self.stream.client_id}: {node.doubts.pop(0)}", "warning")
             if node.refused:
                 replay.refused += node.refused
                 node.refused = []

@@ -10,7 +10,7 @@ from gateway.services.replay.local_state import LocalState
 from gateway.services.replay.pump import Options, Pump
 from gateway.services.replay.upstream import Upstream
 from gateway.services.uplink.state_machine import PAUSED
-from gateway.settings.replay import AUTO, LIVE_FIRST
+from gateway.settings.groups.replay import AUTO, LIVE_FIRST
 from gateway.settings.table import Settings
 
 LOOK_S: Final = 0.25

@@ -10,8 +10,8 @@ from gateway.services.replay.host_watch import HostWatch
 from gateway.services.replay.link import Link
 from gateway.services.replay.pump import Pump
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
-from gateway.settings.replay import SparkplugRow
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.replay import SparkplugRow
+from gateway.settings.groups.uplink import UplinkRow
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug.model import PayloadError
 from sparkplug.topic import COMMANDS, NodeId, Topic, TopicError, parse

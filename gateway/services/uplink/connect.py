@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from gateway.net.tls import TlsError, client_context
 from gateway.services.uplink.health import Traffic
 from gateway.services.uplink.resolver import Candidate, resolve
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.util.text import first_line

@@ -25,7 +25,7 @@ from gateway.mqtt.packets import (
 from gateway.net.check_client import CheckClient, CheckError, describe
 from gateway.services.uplink.connect import DialError, OpenConnection, StepReporter, dial
 from gateway.services.uplink.core_config import NO_HEARTBEAT, NO_STATUS, login_of, refusal, rule_problem, uplink_of
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 
 SETTLE_S: Final = 0.3  # for a broker that disconnects only after it has answered the PINGREQ

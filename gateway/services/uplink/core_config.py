@@ -6,7 +6,7 @@ from gateway.core.base.uplink_config import IN, OUT, Login, TopicLimits, Uplink
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import reason_name
 from gateway.services.uplink.connect import read_password
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS, publish_prefix
 

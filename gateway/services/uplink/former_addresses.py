@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.uplink_config import OUT, Login
 from gateway.services.uplink.saved_state import SavedState, UsedSession
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 
 KEPT_MAX: Final = 16

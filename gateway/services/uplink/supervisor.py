@@ -32,7 +32,7 @@ from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.state_machine import UplinkStateMachine
 from gateway.services.uplink.takeovers import Takeovers
 from gateway.services.uplink.tls_files import Files
-from gateway.settings.uplink import UplinkRow
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.util.log import Log
 

@@ -10,8 +10,8 @@ from gateway.services.uplink import orphans
 from gateway.services.uplink.core_config import uplink_of
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.supervisor import Site, Supervisor
+from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.table import Settings
-from gateway.settings.uplink import UplinkRow
 from gateway.util.masking import mask_urls_in
 
 HOPS_MAX: Final = 8  # gateways that a message may come through

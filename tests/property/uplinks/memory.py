@@ -14,8 +14,8 @@ from gateway.services.base import Context
 from gateway.services.uplink.connect import OpenConnection
 from gateway.services.uplink.health import Traffic
 from gateway.services.uplink.uplinks import Uplinks
+from gateway.settings.groups.uplink import parsed
 from gateway.settings.table import Settings, Sources, load
-from gateway.settings.uplink import parsed
 from gateway.util.log import Log
 from tests.property.uplinks.network import Route
 from tests.property.uplinks.peers import ModelBroker, now

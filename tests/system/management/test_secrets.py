@@ -7,8 +7,8 @@ import zipfile
 
 from gateway.manage.catalog import catalog
 from gateway.settings.file import edited
+from gateway.settings.groups.uplink import FIELDS
 from gateway.settings.table import TABLE
-from gateway.settings.uplink import FIELDS
 from tests.support.process.harness import free_port
 from tests.support.process.status_page import Page
 from tests.support.process.supervised_gateway import PASSWORD, Supervised, supervised

@@ -13,9 +13,9 @@ from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote, UnauthorizedError
 from gateway.manage.operations import backups
 from gateway.settings import kinds
+from gateway.settings.groups.uplink import FIELDS
 from gateway.settings.kinds import FilePath
 from gateway.settings.table import TABLE
-from gateway.settings.uplink import FIELDS
 from gateway.store.admin import backup as store
 from gateway.store.db.migrations import create
 from tests.support.mqtt import wire_format as mqtt

@@ -18,7 +18,8 @@ def test_every_setting_is_a_row() -> None:
 
 
 def test_pipes_are_escaped_and_http_examples_use_http_ports() -> None:
-    rows = {line.split("`")[1]: line for line in list(lines())[: len(TABLE) + 1] if line.startswith("| `")}
+    rows = {line.split("`")[1]: line for line in reversed(list(lines())) if line.startswith("| `")}
     for name in TABLE:
-        assert rows[name].replace(r"\|", "").count("|") == 6, name
+        assert rows[name].replace(r"\|", "").count("|") == 7, name
     assert ":8080" in rows["http.listen"] and ":8443" in rows["http.listen_tls"]
+    assert "| restart |" in rows["data_dir"] and "| reload |" in rows["log.level"]

@@ -8,7 +8,7 @@ import yaml
 
 from gateway.commission.collector_config import client_config
 from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.groups.collector import PRODUCTS
 
 WANTED = CollectorSpec("telegraf", "line1", "line1", ("line/1/#", "energy/+"), "10.0.0.1", 1883, 8 * 3600)
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.doctor.snapshot import Client, Session
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 from tests.unit.gateway.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.doctor.products import QOS, is_generated, product_of, stem
-from gateway.settings.collector import PRODUCTS
+from gateway.settings.groups.collector import PRODUCTS
 
 
 @pytest.mark.parametrize(

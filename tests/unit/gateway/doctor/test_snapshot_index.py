@@ -4,7 +4,7 @@ import dataclasses
 
 from gateway.doctor.snapshot import Client, Session
 from gateway.doctor.snapshot_index import setting_span, span
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, scene
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.doctor import sparkplug_flows
 from gateway.doctor.snapshot import Gateway, Route, Session, Snapshot
-from gateway.settings.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, codes, only, report, scene
 

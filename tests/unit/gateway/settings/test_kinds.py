@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from gateway.core.base.limits import NEVER
 from gateway.core.base.topics import check_filter
 from gateway.settings import kinds
-from gateway.settings.bridge import TopicLevel
+from gateway.settings.groups.bridge import TopicLevel
 from gateway.settings.kinds import (
     SIZE_MAX,
     Addresses,

@@ -7,7 +7,7 @@ import pytest
 from gateway.services.uplink import connect
 from gateway.services.uplink.core_config import uplink_of
 from gateway.settings.entry import RowError
-from gateway.settings.uplink import FIELDS, Uplinks, parsed
+from gateway.settings.groups.uplink import FIELDS, Uplinks, parsed
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import PRESETS
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.services.nodes.host_state import KEY, HostState
-from gateway.settings.bridge import state_topics
+from gateway.settings.groups.bridge import state_topics
 from tests.conformance.client import Client, Got
 from tests.support.core.core_rig import broker, connect
 from tests.support.core.memory import UTC_OFFSET_MS, MemoryBroker

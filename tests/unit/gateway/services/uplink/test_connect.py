@@ -9,7 +9,7 @@ import pytest
 import trustme
 
 from gateway.services.uplink.connect import DialError, OpenConnection, dial, why
-from gateway.settings.uplink import UplinkRow, parsed
+from gateway.settings.groups.uplink import UplinkRow, parsed
 from tests.support.process.harness import free_port
 from tests.unit.gateway.services.uplink.conftest import Start, server_tls
 

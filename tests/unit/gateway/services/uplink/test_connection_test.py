@@ -9,7 +9,7 @@ import pytest
 from gateway.services.uplink.connect import DialError
 from gateway.services.uplink.connection_test import trial
 from gateway.services.uplink.core_config import NO_HEARTBEAT
-from gateway.settings.uplink import parsed
+from gateway.settings.groups.uplink import parsed
 from tests.support.process.harness import free_port
 from tests.support.uplink.mock_remote import FakeRemote
 

@@ -7,7 +7,7 @@ import pytest
 
 from gateway.services.uplink.connect import DialError
 from gateway.services.uplink.core_config import client_id_of, login_of, refusal, status_topic_of, uplink_of
-from gateway.settings.uplink import UplinkRow, parsed
+from gateway.settings.groups.uplink import UplinkRow, parsed
 
 OUT = {"direction": "out", "filter": "a/#", "remote_prefix": "site/", "qos": 2}
 

@@ -20,7 +20,7 @@ from gateway.services.uplink import state_machine
 from gateway.services.uplink.core_config import uplink_of
 from gateway.services.uplink.saved_state import FILE, SavedState
 from gateway.services.uplink.supervisor import Site, Supervisor
-from gateway.settings.uplink import parsed
+from gateway.settings.groups.uplink import parsed
 from gateway.util.log import Log
 from tests.support.process.harness import free_port
 from tests.support.uplink.mock_remote import FakeRemote

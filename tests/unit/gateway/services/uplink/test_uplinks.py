@@ -10,8 +10,8 @@ from gateway.net.control import CommandError
 from gateway.services.base import Context
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.uplinks import Uplinks
+from gateway.settings.groups.uplink import UplinkRow, parsed
 from gateway.settings.table import Settings
-from gateway.settings.uplink import UplinkRow, parsed
 from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.services.uplink.test_supervisor import Gateway
 

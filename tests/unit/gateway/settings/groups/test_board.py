@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settings.board import defaults_of, flat, found
+from gateway.settings.groups.board import defaults_of, flat, found
 from gateway.settings.table import TABLE, SettingsError, Sources, load
 from gateway.system.boards import board, names
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.settings.collector import CollectorRule, Collectors
+from gateway.settings.groups.collector import CollectorRule, Collectors
 from gateway.settings.table import SettingsError, Sources, load
 
 ROW = '[{ name = "h", client_id = "h-*", product = "factry", topics = ["a/#", "$share/g/b"] }]'

@@ -3,15 +3,12 @@
 See docs/reference/delivery.md.
 """
 
-import dataclasses
-
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
-from gateway.settings.uplink import UplinkSettings
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class ApplicationSettings(UplinkSettings):
+@group("Application log")
+class ApplicationSettings:
     application_log_start: str = setting(
         "application_log.start",
         Choice("end", "earliest"),

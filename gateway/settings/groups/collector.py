@@ -3,14 +3,12 @@
 See docs/reference/doctor.md.
 """
 
-import dataclasses
 import tomllib
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import UNSET, Collector, Limits
 from gateway.core.base.topics import check_filter, split_share
-from gateway.settings.alarms import AlarmSettings
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import quoted
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
@@ -86,8 +84,8 @@ class Collectors:
         return "[" + ", ".join(rows) + "]"
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class CollectorSettings(AlarmSettings):
+@group("Collectors")
+class CollectorSettings:
     collector: list[CollectorRule] = setting(
         "collector",
         Collectors(),

@@ -11,10 +11,9 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.uplink_config import Rule, host_rules, looping
-from gateway.settings.decoded import DecodedSettings
-from gateway.settings.entry import RowError, setting
+from gateway.settings.entry import RowError, group, setting
+from gateway.settings.groups.replay import SparkplugRow, SparkplugTable
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
-from gateway.settings.replay import SparkplugRow, SparkplugTable
 from gateway.settings.uplink_kinds import (
     VERSIONS,
     DeadLetters,
@@ -378,8 +377,8 @@ def pairs(uplink: UplinkRow) -> list[str]:
     return found
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class UplinkSettings(DecodedSettings):
+@group("Uplinks")
+class UplinkSettings:
     uplink: list[UplinkRow] = setting("uplink", Uplinks(), [], "Uplinks (MQTT bridges) to other brokers.")
 
     @property

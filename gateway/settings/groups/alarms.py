@@ -1,12 +1,10 @@
 """The settings of alarms (docs/how-to/alarms.md)."""
 
-import dataclasses
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.settings.entry import setting
-from gateway.settings.http import HttpSettings
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Duration, FilePath, Integer
 from gateway.settings.uplink_kinds import Text
 from gateway.util.masking import MASK
@@ -35,8 +33,8 @@ _WEBHOOK: Final = Text(
 _TOPIC: Final = Text('a topic without wildcards, outside spBv1.0 and every $ topic but $SYS/, or ""', _is_topic)
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class AlarmSettings(HttpSettings):
+@group("Alarms")
+class AlarmSettings:
     alarms_webhook: str = setting("alarms.webhook", _WEBHOOK, "", "URL that gets each alarm and recovery as JSON.")
     alarms_webhook_file: Path | None = setting(
         "alarms.webhook_file", FilePath(), "", "File with that URL, if it contains a secret. It takes precedence."

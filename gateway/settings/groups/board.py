@@ -1,28 +1,28 @@
 """The hardware settings, and the defaults that a board gives to other settings (docs/reference/boards.md)."""
 
-import dataclasses
 import platform
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
 from gateway.system.boards import AUTO, NONE, board, detect, names
 from gateway.system.commit_pacer import AUTO_ALLOWANCE
 from gateway.system.disk_info import compatible, disk_of
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
+@group("Board and safe mode")
 class BoardSettings:
     board: str = setting(
         "board",
         Choice(AUTO, NONE, *names()),
         AUTO,
         'Hardware board, which sets the defaults of other settings (see forebay board); "auto" = detect it.',
+        restart=True,
     )
     store_cache_bytes: int = setting(
-        "store.cache_bytes", Size(65_536, 1 << 32), "4MiB", "Size of the database page cache."
+        "store.cache_bytes", Size(65_536, 1 << 32), "4MiB", "Size of the database page cache.", restart=True
     )
     store_commit_interval_ms: int = setting(
         "store.commit_interval_ms",
@@ -50,6 +50,7 @@ class BoardSettings:
         "board",
         "Rated lifetime writes of the storage, from its data sheet. Used on a board, for the wear allowance and the "
         "estimate of remaining life.",
+        restart=True,
     )
     store_qos0_delay_ms: int = setting(
         "store.qos0_delay_ms",
@@ -64,12 +65,14 @@ class BoardSettings:
         Integer(0, 1000, {"never": 0}),
         5,
         "Number of crashes in safe_mode.within that triggers safe mode: last good settings and no uplinks.",
+        restart=True,
     )
     safe_mode_within: int = setting(
         "safe_mode.within",
         Duration(1, 86_400),
         "10m",
         "Time window for counting crashes. A run this long does not count as a crash, and ends safe mode.",
+        restart=True,
     )
 
 

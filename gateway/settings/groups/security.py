@@ -1,74 +1,26 @@
-"""Listener, authentication, ACL and rate limit settings (docs/reference/security.md)."""
+"""Authentication, ACL and rate limit settings (docs/reference/security.md)."""
 
-import dataclasses
 from pathlib import Path
 
 from gateway.core.base.acl import Rule
-from gateway.settings.board import BoardSettings
-from gateway.settings.entry import setting
-from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, FilePath, Integer
-from gateway.settings.realm_kinds import CERTIFICATE_USER, RealmRow, Realms
+from gateway.settings.entry import group, setting
+from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer
+from gateway.settings.realm_kinds import RealmRow, Realms
 from gateway.settings.rule_kinds import AclRules, Origins, Rates
-from gateway.settings.uplink_kinds import Text
 
 _UNLIMITED = {"unlimited": 0}
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class SecuritySettings(BoardSettings):
-    listeners_mtls: list[Address] = setting(
-        "listeners.mtls",
-        Addresses(8883),
-        [],
-        "Mutual TLS listeners, which require a client certificate; they also need tls.client_ca.",
+@group("Access control")
+class SecuritySettings:
+    allow_anonymous: str = setting(
+        "allow_anonymous",
+        Choice("auto", "true", "false"),
+        "auto",
+        'Accept clients without a user name; "auto" = on loopback listeners only.',
     )
-    listeners_ws: list[Address] = setting("listeners.ws", Addresses(8083), [], "WebSocket listeners.")
-    listeners_wss: list[Address] = setting(
-        "listeners.wss", Addresses(8084), [], "WebSocket listeners over TLS; they need tls.cert and tls.key."
-    )
-    listeners_unix: Path | None = setting(
-        "listeners.unix", FilePath(), "", "Path of a Unix socket for clients on this machine; empty = none."
-    )
-    listeners_unix_mode: str = setting(
-        "listeners.unix_mode",
-        Choice("600", "660", "666"),
-        "660",
-        "Permissions of the Unix socket: owner, owner and group, or everyone.",
-    )
-    listeners_anonymous: list[Address] = setting(
-        "listeners.anonymous",
-        Addresses(),
-        [],
-        "Listeners, by IP address and port, that admit anonymous clients even if allow_anonymous does not.",
-    )
-    tls_ciphers: str = setting(
-        "tls.ciphers",
-        Text("an OpenSSL cipher list"),
-        "",
-        "Cipher suites of the MQTT listeners for TLS 1.2, as an OpenSSL list; empty = forward-secret defaults.",
-    )
-    tls_optional_client_certificate: bool = setting(
-        "tls.optional_client_certificate",
-        Boolean(),
-        True,
-        "With tls.client_ca, listeners.tls and listeners.wss also accept client certificates; false = only "
-        "listeners.mtls does.",
-    )
-    tls_client_ca: Path | None = setting(
-        "tls.client_ca",
-        FilePath(),
-        "",
-        "CA certificates used to verify clients. When set, TLS listeners request a client certificate.",
-    )
-    tls_crl: Path | None = setting(
-        "tls.crl", FilePath(), "", "Certificate revocation lists of tls.client_ca; empty = no revocation check."
-    )
-    tls_certificate_user: str = setting(
-        "tls.certificate_user",
-        CERTIFICATE_USER,
-        "cn",
-        'User name of a client with a certificate: the common name, the first subject alternative name, or "off" for '
-        "password authentication.",
+    password_file: Path | None = setting(
+        "password_file", FilePath(), "", "Users and password hashes; empty = passwd in data_dir.", restart=True
     )
     websocket_origins: list[str] = setting(
         "websocket.origins",
@@ -95,6 +47,7 @@ class SecuritySettings(BoardSettings):
         Realms(),
         [],
         "Listeners with their own password file or ACL rules (docs/reference/security.md).",
+        restart=True,
     )
     auth_failures_per_minute: int = setting(
         "auth.failures_per_minute",

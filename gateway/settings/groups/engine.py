@@ -1,14 +1,12 @@
 """The settings of an external log engine for APPLICATION clients (docs/how-to/use-nats-or-kafka.md)."""
 
-import dataclasses
 import json
 import re
 from pathlib import Path
 from typing import Final, final
 
 from gateway.core.base.topics import check_filter, split_share
-from gateway.settings.application import ApplicationSettings
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size, listed
 from gateway.settings.uplink_kinds import Text
 from gateway.util.hostname import is_host
@@ -63,25 +61,28 @@ class Servers:
         return json.dumps(value)
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class EngineSettings(ApplicationSettings):
+@group("Log engine")
+class EngineSettings:
     application_log_engine: str = setting(
         "application_log.engine",
         Choice("sqlite", "nats", "kafka"),
         "sqlite",
         "Storage engine of the APPLICATION log: the local store, NATS JetStream or Kafka.",
+        restart=True,
     )
     application_log_capture: list[str] = setting(
         "application_log.capture",
         Filters(),
         ["#"],
         "Topics that APPLICATION sessions read from the external engine. Other topics use the local store.",
+        restart=True,
     )
     application_log_engine_timeout: int = setting(
         "application_log.engine_timeout",
         Duration(1),
         "5s",
         "Response timeout of the engine. While it is down, messages are queued in the local store.",
+        restart=True,
     )
     application_log_engine_user: str = setting(
         "application_log.engine_user",
@@ -118,34 +119,40 @@ class EngineSettings(ApplicationSettings):
         Servers("nats://127.0.0.1:4222", ("nats", "tls")),
         ["nats://127.0.0.1:4222"],
         "Servers of the NATS cluster; tls:// = TLS.",
+        restart=True,
     )
     application_log_nats_stream: str = setting(
         "application_log.nats.stream",
         Text("letters, digits, - and _", re.compile(r"[A-Za-z0-9_-]{1,64}")),
         "FOREBAY",
         "Name of the stream, and first token of its subjects; the same at all gateways that share applications.",
+        restart=True,
     )
     application_log_nats_replicas: int = setting(
         "application_log.nats.replicas",
         Integer(1, 5),
         3,
         "Number of stream replicas.",
+        restart=True,
     )
     application_log_nats_max_bytes: int = setting(
         "application_log.nats.max_bytes",
         Size(words={"unlimited": 0}),
         "unlimited",
         "Maximum size of the stream. When it is full, new messages are queued in the local store.",
+        restart=True,
     )
     application_log_nats_monitors: list[str] = setting(
         "application_log.nats.monitors",
         Servers("http://127.0.0.1:8222", ("http", "https"), 0),
         [],
         "NATS monitoring URLs, used to check that the servers sync each message to disk.",
+        restart=True,
     )
     application_log_nats_creds: Path | None = setting(
         "application_log.nats.creds",
         FilePath(),
         "",
         "Credentials file (.creds) in place of user and password.",
+        restart=True,
     )

@@ -1,11 +1,9 @@
 """The settings of the Sparkplug bridge (docs/reference/sparkplug.md)."""
 
-import dataclasses
 from typing import Final, final
 
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Boolean, Duration, Integer, quoted
-from gateway.settings.outbound import OutboundSettings
 from sparkplug.topic import TopicError, build_state, check_id
 
 AUTO: Final = "auto"
@@ -51,8 +49,8 @@ def state_topics(host_id: str) -> list[str]:
     return [build_state(host_id), build_state(host_id, legacy=True)] if host_id else []
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class BridgeSettings(OutboundSettings):
+@group("Sparkplug bridge")
+class BridgeSettings:
     bridge_enabled: bool = setting(
         "bridge.enabled",
         Boolean(),

@@ -4,8 +4,8 @@ import dataclasses
 import json
 from typing import Final, final
 
-from gateway.settings.bridge import BridgeSettings, TopicLevel
-from gateway.settings.entry import RowError, setting
+from gateway.settings.entry import RowError, group, setting
+from gateway.settings.groups.bridge import TopicLevel
 from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Kind, listed, quoted
 from gateway.settings.uplink_kinds import checked
 from sparkplug.topic import check_id
@@ -110,8 +110,8 @@ class SparkplugTable:
         return "{ " + ", ".join(changed) + " }" if changed else "{}"
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class ReplaySettings(BridgeSettings):
+@group("Sparkplug replay")
+class ReplaySettings:
     primary_host_id: str = setting(
         "primary_host.id",
         TopicLevel(),

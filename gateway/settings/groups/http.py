@@ -1,14 +1,11 @@
 """The settings of the HTTP listener: metrics, health and the status page (docs/how-to/monitor.md)."""
 
-import dataclasses
-
-from gateway.settings.entry import setting
-from gateway.settings.kafka import KafkaSettings
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, Duration, Integer
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class HttpSettings(KafkaSettings):
+@group("Web UI, API and metrics")
+class HttpSettings:
     http_listen: list[Address] = setting(
         "http.listen",
         Addresses(8080),

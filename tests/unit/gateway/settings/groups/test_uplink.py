@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from gateway.core.base.limits import NEVER
+from gateway.settings.groups.uplink import FIELDS, UplinkRow
 from gateway.settings.table import SettingsError, Sources, as_toml, load
-from gateway.settings.uplink import FIELDS, UplinkRow
 
 RULE = {"direction": "out", "filter": "a/#"}
 BOTH = {"direction": "both", "filter": "a/#"}

@@ -2,15 +2,12 @@
 and retransmission use EMQX's.
 """
 
-import dataclasses
-
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Priorities, Size
-from gateway.settings.security import SecuritySettings
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class OutboundSettings(SecuritySettings):
+@group("Outbound delivery")
+class OutboundSettings:
     mqtt_write_and_flush: bool = setting(
         "mqtt.write-and-flush",
         Boolean(),

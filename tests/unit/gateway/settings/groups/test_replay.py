@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.settings.groups.uplink import pairs, parsed
 from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
-from gateway.settings.uplink import pairs, parsed
 
 UPLINK = '[[uplink]]\nname = "wan"\naddresses = ["mqtt://central.example"]\n[uplink.sparkplug]\n'
 

@@ -1,11 +1,10 @@
 """The settings of the decoded Sparkplug topics (docs/how-to/decoded-topics.md)."""
 
-import dataclasses
 from typing import Final
 
-from gateway.settings.entry import setting
+from gateway.settings.entry import group, setting
+from gateway.settings.groups.replay import NodeNames
 from gateway.settings.kinds import Boolean, Choice
-from gateway.settings.replay import NodeNames, ReplaySettings
 from gateway.settings.uplink_kinds import Text
 
 PER_METRIC: Final = "metric"
@@ -22,8 +21,8 @@ def _is_prefix(text: str) -> bool:
 _PREFIX: Final = Text("a topic without wildcards or empty levels, outside spBv1.0, STATE and the $ topics", _is_prefix)
 
 
-@dataclasses.dataclass(kw_only=True, slots=True, init=False, repr=False, eq=False)
-class DecodedSettings(ReplaySettings):
+@group("Decoded topics")
+class DecodedSettings:
     decoded_enabled: bool = setting(
         "decoded.enabled", Boolean(), False, "Also publish Sparkplug values as JSON. Needs bridge.enabled."
     )

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.limits import ClientRule
-from gateway.settings.outbound import OutboundSettings
-from gateway.settings.security import SecuritySettings
+from gateway.settings.groups.outbound import OutboundSettings
+from gateway.settings.groups.security import SecuritySettings
 from gateway.settings.table import TABLE, SettingsError, Sources, load
 
 TBMQ = {

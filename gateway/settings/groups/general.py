@@ -1,0 +1,42 @@
+"""The data folder, logging and imports."""
+
+from pathlib import Path
+
+from gateway.settings.entry import group, setting
+from gateway.settings.kinds import (
+    Choice,
+    Duration,
+    FilePath,
+)
+
+
+@group("General")
+class GeneralSettings:
+    data_dir: Path = setting(
+        "data_dir",
+        FilePath(required=True),
+        "var",
+        "Folder of the database, the password file and the control socket.",
+        restart=True,
+    )
+    import_mosquitto_db: Path | None = setting(
+        "import.mosquitto_db",
+        FilePath(),
+        "",
+        "A mosquitto.db whose sessions, queues and retained messages the next start imports, once per data_dir.",
+        restart=True,
+    )
+    sys_interval: int = setting(
+        "sys_interval",
+        Duration(0, 86400, ms=True),
+        "10s",
+        "Time between $SYS publications; 0 = none.",
+        "sys_interval_ms",
+    )
+    log_level: str = setting("log.level", Choice("debug", "info", "warning", "error"), "info", "Minimum log level.")
+    log_format: str = setting(
+        "log.format",
+        Choice("console", "json"),
+        "console",
+        "Log format: human-readable lines, or one JSON object per line.",
+    )
