@@ -51,7 +51,7 @@ class ImportPort:
         return self._core.commit.bytes
 
     def request_commit(self) -> None:
-        self._core.commit.lazy_at = self._now  # unlike an urgent commit, it is made even if it has only meta rows
+        self._core.commit.schedule(self._now)  # unlike an urgent commit, it is made even if it has only meta rows
 
     def remove(self, client_id: str) -> None:
         s = self._core.sessions.get(client_id)

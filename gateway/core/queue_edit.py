@@ -123,7 +123,7 @@ class QueueEditor:
             edit.count += 1
         edit.moving = []
         core.dirty_session(edit.session)
-        core.commit.lazy_at = now  # a crash would undo the edit
+        core.commit.schedule(now)  # a crash would undo the edit
         if edit.todo:
             read_next(core, edit)
 

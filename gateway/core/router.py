@@ -356,7 +356,7 @@ class Router:
         for c in list(core.clients):
             lifecycle.disconnect(core, c, SERVER_SHUTTING_DOWN, now)
         stored_state.save_inflight(core)
-        core.commit.lazy_at = now
+        core.commit.schedule(now)
 
     # out
 

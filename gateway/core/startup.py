@@ -154,7 +154,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
             g = new_group(core, core.next_sid, filter, plain)
             core.next_sid += 1
             g.backlog = Backlog(g.sid, 0, group=g)
-            core.commit.sessions[g.sid] = (g.sid, filter, 1, 0, 0)
+            core.commit.put_session((g.sid, filter, 1, 0, 0))
         g.members.append(s)
         g.options[sid] = sub
         s.groups.append(g)
@@ -255,7 +255,7 @@ def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
             core.alarms.append(f"retained message of {topic} is damaged: skipped")
             continue
         if m.deadline and m.deadline <= now:
-            core.commit.retained[topic] = None
+            core.commit.put_retained(topic, None)
             core.commit_lazily(now)
         else:
             core.retained.set(topic, m)

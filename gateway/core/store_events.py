@@ -7,19 +7,8 @@ from gateway.core.inbound.publisher_acks import release_acks
 from gateway.core.log import readahead, replay, retention
 from gateway.core.log.segments import written
 from gateway.core.log.write_stall import clear_error
-from gateway.core.model.broker_state import (
-    CONNACKED,
-    HISTORY,
-    IDS,
-    RELEASE,
-    REPLAYED,
-    RETAINED,
-    SEND,
-    STAGED_SEND,
-    STREAM_READ,
-    Core,
-    Waiter,
-)
+from gateway.core.model.broker_state import STREAM_READ, Core
+from gateway.core.model.commit import CONNACKED, HISTORY, IDS, RELEASE, REPLAYED, RETAINED, SEND, STAGED_SEND, Waiter
 from gateway.core.model.message import Message, PendingAck
 from gateway.core.model.session import Client, Group, Session
 from gateway.core.outbound import retained_delivery, subscriber_acks

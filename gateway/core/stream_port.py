@@ -237,7 +237,7 @@ class StreamPort:
     def clear_retained(self, filter: str) -> None:
         for topic, _ in self._core.retained.match(filter):
             self._core.retained.remove(topic)
-            self._core.commit.retained[topic] = None
+            self._core.commit.put_retained(topic, None)
 
     def take_news(self) -> bool:
         """Tell whether a commit or a read has completed since the last call."""

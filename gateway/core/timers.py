@@ -42,7 +42,7 @@ def tick(core: Core, now: i64) -> i64:
     if core.commit.lazy_at:
         due = min(due, core.commit.lazy_at)
     if core.commit.due_at and now >= core.commit.due_at:
-        core.commit.urgent = True
+        core.commit.hurry()
     elif core.commit.due_at:
         due = min(due, core.commit.due_at)
     committing = core.committing
@@ -91,7 +91,7 @@ def check(core: Core, now: i64) -> None:
     replay_retention.trim(core, now)
     drain_stats.measure(core, now)
     if core.uplinks.dead:
-        core.commit.urgent = True  # the disk had no room for them
+        core.commit.hurry()  # the disk had no room for them
     if core.uplinks.calls:
         handshake.check(core, now)
     retained_delivery.check(core, now)
@@ -133,6 +133,6 @@ def check_clients(core: Core, now: i64) -> None:
 
 def expire_retained(core: Core, now: i64) -> None:
     for topic in core.retained.expired(now):
-        core.commit.retained[topic] = None
+        core.commit.put_retained(topic, None)
         core.ledger.drop(0, EXPIRED, 1)
         core.commit_lazily(now)

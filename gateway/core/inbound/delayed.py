@@ -14,7 +14,8 @@ from gateway.core.base.counters import ACL, DISK, EXPIRED
 from gateway.core.base.identity import Identity, quoted
 from gateway.core.log.quota_shares import admits_delayed
 from gateway.core.log.write_stall import RETRY_MS, disk_behind
-from gateway.core.model.broker_state import Commit, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import Corrupt, delayed_publisher, pack_delayed, unpack_delayed
 from gateway.core.model.session import Route, Session
@@ -59,9 +60,8 @@ def schedule(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None
     d.rows[id] = packed
     d.bytes += len(packed)
     heappush(d.order, (due, id))
-    core.commit.delayed[id] = packed
-    core.commit.bytes += len(packed)
-    core.commit.urgent = True
+    core.commit.put_delayed(id, packed, len(packed))
+    core.commit.hurry()
     core.wake(at)
 
 
@@ -83,8 +83,8 @@ def run(core: Core, due: i64, now: i64) -> i64:
         d.bytes -= len(packed)
         at, client_id, m = unpack_delayed(packed)
         m.promised = True
-        core.commit.delayed[id] = None
-        core.commit.urgent = True
+        core.commit.put_delayed(id, None)
+        core.commit.hurry()
         topic = m.topic.decode()
         if core.limits.bridge and 0 < core.limits.command_expiry_ms < now - at and is_command(m.topic):
             core.ledger.drop(0, EXPIRED, 1)  # it became due while the gateway was down
@@ -129,7 +129,7 @@ def abandon(core: Core, commit: Commit) -> None:
         if packed is not None and id in d.rows and unpack_delayed(packed)[2].qos:
             del d.rows[id]
             d.bytes -= len(packed)
-            commit.delayed[id] = None  # a failed sync may still have written it
+            commit.put_delayed(id, None)  # a failed sync may still have written it
             core.ledger.drop(0, DISK, 1)
     d.order = [entry for entry in d.order if entry[1] in d.rows]
     heapify(d.order)
@@ -146,7 +146,7 @@ def load_delayed(core: Core, rows: list[tuple[int, bytes]], now: i64) -> None:
             delayed_publisher(packed)
         except (Corrupt, UnicodeDecodeError):
             core.alarms.append(f"delayed message {id} is damaged: skipped")
-            core.commit.delayed[id] = None
+            core.commit.put_delayed(id, None)
             core.commit_lazily(now)
             continue
         d.rows[id] = packed

@@ -3,7 +3,8 @@
 from typing import Final
 
 from gateway.core.log.deferred_write import commit_all, is_uncommitted
-from gateway.core.model.broker_state import Core, Waiter
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import Waiter
 from gateway.core.model.message import PendingAck
 from gateway.core.model.session import Client, Session
 from gateway.mqtt.encode import encode_ack
@@ -49,7 +50,7 @@ def release_pongs(core: Core) -> None:
             core.response_sent(c)
             if not c.closed and not c.closing:
                 core.send(c, PONG)
-        commit.waiters = others
+        commit.keep_waiters(others)
 
 
 def release_acks(core: Core, c: Client) -> None:
@@ -102,8 +103,8 @@ def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reaso
     if type == PUBACK:
         c.unacked += 1
     if disk:
-        core.commit.acks.append(a)
-        core.commit.urgent = True
+        core.commit.add_ack(a)
+        core.commit.hurry()
     else:
         a.done = True
 
@@ -116,9 +117,9 @@ def repeat_pubrec(core: Core, c: Client, s: Session, packet_id: int) -> None:
     committing = core.committing
     if number > core.log.durable_commit:
         if committing is not None and number == committing.number:
-            committing.acks.append(a)
+            committing.add_ack(a)
         else:
-            core.commit.acks.append(a)
+            core.commit.add_ack(a)
     else:
         a.done = True
         release_acks(core, c)

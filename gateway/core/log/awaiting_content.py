@@ -7,7 +7,8 @@ fills the rows from the first one on, so later rows may be outdated.
 from typing import Final
 
 from gateway.core.base.store_batch import Snapshot
-from gateway.core.model.broker_state import Commit, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.session import Session
 
 PREFIX: Final = "session.awaiting."

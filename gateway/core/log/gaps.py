@@ -66,7 +66,7 @@ def save(core: Core, now: i64) -> None:
         for gap in of(b):
             fields = [[b.sid, gap.after, gap.last, gap.count, int(gap.corrupt)], list(gap.rows), sorted(gap.settled)]
             lines.append(";".join([" ".join([str(n) for n in field]) for field in fields]))
-    core.commit.meta[META_KEY] = "\n".join(lines)
+    core.commit.put_meta(META_KEY, "\n".join(lines))
     core.commit_lazily(now)
 
 

@@ -7,7 +7,8 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Batch
 from gateway.core.log import awaiting_content
 from gateway.core.log.outage import in_outage
-from gateway.core.model.broker_state import Commit, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.inflight import RELEASING, SENT
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import (

@@ -237,8 +237,8 @@ def load(core: Core, snapshot: Snapshot, now: i64) -> None:
 def changed(core: Core, now: i64) -> None:
     """Add a barrier at the end of the log."""
     core.tables.append(core.log.next_seq)
-    core.commit.meta[META_TABLE] = core.priorities.text
-    core.commit.meta[META_CHANGES] = " ".join([str(at) for at in core.tables])
+    core.commit.put_meta(META_TABLE, core.priorities.text)
+    core.commit.put_meta(META_CHANGES, " ".join([str(at) for at in core.tables]))
     core.commit_lazily(now)
 
 

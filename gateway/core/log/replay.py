@@ -15,7 +15,8 @@ from gateway.core.log.deferred_write import commit_all
 from gateway.core.log.durable_queue import add_pending
 from gateway.core.log.readahead import READ_BYTES, has_unreadable, request, retry_later, rows_by_segment, target_of
 from gateway.core.log.segments import unpin
-from gateway.core.model.broker_state import HISTORY, Core, Reading
+from gateway.core.model.broker_state import Core, Reading
+from gateway.core.model.commit import HISTORY
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.replay_filter import History

@@ -8,7 +8,8 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.model.broker_state import SEGMENT_EXPIRED, Commit, Core
+from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import pack_segment_records

@@ -10,7 +10,8 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Batch
 from gateway.core.log.group_commit import close, offset_of, pack, prune, schedule_puback, sid_of, snapshot_state
 from gateway.core.log.retained_saves import save_due
-from gateway.core.model.broker_state import HISTORY, REPLAYED, STAGED_SEND, Commit, Core, Waiter
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import HISTORY, REPLAYED, STAGED_SEND, Commit, Waiter
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_state, unpack_state

@@ -1,4 +1,4 @@
-"""The root of the broker's state (``Core``), and the contents of a commit."""
+"""The root of the broker's state (``Core``)."""
 
 from heapq import heappush
 from typing import Final, final
@@ -12,13 +12,17 @@ from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.topics import Trie
 from gateway.core.model.client_history import ClientHistory
+from gateway.core.model.commit import (
+    SEND,
+    Commit,
+    Waiter,
+)
 from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part
-from gateway.core.model.message import Message, PendingAck, Segment
+from gateway.core.model.message import Segment
 from gateway.core.model.message_log import MessageLog
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
-from gateway.core.model.record_format import TargetSet
 from gateway.core.model.retained import Retained
 from gateway.core.model.session import Backlog, Client, Group, Paused, Route, Session
 from gateway.core.model.sparkplug_nodes import Nodes
@@ -26,16 +30,6 @@ from gateway.core.model.store_health import StoreHealth
 from gateway.core.model.uplink.state import Uplinks
 from gateway.core.model.write_coalescer import FlushCache
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
-
-# actions that wait for a commit
-SEND: Final = 0  # bytes to a client
-CONNACKED: Final = 1  # send the CONNACK
-STAGED_SEND: Final = 2  # first transmission of a QoS 2 delivery
-RELEASE: Final = 3  # PUBREL of a QoS 2 delivery
-IDS: Final = 4  # packet ids up to ``value`` may be used
-RETAINED: Final = 5  # retained messages for the new subscriptions of a session
-HISTORY: Final = 6  # start counting a replay
-REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
 
 STREAM_READ: Final = "stream"  # the reason of a read that consumes nothing
 
@@ -48,69 +42,6 @@ SESSION_END: Final = 0
 WILL: Final = 1
 SEGMENT_EXPIRED: Final = 2
 PACED: Final = 3  # a rate-limited client may publish again
-
-
-@final
-class Waiter:
-    def __init__(self, kind: int, client: Client | None, session: Session | None, value: int, data: bytes) -> None:
-        self.kind = kind
-        self.client = client
-        self.session = session
-        self.value = value
-        self.data = data
-
-
-@final
-class Commit:
-    """The changes collected for one transaction."""
-
-    def __init__(self, number: int) -> None:
-        self.number = number
-        self.segment: Segment | None = None  # made when the commit is closed
-        self.messages: list[Message] = []
-        self.records: list[bytes] = []
-        self.sets: dict[bytes, TargetSet] = {}
-        self.row_starts: list[int] = []  # indexes of the messages that begin the segment's further rows
-        self.bytes: i64 = 0
-        self.acks: list[PendingAck] = []
-        self.waiters: list[Waiter] = []
-        self.staged: list[Message] = []  # may be sent only after this commit
-        self.ids_end: int = 0  # reserves the ingest ids below it
-        self.sessions: dict[int, tuple[int, str, int, int, int]] = {}
-        self.gone: list[int] = []
-        self.dirty_sessions: list[Session] = []
-        self.dirty_backlogs: list[Backlog] = []
-        self.cursors: dict[int, bytes] = {}
-        self.subscriptions: dict[tuple[int, str], tuple[int, str, int, int]] = {}
-        self.unsubscribed: dict[tuple[int, str], bool] = {}
-        self.retained: dict[str, bytes | None] = {}
-        self.bridge: dict[str, bytes | None] = {}
-        self.wills: dict[str, bytes | None] = {}
-        self.delayed: dict[int, bytes | None] = {}
-        self.dead: list[int] = []
-        self.compacted: list[tuple[int, int, bytes, bytes]] = []
-        self.shrunk: list[tuple[Segment, int, int, int]] = []  # removed from each: messages, bytes, bytes on disk
-        self.freed: i64 = 0  # bytes of the log that it gives up
-        self.counts_drops: bool = False  # a PUBACK waits for its drop counts
-        self.measure: bool = False
-        self.counters: list[tuple[int, str, int]] = []
-        self.meta: dict[str, int | str] = {}
-        self.waits_since: i64 = 0  # when acknowledgements began to wait for a failing store
-        self.retry_at: i64 = 0
-        self.submitted: bool = False  # to the store
-        self.since: i64 = 0  # time of the last submission
-        self.hangs: bool = False  # submitted long ago, without a result
-        self.whole: bool = True  # False if its messages were postponed
-        self.urgent: bool = False
-        self.drained: i64 = 0  # the ``EngineState.drained`` that it checkpoints, 0 = none
-        self.due_at: i64 = 0  # when its QoS 0 messages make it urgent, 0 = it has none
-        self.lazy_at: i64 = 0  # its deadline when it is not urgent, 0 = none
-
-    def idle(self) -> bool:
-        """Tell whether no message or pending response depends on this commit."""
-        if self.segment is not None or self.waiters or self.wills or self.delayed or self.sessions or self.gone:
-            return False
-        return not self.ids_end and all(a.done for a in self.acks)
 
 
 @final
@@ -334,12 +265,12 @@ class Core:
 
     def send_after_commit(self, c: Client, data: bytes) -> None:
         """Send a response after the open commit. Too many pending responses pause reads."""
-        self.commit.urgent = True
+        self.commit.hurry()
         self.send_after(self.commit, c, data)
 
     def send_after(self, commit: Commit, c: Client, data: bytes) -> None:
         """Send a response after the given commit, which may be in progress."""
-        commit.waiters.append(Waiter(SEND, c, None, 0, data))
+        commit.add_waiter(Waiter(SEND, c, None, 0, data))
         c.gate.response_deferred()
 
     def response_sent(self, c: Client) -> None:
@@ -390,13 +321,13 @@ class Core:
     def commit_lazily(self, now: i64) -> None:
         """Schedule a commit within ``lazy_commit_ms``; no acknowledgement depends on it."""
         if not self.commit.lazy_at:
-            self.commit.lazy_at = now + self.limits.lazy_commit_ms
+            self.commit.schedule(now + self.limits.lazy_commit_ms)
             self.wake(self.commit.lazy_at)
 
     def commit_by(self, due: i64) -> None:
         """Schedule a commit that no acknowledgement depends on, for this time at the latest."""
         if not self.commit.lazy_at or self.commit.lazy_at > due:
-            self.commit.lazy_at = due
+            self.commit.schedule(due)
             self.wake(due)
 
     def qos0_due(self, now: i64) -> i64:
@@ -407,7 +338,7 @@ class Core:
     def dirty_session(self, s: Session) -> None:
         if not s.dirty:
             s.dirty = True
-            self.commit.dirty_sessions.append(s)
+            self.commit.save_session(s)
 
     def dirty_backlog(self, b: Backlog) -> None:
         """Mark the row that holds this queue's cursor for the next commit."""
@@ -416,7 +347,7 @@ class Core:
             self.dirty_session(s)
         elif not b.dirty:
             b.dirty = True
-            self.commit.dirty_backlogs.append(b)
+            self.commit.save_cursor(b)
 
     def cursor_advanced(self, b: Backlog, now: i64) -> None:
         """Note that a cursor advanced. A session's checkpoint can wait, since a crash only causes duplicates.
@@ -463,14 +394,14 @@ class Core:
         if packed is None and client_id not in self.stored_wills:
             return
         self.count_will(client_id, packed)
-        self.commit.wills[client_id] = packed
-        self.commit.urgent = True
+        self.commit.put_will(client_id, packed)
+        self.commit.hurry()
 
     def session_row(self, s: Session, deadline: i64) -> None:
         if s.durable:
             when: int = deadline
-            self.commit.sessions[s.sid] = (s.sid, s.client_id, 0, s.expiry_s, when)
+            self.commit.put_session((s.sid, s.client_id, 0, s.expiry_s, when))
 
     def wait(self, kind: int, client: Client | None, session: Session | None, value: int, data: bytes) -> None:
-        self.commit.waiters.append(Waiter(kind, client, session, value, data))
-        self.commit.urgent = True
+        self.commit.add_waiter(Waiter(kind, client, session, value, data))
+        self.commit.hurry()

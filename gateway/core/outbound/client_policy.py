@@ -162,7 +162,7 @@ def set_realm(core: Core, s: Session, realm: int) -> None:
         s.realm = realm
         core.trie.generation += 1
         if s.durable:
-            core.commit.counters.append((s.sid, REALM_COUNTER, realm))
+            core.commit.put_counter(s.sid, REALM_COUNTER, realm)
 
 
 def set_user(core: Core, s: Session, user: str, proof: int) -> None:

@@ -16,7 +16,8 @@ from gateway.core.log.deferred_write import append_copy, may_defer
 from gateway.core.log.durable_queue import delivery
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.write_stall import no_room
-from gateway.core.model.broker_state import REPLAYED, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import REPLAYED
 from gateway.core.model.message import Message
 from gateway.core.model.session import RetainedCursor, Session, Target
 from gateway.core.outbound.client_policy import withholds
@@ -42,7 +43,7 @@ def add(core: Core, s: Session, subs: list[Subscription], now: i64, resend: bool
             if not f.stored:
                 f.stored = True
                 store_row(core, s, f.subscription.filter, PENDING)
-        core.commit.lazy_at = now
+        core.commit.schedule(now)
 
 
 def resume(core: Core, rows: list[SubscriptionRow]) -> None:
@@ -61,7 +62,7 @@ def resume(core: Core, rows: list[SubscriptionRow]) -> None:
 def store_row(core: Core, s: Session, filter: str, flag: int) -> None:
     sub = s.subscriptions.get(filter)
     if sub is not None:
-        core.commit.subscriptions[s.sid, filter] = (s.sid, filter, sub.options | flag, sub.identifier)
+        core.commit.put_subscription(s.sid, filter, sub.options | flag, sub.identifier)
 
 
 def pending_flag(s: Session, filter: str) -> int:
@@ -134,7 +135,7 @@ def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
     """One batch took all retained messages of a subscription, and is on disk: clear the flag."""
     if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
         store_row(core, s, filter, pending_flag(s, filter))
-        core.commit.lazy_at = now
+        core.commit.schedule(now)
 
 
 def into_queue(core: Core, s: Session, f: RetainedCursor, kept: Message, now: i64) -> None:

@@ -8,7 +8,8 @@ from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
-from gateway.core.model.broker_state import IDS, STAGED_SEND, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import IDS, STAGED_SEND
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
@@ -186,7 +187,7 @@ def take_id(core: Core, s: Session, now: i64) -> i64:
         reserve_ids(core, s, now)
         packet_id = s.packet_ids.take()
         if not packet_id:
-            core.commit.urgent = True
+            core.commit.hurry()
             return 0
         if packet_id not in s.inflight.by_id:
             return packet_id

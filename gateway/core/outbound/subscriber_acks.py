@@ -6,7 +6,8 @@ from gateway.core.base.counters import REFUSED
 from gateway.core.base.identity import quoted
 from gateway.core.log.deferred_write import record_ack
 from gateway.core.log.durable_queue import settle
-from gateway.core.model.broker_state import RELEASE, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import RELEASE
 from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
 from gateway.core.model.session import Client, Delivery, Session
 from gateway.core.outbound import uplink_isolation

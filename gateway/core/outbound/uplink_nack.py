@@ -109,4 +109,4 @@ def remove_inflight(core: Core, s: Session, d: Delivery) -> None:
     s.inflight.remove(d)
     if d.qos == 2:
         core.dirty_session(s)
-        core.commit.urgent = True
+        core.commit.hurry()

@@ -71,7 +71,7 @@ def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> N
     if not d.held:
         b.held.add(d)
     core.uplinks.dead.append(DeadLetter(s, d, reason, why))
-    core.commit.urgent = True
+    core.commit.hurry()
 
 
 def may_resend(core: Core, s: Session, topic: str, m: Message) -> bool:

@@ -10,7 +10,8 @@ from mypy_extensions import i64
 from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.group_commit import prune
 from gateway.core.log.segments import RECORD_BYTES, ROW_BYTES
-from gateway.core.model.broker_state import Commit, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import (
@@ -94,9 +95,8 @@ def undo(core: Core, commit: Commit) -> None:
             segment.stored += stored
             core.quota.log_bytes += stored
             core.quota.sparse[segment.id] = segment
-            commit.freed -= stored
-    commit.compacted = []
-    commit.shrunk = []
+            commit.count_freed(-stored)
+    commit.cancel_rewrites()
     core.quota.compacted = False
 
 
@@ -132,11 +132,12 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     core.log.seal(segment)
     core.unpacked.forget(id)
     if needed:
-        core.commit.compacted.append(_pack(segment, id, needed))
         size: int = min(freed, segment.bytes)
-        core.commit.shrunk.append((segment, len(entries) - len(needed), size, _on_disk(segment, size)))
+        core.commit.rewrite_row(
+            _pack(segment, id, needed), (segment, len(entries) - len(needed), size, _on_disk(segment, size))
+        )
     else:
-        core.commit.dead.append(id)
+        core.commit.delete_row(id)
         segment.holes |= 1 << (id - segment.id)
         freed += ROW_BYTES
     segment.messages -= len(entries) - len(needed)
@@ -153,7 +154,7 @@ def _free(core: Core, segment: Segment, freed: i64) -> None:
     segment.bytes -= freed
     segment.stored -= stored
     core.quota.log_bytes -= stored
-    core.commit.freed += stored
+    core.commit.count_freed(stored)
 
 
 def _pack(segment: Segment, id: int, entries: list[Entry]) -> tuple[int, int, bytes, bytes]:

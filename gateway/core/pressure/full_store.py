@@ -68,7 +68,7 @@ def check(core: Core, now: i64) -> None:
 def _set_evicting(core: Core, on: bool, now: i64) -> None:
     if core.quota.evicting != on:
         core.quota.evicting = on
-        core.commit.meta[META_KEY] = int(on)
+        core.commit.put_meta(META_KEY, int(on))
         core.commit_lazily(now)
         core.retry = True
 

@@ -71,7 +71,7 @@ def close_recovered(core: Core, now: i64) -> None:
         for gap in gaps.of(b):
             if gap.recovered and _copies_stored(gap):
                 _close(core, b, gap, now)
-                core.commit.lazy_at = now
+                core.commit.schedule(now)
             elif gap.recovered:
                 core.read_errors.closing = True
 

@@ -43,7 +43,7 @@ def run(core: Core, now: i64) -> None:
     if full:
         replay_retention.trim(core, now)
         if core.commit.freed:
-            core.commit.lazy_at = now
+            core.commit.schedule(now)
     evict = full and q.evicting and _excess(core) >= 0
     if q.sparse and not (evict and q.compacted):
         segments = compaction.candidates(core, ROUND_BYTES)
@@ -151,7 +151,7 @@ def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None
 
 def _await_commit(core: Core, now: i64) -> None:
     core.quota.awaited_commit = core.commit.number
-    core.commit.lazy_at = now
+    core.commit.schedule(now)
 
 
 def _announce(core: Core, names: list[str]) -> None:

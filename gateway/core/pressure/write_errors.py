@@ -10,7 +10,8 @@ from gateway.core.inbound.publisher_acks import release_acks, release_pongs
 from gateway.core.log.durable_queue import drop_entry
 from gateway.core.log.group_commit import pending_targets
 from gateway.core.log.write_stall import RETRY_MS, can_postpone, clear_error, postpone_messages
-from gateway.core.model.broker_state import CONNACKED, Commit, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import CONNACKED, Commit
 from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import PendingAck
 from gateway.core.model.session import Session
@@ -33,8 +34,8 @@ def check_disk(core: Core, now: i64) -> None:
         clear_error(core, False)
     if core.health.error_since:
         for commit in (core.committing, core.commit):
-            if commit is not None and commit.acks and not commit.waits_since:
-                commit.waits_since = now
+            if commit is not None and commit.acks:
+                commit.note_wait(now)
         if core.store_timed_out(now):
             core.retry = True
             abandon_late(core, now)
@@ -45,7 +46,7 @@ def check_hang(core: Core, now: i64) -> None:
     """Detect a commit that never returns, as on a removed card. Acknowledgements keep waiting; pings do not."""
     committing = core.committing
     if committing is not None and committing.submitted and not committing.hangs and now - committing.since >= HANG_MS:
-        committing.hangs = True
+        committing.note_hang()
         core.alarms.append("the disk is not responding")
     if core.health.error_since or (committing is not None and committing.hangs):
         release_pongs(core)
@@ -61,14 +62,11 @@ def failed(core: Core, text: str, now: i64) -> None:
     if committing.compacted:
         compaction.undo(core, committing)
         core.quota.retry_at = now + COMPACTION_RETRY_MS
-    committing.submitted = False
-    committing.hangs = False
-    if not committing.waits_since:
-        committing.waits_since = now
+    committing.note_failure(now)
     if can_postpone(committing):
         postpone_messages(core, committing, now)  # the rest is tried at once
     else:
-        committing.retry_at = now + RETRY_MS
+        committing.retry(now + RETRY_MS)
     if core.store_timed_out(now):
         abandon_late(core, now)
 
@@ -90,7 +88,7 @@ def refuse_connects(core: Core, now: i64) -> None:
     for commit in (committing, core.commit):
         waiting = [w for w in commit.waiters if w.kind == CONNACKED]
         if waiting:
-            commit.waiters = [w for w in commit.waiters if w.kind != CONNACKED]
+            commit.keep_waiters([w for w in commit.waiters if w.kind != CONNACKED])
             for w in waiting:
                 assert w.client is not None
                 turn_away(core, w.client, SERVER_UNAVAILABLE)
@@ -99,8 +97,7 @@ def refuse_connects(core: Core, now: i64) -> None:
 def abandon(core: Core, commit: Commit, now: i64) -> None:
     """Refuse the commit's publishes (MQTT 5) or disconnect their clients (3.1.1); count them as ``disk`` drops."""
     core.alarms.append(f"{len(commit.acks)} publishes could not be stored and were refused")
-    acks = [a for a in commit.acks if not a.done]
-    commit.acks = []
+    acks = commit.take_acks()
     refused: set[int] = set()
     stay = [m for m in commit.messages if m.promised and m.missing]
     for m in commit.messages:
@@ -114,9 +111,7 @@ def abandon(core: Core, commit: Commit, now: i64) -> None:
             if b is not None:
                 drop_entry(core, b, m, DISK, now)
     staged = [s for s in core.by_sid.values() if s.inflight.staged and unstage(core, s, refused, now)]
-    commit.messages = stay
-    commit.bytes = sum([m.size + 32 for m in stay])
-    commit.waits_since = 0
+    commit.keep_messages(stay)
     for s in core.by_sid.values():
         forget_incoming(core, s, commit.number)
     for a in acks:

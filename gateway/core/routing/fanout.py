@@ -61,7 +61,7 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
     else:
         commit(core, m)
         if m.waits:
-            core.commit.staged.append(m)
+            core.commit.stage(m)
 
 
 def enqueue_durable(core: Core, o: Session, b: Backlog, m: Message, t: Target, now: i64) -> None:
@@ -212,10 +212,9 @@ def store_retained(core: Core, route: Route, m: Message) -> None:
 
 def keep_retained(core: Core, route: Route, m: Message) -> None:
     core.retained.set(route.name, m)
-    core.commit.retained[route.name] = pack_message(m)
-    core.commit.bytes += m.size
+    core.commit.put_retained(route.name, pack_message(m), m.size)
 
 
 def forget_retained(core: Core, route: Route) -> None:
     core.retained.remove(route.name)
-    core.commit.retained[route.name] = None
+    core.commit.put_retained(route.name, None)

@@ -54,12 +54,12 @@ def create(core: Core, collector: Collector, proof: int, filters: list[str], now
     s = new_session(core, core.next_sid, collector.client_id, True)
     core.next_sid += 1
     s.incomplete = True
-    core.commit.counters.append((s.sid, DAMAGE_COUNTER, 1))
+    core.commit.put_counter(s.sid, DAMAGE_COUNTER, 1)
     s.expiry_s = NEVER
     set_user(core, s, collector.user, proof)
     add_filters(core, s, filters)
     keep_offline(core, s, now)
-    core.commit.urgent = True
+    core.commit.hurry()
     core.log_lines.append(f"{s.client_id}: session created for the collector {collector.user}")
 
 

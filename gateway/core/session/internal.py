@@ -5,7 +5,8 @@ from mypy_extensions import i64
 from gateway.core.base.limits import NEVER
 from gateway.core.base.topics import SHARE
 from gateway.core.base.uplink_config import DEAD_PREFIX, Uplink
-from gateway.core.model.broker_state import RETAINED, Core
+from gateway.core.model.broker_state import Core
+from gateway.core.model.commit import RETAINED
 from gateway.core.model.session import Session
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import disconnect, end_session, new_session
@@ -23,7 +24,7 @@ def ensure_session(core: Core, client_id: str) -> Session:
         s.expiry_s = NEVER
         stored_state.connecting(core, s, V5)
         core.session_row(s, 0)
-        core.commit.urgent = True
+        core.commit.hurry()
     return s
 
 

@@ -15,9 +15,10 @@ from gateway.core.log import quota_shares
 from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.log.durable_queue import end, unload
 from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory, set_live_first, sids
-from gateway.core.model.broker_state import CONNACKED, Core
 from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
+from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import ClientHistory, remember
+from gateway.core.model.commit import CONNACKED
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
 from gateway.core.model.session import Backlog, Client, Session
@@ -491,10 +492,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
     if b is not None:
         for queue in s.backlogs():
             end(core, queue, SESSION_END, now)
-        core.commit.sessions.pop(s.sid, None)
-        for key in [k for k in core.commit.subscriptions if k[0] == s.sid]:
-            del core.commit.subscriptions[key]
-        core.commit.gone.extend([s.sid, *sids(s)])
+        core.commit.remove_session(s.sid, sids(s))
         core.commit_lazily(now)
     else:
         n = len([d for d in s.inflight.by_id.values() if d.state <= SENT])

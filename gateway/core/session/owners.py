@@ -51,7 +51,7 @@ def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
     set_user(core, s, user, proof)
     if s.rights is not None:
         withdraw_from(core, s, s.rights, now)
-    core.commit.urgent = True
+    core.commit.hurry()
     return ""
 
 

@@ -27,7 +27,7 @@ def discard(core: Core, s: Session, now: i64) -> int:
     for d in sent:
         forget_inflight(core, s, d)
     core.dirty_session(s)
-    core.commit.lazy_at = now  # a crash would bring them back
+    core.commit.schedule(now)  # a crash would bring them back
     if core.paused_clients:
         core.retry = True
     return dropped

@@ -25,7 +25,7 @@ INFLIGHT_KEY: Final = "session.inflight"
 def connecting(core: Core, s: Session, version: int) -> None:
     """Record the protocol version of the session's new connection."""
     if s.durable and s.version != version:
-        core.commit.counters.append((s.sid, VERSION_COUNTER, version))
+        core.commit.put_counter(s.sid, VERSION_COUNTER, version)
     s.version = version
     if s.incomplete:
         # After Session Present 0 the client reuses its packet ids: new messages must not be taken for duplicates.
@@ -38,7 +38,7 @@ def connected(core: Core, s: Session, now: i64) -> None:
     """Clear the damage mark once the CONNACK with Session Present 0 is sent."""
     if s.incomplete:
         s.incomplete = False
-        core.commit.counters.append((s.sid, DAMAGE_COUNTER, 0))
+        core.commit.put_counter(s.sid, DAMAGE_COUNTER, 0)
         core.commit_lazily(now)
 
 
@@ -53,7 +53,7 @@ def save_inflight(core: Core) -> None:
                     entries.append(f"{s.sid},{s.packet_ids.wanted},{packet_id},{b.sid},{d.message.seq}")
     if entries:
         text = " ".join(entries)
-        core.commit.meta[INFLIGHT_KEY] = f"{crc32(text.encode())} {text}"
+        core.commit.put_meta(INFLIGHT_KEY, f"{crc32(text.encode())} {text}")
 
 
 def restore_counters(core: Core, snapshot: Snapshot) -> None:
@@ -75,7 +75,7 @@ def restore(core: Core, snapshot: Snapshot, now: i64) -> None:
     """Load the inflight packet ids; call after the cursors, and before the segments."""
     stored = str(snapshot.meta.get(INFLIGHT_KEY, ""))
     if stored:
-        core.commit.meta[INFLIGHT_KEY] = ""
+        core.commit.put_meta(INFLIGHT_KEY, "")
         core.commit_lazily(now)
         crc, _, text = stored.partition(" ")
         if crc == str(crc32(text.encode())):

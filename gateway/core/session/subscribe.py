@@ -10,8 +10,9 @@ from gateway.core.base.topics import SHARE, Subscription, check_filter, split_sh
 from gateway.core.log.durable_queue import end
 from gateway.core.log.quota_shares import admits_subscription
 from gateway.core.log.replay import begin
-from gateway.core.model.broker_state import RETAINED, Core
+from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
+from gateway.core.model.commit import RETAINED
 from gateway.core.model.session import Backlog, Client, Group, Session
 from gateway.core.outbound.retained_delivery import PENDING, add, pending_flag
 from gateway.core.outbound.scheduler import pump
@@ -107,15 +108,13 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
             if s.durable and qos:
                 sub.flagged = core.retained.peek(core.retained.scan(f.filter)) is not None
     if s.durable:
-        key = (s.sid, f.filter)
-        core.commit.unsubscribed.pop(key, False)
-        core.commit.subscriptions[key] = (
+        core.commit.put_subscription(
             s.sid,
             f.filter,
             sub.options | (PENDING if sub.flagged else 0) | (pending_flag(s, f.filter) if known else 0),
             identifier,
         )
-        core.commit.urgent = True
+        core.commit.hurry()
     if s.external is not None:
         filters_changed(core, s)
     return qos
@@ -134,7 +133,7 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
     g.options[s.sid] = sub
     if s.durable and g.backlog is None:
         g.backlog = Backlog(g.sid, core.log.next_seq - 1, group=g)
-        core.commit.sessions[g.sid] = (g.sid, share, 1, 0, 0)
+        core.commit.put_session((g.sid, share, 1, 0, 0))
         core.dirty_backlog(g.backlog)
         enter(core, g)  # invalidates the routes: the group is durable now
 
@@ -172,8 +171,7 @@ def end_group(core: Core, g: Group, now: i64) -> None:
     b = g.backlog
     if b is not None:
         end(core, b, SESSION_END, now)
-        core.commit.sessions.pop(g.sid, None)
-        core.commit.gone.append(g.sid)
+        core.commit.remove_session(g.sid, [])
         core.commit_lazily(now)
     core.ledger.forget(g.sid)
 
@@ -200,10 +198,8 @@ def unsubscribe(core: Core, s: Session, filter: str, now: i64) -> bool:
     if sub in s.fresh:
         s.fresh.remove(sub)
     if s.durable:
-        key = (s.sid, filter)
-        core.commit.subscriptions.pop(key, None)
-        core.commit.unsubscribed[key] = True
-        core.commit.urgent = True
+        core.commit.remove_subscription(s.sid, filter)
+        core.commit.hurry()
     if s.external is not None:
         filters_changed(core, s)
     return True

@@ -83,4 +83,4 @@ def publish_will(
     else:
         deliver_own(core, route, m, s, now)
     core.will_row(client_id, None)
-    core.commit.urgent = True
+    core.commit.hurry()

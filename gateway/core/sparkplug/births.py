@@ -55,8 +55,7 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
         if len(births) == 2:
             core.nodes.superseded.append(source)
     if not disk_behind(core):
-        core.commit.bridge[row_key(source, birth)] = u64(birth.received) + payload
-        core.commit.bytes += len(payload)
+        core.commit.put_bridge(row_key(source, birth), u64(birth.received) + payload, len(payload))
         core.commit_by(now + core.limits.qos0_delay_ms)
     m = certify(core, source, payload)
     if m is not None:
@@ -71,7 +70,7 @@ def store_backlog(core: Core, node: Node, now: i64) -> None:
         since = backlog.since
     if since != backlog.stored and not disk_behind(core):
         backlog.stored = since
-        core.commit.bridge[BACKLOG_KEY + node.key] = None if since < 0 else u64(since)
+        core.commit.put_bridge(BACKLOG_KEY + node.key, None if since < 0 else u64(since))
         core.commit_lazily(now)
 
 
@@ -94,7 +93,7 @@ def make_room(core: Core, source: Source, cost: i64, now: i64) -> bool:
 def delete_oldest(core: Core, source: Source, now: i64) -> None:
     birth = source.births.pop(0)
     core.quota.births.used -= birth.cost
-    core.commit.bridge[row_key(source, birth)] = None
+    core.commit.put_bridge(row_key(source, birth), None)
     core.commit_lazily(now)
 
 
@@ -166,7 +165,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         if not key.startswith(KEY):
             continue
         if not core.limits.bridge:
-            core.commit.bridge[key] = None
+            core.commit.put_bridge(key, None)
             core.commit_lazily(now)
             continue
         id, _, topic = key[len(KEY) :].partition(" ")
@@ -178,7 +177,7 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
             source = None
         if source is None or not id.isdecimal():
             core.alarms.append(f"stored birth {key!r} is damaged: skipped")
-            core.commit.bridge[key] = None
+            core.commit.put_bridge(key, None)
             core.commit_lazily(now)
             continue
         birth = Birth(int(id), received, r.take(r.end - r.at))
@@ -215,7 +214,7 @@ def load_backlogs(core: Core, rows: dict[str, bytes], now: i64) -> None:
     for key, data in rows.items():
         node = core.nodes.by_key.get(key[len(BACKLOG_KEY) :])
         if node is None or len(data) != 8:
-            core.commit.bridge[key] = None
+            core.commit.put_bridge(key, None)
             core.commit_lazily(now)
         else:
             node.backlog.stored = Reader(data).u64()

@@ -39,9 +39,9 @@ def reserve(core: Core) -> None:
     if core.nodes.ids_wanted - core.log.next_seq < ID_BLOCK // 2:
         core.nodes.ids_wanted = core.log.next_seq + ID_BLOCK
         wanted: int = core.nodes.ids_wanted
-        core.commit.meta[IDS_KEY] = wanted
-        core.commit.ids_end = wanted
-        core.commit.urgent = True
+        core.commit.put_meta(IDS_KEY, wanted)
+        core.commit.reserve_ids(wanted)
+        core.commit.hurry()
 
 
 def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:

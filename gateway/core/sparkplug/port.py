@@ -36,7 +36,7 @@ class BridgePort:
 
     def keep(self, key: str, data: bytes | None, now: int) -> None:
         """Write a row of the bridge's table with the next commit; None deletes it."""
-        self._core.commit.bridge[key] = data
+        self._core.commit.put_bridge(key, data)
         self._core.commit_lazily(now)
 
     def publish(self, topic: str, payload: bytes, qos: int, retain: bool, now: int) -> bool:

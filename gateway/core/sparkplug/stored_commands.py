@@ -27,8 +27,8 @@ def begin_era(core: Core, meta: Mapping[str, int | str], era: str, now: i64) -> 
         return
     end: int = core.log.next_seq
     core.nodes.commands_from = end
-    core.commit.meta[ERA_KEY] = era
-    core.commit.meta[FROM_KEY] = end
+    core.commit.put_meta(ERA_KEY, era)
+    core.commit.put_meta(FROM_KEY, end)
     core.commit_lazily(now)
     if core.limits.bridge and core.limits.command_expiry_ms:
         drop_unqueued(core)
@@ -39,13 +39,13 @@ def drop_unqueued(core: Core) -> None:
     for filter in COMMANDS:
         for topic, _ in core.retained.match(filter):
             core.retained.remove(topic)
-            core.commit.retained[topic] = None
+            core.commit.put_retained(topic, None)
             core.ledger.drop(0, EXPIRED, 1)
     delayed = core.delayed
     for id, packed in list(delayed.rows.items()):
         if is_command(unpack_delayed(packed)[2].topic):
             del delayed.rows[id]
             delayed.bytes -= len(packed)
-            core.commit.delayed[id] = None
+            core.commit.put_delayed(id, None)
             core.ledger.drop(0, EXPIRED, 1)
     delayed.order = sorted([entry for entry in delayed.order if entry[1] in delayed.rows])

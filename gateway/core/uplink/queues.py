@@ -36,7 +36,7 @@ def rename(core: Core, prefix: str, old: str, new: str, now: i64) -> None:
     core.sessions[s.client_id] = s
     core.trie.generation += 1
     core.session_row(s, s.deadline)
-    core.commit.urgent = True
+    core.commit.hurry()
 
 
 def prepare_move(core: Core, orphan: Session, heir: Session, now: i64) -> None:

@@ -205,7 +205,7 @@ def save(core: Core) -> None:
         for sid, x in core.uplinks.sessions.items()
         if sid in core.by_sid
     ]
-    core.commit.meta[META_KEY] = json.dumps(rows, separators=(",", ":"))
+    core.commit.put_meta(META_KEY, json.dumps(rows, separators=(",", ":")))
 
 
 def load(core: Core, meta: dict[str, int | str]) -> None:

@@ -12,7 +12,7 @@ GATEWAY = Path(__file__).parents[4] / "gateway"
 # ``held`` has operations of its own, and ``dirty`` belongs to the commit.
 BACKLOG_FIELDS = "|".join(name for name in dir(Backlog(0, 0)) if name not in ("held", "dirty"))
 OWNERS = {
-    "log": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})",
+    "log": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})|(commit|committing)\.\w+",
     "inflight.py": r"\.inflight\.\w+|\.counted",
     "packet_ids.py": r"\.packet_ids\.\w+",
     "session_queue.py": r"\.queue\.\w+|\.qos0|\.qos12",
@@ -21,6 +21,7 @@ OWNERS = {
     "store_health.py": r"\.health\.\w+",
 }
 MUTATORS = {"append", "appendleft", "clear", "insert", "pop", "popitem", "popleft", "remove", "setdefault", "update"}
+MUTATORS |= {"extend"}
 SET_MUTATORS = {"add", "discard"}
 
 
@@ -48,7 +49,7 @@ def violations(source: str, module: Path) -> list[str]:
 
 
 def test_only_owners_change_their_fields() -> None:
-    for path in [*GATEWAY.glob("core/**/*.py"), *GATEWAY.glob("net/*.py")]:
+    for path in [*GATEWAY.glob("core/**/*.py"), *GATEWAY.glob("net/*.py"), *GATEWAY.glob("services/**/*.py")]:
         assert violations(path.read_text(), path) == [], path
 
 
@@ -58,6 +59,8 @@ def test_only_owners_change_their_fields() -> None:
         "s.inflight.used -= 1",
         "del s.inflight.by_id[1]",
         "r.qos0.clear()",
+        "core.commit.urgent = True",
+        "open = core.committing; open.dead.extend([1])",
         "x = core.log; x.deferred.popleft()",
         "b = find(); b.count += 1",
         "d.backlog.ahead.add(1)",

@@ -1,7 +1,8 @@
 """Timers, and what makes a commit due."""
 
 from gateway.core.base.limits import Limits
-from gateway.core.model.broker_state import SESSION_END, Commit, Core
+from gateway.core.model.broker_state import SESSION_END, Core
+from gateway.core.model.commit import Commit
 from gateway.core.model.message import PendingAck
 from gateway.core.model.read_gate import PENDING_MAX
 from gateway.core.model.session import Session
