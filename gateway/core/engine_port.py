@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.client_policy import apply
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
@@ -67,7 +67,7 @@ class EnginePort:
         s = core.engine.writer
         if s is None or s.client is not None:
             return
-        c = Client(link, name, core.limits.max_packet_bytes, now)
+        c = Channel(link, name, core.limits.max_packet_bytes, now)
         c.decoder = Decoder(0, V5)
         c.version = V5
         c.session = s

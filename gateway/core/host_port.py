@@ -8,7 +8,7 @@ from typing import final
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Delivery, Route, Target
+from gateway.core.model.session import Channel, Delivery, Route, Target
 from gateway.core.outbound.send import write
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import add_targets, target
@@ -20,9 +20,9 @@ class HostPort:
         self._core = core
         self._targets: dict[str, Target | None] = {}  # the host's subscriptions, by topic
         self._generation: int = -1
-        self._client: Client | None = None  # that they belong to
+        self._client: Channel | None = None  # that they belong to
 
-    def client(self) -> Client | None:
+    def client(self) -> Channel | None:
         """Return the host's connection."""
         c = self._core.nodes.host
         return c if c is not None and c.connected and not c.closing and c.session is not None else None
@@ -88,7 +88,7 @@ class HostPort:
     def commands_dropped(self) -> int:
         return self._core.nodes.host_commands_dropped
 
-    def _target(self, c: Client, topic: str) -> Target | None:
+    def _target(self, c: Channel, topic: str) -> Target | None:
         core = self._core
         s = c.session
         if self._generation != core.trie.generation or self._client is not c:

@@ -21,7 +21,7 @@ from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.read_gate import OUTPUT_UNREAD
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
@@ -74,7 +74,7 @@ from gateway.mqtt.reasons import (
 
 READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
 FLUSH_BYTES: Final = 4_194_304
-_NOBODY: Final[list[Client]] = []  # shared empty list; never mutated
+_NOBODY: Final[list[Channel]] = []  # shared empty list; never mutated
 
 
 @final
@@ -120,12 +120,12 @@ class Router:
         most = self.core.limits.max_connections
         return most != 0 and len(self.core.clients) >= most
 
-    def open(self, link: object, peer: str, now: int) -> Client:
-        c = Client(link, peer, self.core.limits.max_packet_bytes, now)
+    def open(self, link: object, peer: str, now: int) -> Channel:
+        c = Channel(link, peer, self.core.limits.max_packet_bytes, now)
         self.core.clients[c] = True
         return c
 
-    def on_packet(self, c: Client, p: Packet, now: i64) -> None:
+    def on_packet(self, c: Channel, p: Packet, now: i64) -> None:
         """Handle a decoded packet. The driver must not call this while ``c.blocked``."""
         core = self.core
         if c.closing:
@@ -150,7 +150,7 @@ class Router:
         except PacketError as e:
             self.on_bad_packet(c, e.reason, e.text, now)
 
-    def _on_other(self, c: Client, s: Session, p: Packet, now: i64) -> None:
+    def _on_other(self, c: Channel, s: Session, p: Packet, now: i64) -> None:
         core = self.core
         type = p.type
         if type == PUBACK:
@@ -184,7 +184,7 @@ class Router:
         else:
             raise PacketError(PROTOCOL_ERROR, "a client must not send this packet")
 
-    def on_bad_packet(self, c: Client, reason: int, text: str, now: int) -> None:
+    def on_bad_packet(self, c: Channel, reason: int, text: str, now: int) -> None:
         """Close the connection after a protocol violation; MQTT 5 clients get the reason code."""
         if c.closing:
             return
@@ -202,10 +202,10 @@ class Router:
                 core.send(c, encode(Connack(False, reason), V5))
         lifecycle.disconnect(core, c, reason, now)
 
-    def on_authenticated(self, c: Client, ok: bool, now: int) -> None:
+    def on_authenticated(self, c: Channel, ok: bool, now: int) -> None:
         lifecycle.on_authenticated(self.core, c, ok, now)
 
-    def disconnect(self, c: Client, reason: int, now: int, why: str = "") -> None:
+    def disconnect(self, c: Channel, reason: int, now: int, why: str = "") -> None:
         """Close a connection; one that is not admitted yet gets the reason in a CONNACK."""
         if c.session is None:
             lifecycle.turn_away(self.core, c, reason, why)
@@ -218,10 +218,10 @@ class Router:
         if s is not None and s.client is not None:
             lifecycle.disconnect(self.core, s.client, BANNED, now)
 
-    def schedule_send(self, c: Client) -> None:
+    def schedule_send(self, c: Channel) -> None:
         self.core.touch(c)
 
-    def on_closed(self, c: Client, now: int) -> None:
+    def on_closed(self, c: Channel, now: int) -> None:
         core = self.core
         c.closed = True
         core.waiting -= c.unsent
@@ -243,17 +243,17 @@ class Router:
             if successor is not None:
                 self._on_early(successor, now)
 
-    def _on_early(self, c: Client, now: i64) -> None:
+    def _on_early(self, c: Channel, now: i64) -> None:
         """Handle the packets that an uplink connection received before it carried the session."""
         while c.connected and c.remote is not None and c.remote.early:
             self.on_packet(c, c.remote.early.pop(0), now)
 
-    def on_unread(self, c: Client, data: bytes) -> None:
+    def on_unread(self, c: Channel, data: bytes) -> None:
         """Bytes that arrive after a connection has ended under backpressure."""
         c.decoder.feed(data)
         backpressure.count_unread(self.core, c)
 
-    def on_writable(self, c: Client, unsent: int, now: int) -> None:
+    def on_writable(self, c: Channel, unsent: int, now: int) -> None:
         """Take the transport's count of ``unsent`` bytes, after every write and when it becomes writable again."""
         core = self.core
         c.batch = 0
@@ -360,7 +360,7 @@ class Router:
 
     # out
 
-    def take_sends(self) -> list[Client]:
+    def take_sends(self) -> list[Channel]:
         core = self.core
         if core.answering:
             answering = core.answering
@@ -410,12 +410,12 @@ class Router:
         core.reads = core.reads[free:]
         return reads
 
-    def take_auth(self) -> list[Client]:
+    def take_auth(self) -> list[Channel]:
         auth = self.core.admission.pending
         self.core.admission.pending = []
         return auth
 
-    def take_resumed(self, now: int) -> list[Client]:
+    def take_resumed(self, now: int) -> list[Channel]:
         """Retry paused publishers, and return the connections that may be read again."""
         core = self.core
         if memory_limit.audit_due(core):
@@ -470,7 +470,7 @@ class Router:
 
     # status and administration
 
-    def clients(self) -> list[Client]:
+    def clients(self) -> list[Channel]:
         return list(self.core.clients)
 
     def watch(self, w: Watch, now: int) -> None:
@@ -479,7 +479,7 @@ class Router:
     def unwatch(self, w: Watch) -> None:
         probe.unwatch(self.core, w)
 
-    def release_withheld(self, c: Client) -> None:
+    def release_withheld(self, c: Channel) -> None:
         probe.release(self.core, c)
 
     def status(self, now: int, brief: bool = False) -> dict[str, object]:

@@ -10,7 +10,7 @@ from gateway.core.log.write_stall import clear_error
 from gateway.core.model.broker_state import STREAM_READ, Core
 from gateway.core.model.commit import CONNACKED, HISTORY, IDS, RELEASE, REPLAYED, RETAINED, SEND, STAGED_SEND, Waiter
 from gateway.core.model.message import Message, PendingAck
-from gateway.core.model.session import Client, Group, Session
+from gateway.core.model.session import Channel, Group, Session
 from gateway.core.outbound import retained_delivery, subscriber_acks
 from gateway.core.outbound.scheduler import pump, send_staged
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, pump_owner
@@ -31,7 +31,7 @@ def committed(core: Core, number: int, stored: int, now: i64) -> None:
     if commit.drained:
         core.engine.recorded = commit.drained
         core.engine.news = True
-    touched: list[Client] = []
+    touched: list[Channel] = []
     last: PendingAck | None = None
     for a in commit.acks:
         a.done = True

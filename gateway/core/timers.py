@@ -11,7 +11,7 @@ from gateway.core.log import replay_retention, retention
 from gateway.core.log.deferred_write import expire, next_expiry
 from gateway.core.log.readahead import request
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
-from gateway.core.model.session import RATE, Client
+from gateway.core.model.session import RATE, Channel
 from gateway.core.model.uplink.progress import CLOSED
 from gateway.core.outbound import drain_stats, flush_policy, retained_delivery, retransmit
 from gateway.core.pressure import full_store, memory_limit, read_errors, write_errors
@@ -103,7 +103,7 @@ def check(core: Core, now: i64) -> None:
         core.commit_lazily(now)
 
 
-def held_up(c: Client) -> bool:
+def held_up(c: Channel) -> bool:
     """Whether the broker is the cause of its silence: it does not read it, or delays it by the rate limit."""
     return c.blocked or (c.paused is not None and c.paused.cause == RATE)
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import Connect
 from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZED
 from gateway.net.connection import Connection, Turn
@@ -50,7 +50,7 @@ class Admission:
         self._turn = turn
         self._loop = asyncio.get_running_loop()
         self._pool = ThreadPoolExecutor(THREADS, "auth")
-        self._waiting: deque[Client] = deque()
+        self._waiting: deque[Channel] = deque()
         self._working = 0
         self._is_due = False  # the next waiting login is scheduled
         self._closed = False
@@ -79,10 +79,10 @@ class Admission:
         self._waiting.clear()
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    def logins(self, client: Client) -> Logins:
+    def logins(self, client: Channel) -> Logins:
         return self.realms.get(client.realm) or Logins(self.verify, self.certificate_user)
 
-    def _decide(self, client: Client, link: Connection) -> None:
+    def _decide(self, client: Channel, link: Connection) -> None:
         connect = client.connect
         assert connect is not None
         client.proof = UNVERIFIED
@@ -115,7 +115,7 @@ class Admission:
         else:
             self._waiting.append(client)
 
-    def _answer_without_hash(self, client: Client, connect: Connect) -> bool:
+    def _answer_without_hash(self, client: Channel, connect: Connect) -> bool:
         """Answer the logins that need no hash: cached or throttled ones."""
         if self._digest(client.realm, connect) in self._known:
             client.proof = PASSWORD
@@ -138,7 +138,7 @@ class Admission:
             self._begin(self._waiting.popleft())
         self._next_login()
 
-    def _begin(self, client: Client) -> None:
+    def _begin(self, client: Channel) -> None:
         connect, verify = client.connect, self.logins(client).verify
         if client.closing or client.closed:
             return
@@ -154,7 +154,7 @@ class Admission:
         )
 
     def _verify(
-        self, verify: Callable[[str, bytes], bool], generation: int, client: Client, username: str, password: bytes
+        self, verify: Callable[[str, bytes], bool], generation: int, client: Channel, username: str, password: bytes
     ) -> None:
         """Runs on a worker thread."""
         ok = False
@@ -163,7 +163,7 @@ class Admission:
         finally:
             self._loop.call_soon_threadsafe(self._verified, client, ok, generation)
 
-    def _verified(self, client: Client, ok: bool, generation: int) -> None:
+    def _verified(self, client: Channel, ok: bool, generation: int) -> None:
         self._working -= 1
         connect = client.connect
         assert connect is not None
@@ -189,18 +189,18 @@ class Admission:
         made.update(b"\0" + (connect.password or b""))  # a user name holds no zero [MQTT-1.5.4-2]
         return made.digest()
 
-    def _refuse(self, client: Client, reason: int, why: str) -> None:
+    def _refuse(self, client: Channel, reason: int, why: str) -> None:
         self._turn.router.disconnect(client, reason, self._turn.now(), why)
         self._turn.touch()
 
-    def _answer(self, client: Client, ok: bool) -> None:
+    def _answer(self, client: Channel, ok: bool) -> None:
         if ok and self.flapping is not None and not client.closed and not client.closing:
             if self._ban_if_flapping(self.flapping, client):
                 return
         self._turn.router.on_authenticated(client, ok, self._turn.now())
         self._turn.touch()
 
-    def _ban_if_flapping(self, flapping: Flapping, client: Client) -> bool:
+    def _ban_if_flapping(self, flapping: Flapping, client: Channel) -> bool:
         """Return whether this connection triggers a flapping ban.
 
         Only authenticated connections count; otherwise anyone could get another client banned.

@@ -7,7 +7,7 @@ from typing import Final, final
 
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.uplink_config import Login
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
@@ -125,10 +125,10 @@ class Connection:
         self.anonymous = anonymous
         self.realm: int = 0  # of its listener
         self._login = login
-        self._client: Client | None = None  # None before connection_made() and once closing
+        self._client: Channel | None = None  # None before connection_made() and once closing
         self._transport: asyncio.Transport | None = None
         self._paused: bool = False
-        self._cut_off: Client | None = None  # ended under backpressure: what it had sent is still to be counted
+        self._cut_off: Channel | None = None  # ended under backpressure: what it had sent is still to be counted
         self._written: int = 0  # bytes of the first of the client's unwritten pieces
         self._unwritten: int = 0  # bytes of the rest
         self._turn_number: int = 0  # of the last read
@@ -221,7 +221,7 @@ class Connection:
             self.turn.fault(self.peer, e)
             transport.abort()
 
-    def _write_pieces(self, client: Client, transport: asyncio.Transport) -> None:
+    def _write_pieces(self, client: Channel, transport: asyncio.Transport) -> None:
         """Write only as the socket takes it: a transport may copy, and large payloads are shared between clients."""
         pieces: Fifo[bytes] = client.unwritten or Fifo()
         client.unwritten = pieces
@@ -282,7 +282,7 @@ class Connection:
             self._transport = transport
         return before
 
-    def _feed_core(self, client: Client, now: int) -> None:
+    def _feed_core(self, client: Channel, now: int) -> None:
         router = self.turn.router
         decoder = client.decoder
         try:
@@ -319,7 +319,7 @@ class Connection:
         if client is not None and transport is not None:
             self.turn.router.on_writable(client, transport.get_write_buffer_size() + self._unwritten, self.turn.now())
 
-    def _finish(self, client: Client, transport: asyncio.Transport, last_word: bool, now: int) -> None:
+    def _finish(self, client: Channel, transport: asyncio.Transport, last_word: bool, now: int) -> None:
         """Flush, then close.
 
         Closing with unread input sends a TCP reset, which could lose a final CONNACK or DISCONNECT. In that case, shut

@@ -4,7 +4,7 @@ from typing import final
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.packets import V311, Connect, Disconnect, Filter, Subscribe
@@ -17,9 +17,9 @@ class Rig:
     def __init__(self, limits: Limits) -> None:
         self.now = 1_000_000
         self.router = Router(limits, None, self.now, 1)
-        self.clients: dict[str, Client] = {}
+        self.clients: dict[str, Channel] = {}
 
-    def connect(self, name: str, persistent: bool) -> Client:
+    def connect(self, name: str, persistent: bool) -> Channel:
         """Open a connection and discard its CONNACK."""
         router = self.router
         client = router.open(self, name, self.now)
@@ -32,7 +32,7 @@ class Rig:
         assert client.connected
         return client
 
-    def subscriber(self, name: str, filter: str, qos: int, persistent: bool) -> Client:
+    def subscriber(self, name: str, filter: str, qos: int, persistent: bool) -> Channel:
         client = self.connect(name, persistent)
         self.feed(name, encode(Subscribe(1, [Filter(filter, qos)]), V311))
         self.commit()

@@ -5,7 +5,7 @@ import random
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch
 from gateway.core.model.record_format import Reader, read_message
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Packet, Publish
@@ -22,14 +22,14 @@ class Loop:
         self.limits = limits
         self.store = DictStore()
         self.now = 10_000_000
-        self.links: dict[Client, Link] = {}
+        self.links: dict[Channel, Link] = {}
         self.submitted: Batch | None = None
         self.reads: list[tuple[int, list[int]]] = []
         self.holding = False
         self.reading_late = False
         self.failing = False
         self.order: dict[int, int] = {}  # copy -> place in the order of the broker
-        self.paused: dict[Client, list[Publish]] = {}  # the backpressure buffers, as last seen
+        self.paused: dict[Channel, list[Publish]] = {}  # the backpressure buffers, as last seen
         self.stored: set[int] = set()  # copies that were ever on disk
         self.router = Router(limits, None, self.now, seed)
 
@@ -84,7 +84,7 @@ class Loop:
         rows = dict(self.store.read_now(ids))
         self.router.on_segments(token, [(id, rows.get(id, b"")) for id in ids], self.now)
 
-    def _write(self, client: Client) -> None:
+    def _write(self, client: Channel) -> None:
         data = client.take()
         link = self.links.get(client)
         if link is None:

@@ -14,7 +14,7 @@ from gateway.core.base.fifo import Fifo
 from gateway.core.inbound import publish, rate_limit
 from gateway.core.model.broker_state import Core
 from gateway.core.model.read_gate import PUBLISHES_PAUSED
-from gateway.core.model.session import COMMIT, FULL, RATE, Client, Paused, Session
+from gateway.core.model.session import COMMIT, FULL, RATE, Channel, Paused, Session
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import PUBLISH, Packet, Publish
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -27,7 +27,7 @@ BRIEF_MS: Final = 1000  # a wait for a commit this short needs no buffer
 STARVED_MS: Final = 3000  # without progress, while acknowledgements are due
 
 
-def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
+def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:
     """Take a PUBLISH, or keep it for later. Raises PacketError."""
     paused = c.paused
     if paused is None:
@@ -46,7 +46,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
     _gate(core, c, s, paused, now)
 
 
-def _try(core: Core, c: Client, s: Session, p: Publish, metered: bool, now: i64) -> None:
+def _try(core: Core, c: Channel, s: Session, p: Publish, metered: bool, now: i64) -> None:
     if metered and c.meter is not None and not rate_limit.take_token(core, c, s, c.meter, now):
         return
     if c.routed >= SLICE and (core.quota.evicting or core.memory.tight):
@@ -62,7 +62,7 @@ def _count(core: Core, paused: Paused, size: i64) -> None:
     core.memory.paused += size
 
 
-def _discard(core: Core, c: Client, n: int) -> None:
+def _discard(core: Core, c: Channel, n: int) -> None:
     core.ledger.drop(0, BACKPRESSURE, n)
     name = c.connect.client_id if c.connect is not None else c.peer
     core.alarm_once(BACKPRESSURE, f"unacknowledged messages of {name} were discarded under backpressure")
@@ -77,7 +77,7 @@ def _has_room(core: Core, s: Session, paused: Paused) -> bool:
     return paused.bytes < LARGE_BYTES and (most == 0 or core.memory.paused < most)
 
 
-def _gate(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
+def _gate(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
     """Decide whether the connection is read."""
     waited = now - paused.moved_at
     starved = (len(s.inflight) > 0 and waited >= STARVED_MS) or 0 < c.keep_alive_ms // 2 <= waited
@@ -92,7 +92,7 @@ def _gate(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
         core.unblock(c, PUBLISHES_PAUSED)
 
 
-def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet | None:
+def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packet | None:
     """Take what can be taken now. Return the DISCONNECT that waited behind it, if any. Raises PacketError."""
     metered = paused.cause == RATE  # otherwise the first one has passed the rate limit
     if metered and now < paused.due:
@@ -123,7 +123,7 @@ def retry(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> Packet
     return paused.goodbye
 
 
-def defers_disconnect(core: Core, c: Client, p: Packet) -> bool:
+def defers_disconnect(core: Core, c: Channel, p: Packet) -> bool:
     """A rate limit only delays: it neither loses the last messages nor lets them through early."""
     paused = c.paused
     if paused is None or paused.cause != RATE:
@@ -147,7 +147,7 @@ def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
     paused.packets = rest
 
 
-def connection_ended(core: Core, c: Client, s: Session, paused: Paused, now: i64) -> None:
+def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
     """Publish the QoS 0 messages, which nobody will send again, ahead of the will. Count the others."""
     c.paused = None
     c.cut_off = True
@@ -168,7 +168,7 @@ def connection_ended(core: Core, c: Client, s: Session, paused: Paused, now: i64
     count_unread(core, c)
 
 
-def count_unread(core: Core, c: Client) -> None:
+def count_unread(core: Core, c: Channel) -> None:
     """Count the PUBLISHes that arrived on a connection after it ended under backpressure."""
     try:
         while (p := c.decoder.next()) is not None:

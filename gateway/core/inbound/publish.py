@@ -15,7 +15,7 @@ from gateway.core.log.write_stall import disk_behind, must_wait, no_room, overdr
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.message import Message
-from gateway.core.model.session import COMMIT, FULL, Client, Route, Session
+from gateway.core.model.session import COMMIT, FULL, Channel, Route, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, DBIRTH, Source
 from gateway.core.outbound.flush_policy import delay_flush
 from gateway.core.outbound.memory_queue import queue_full
@@ -50,7 +50,7 @@ from gateway.mqtt.reasons import (
 )
 
 
-def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
+def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:
     topic = p.topic
     if p.alias:
         topic = by_alias(core, c, p)
@@ -84,7 +84,7 @@ def on_publish(core: Core, c: Client, s: Session, p: Publish, now: i64) -> None:
         forward_qos0(core, c, s, route, p, False, now)
 
 
-def by_alias(core: Core, c: Client, p: Publish) -> bytes:
+def by_alias(core: Core, c: Channel, p: Publish) -> bytes:
     if p.alias > core.limits.max_topic_alias:
         raise PacketError(TOPIC_ALIAS_INVALID, "topic alias above the maximum")
     if p.topic:
@@ -107,7 +107,7 @@ def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
     return Message(route.topic, p.payload, p.qos, p.retain, p.props, deadline)
 
 
-def forward_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, skip_durable: bool, now: i64) -> None:
+def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, skip_durable: bool, now: i64) -> None:
     """QoS 0 fast path: forward the frame unchanged wherever versions and options allow."""
     ledger = core.ledger
     frame = p.frame
@@ -147,7 +147,7 @@ def forward_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, sk
         ledger.no_subscriber += 1
 
 
-def publish_qos0(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def publish_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> None:
     source = route.source
     ingested = source is not None and source.kind < COMMAND
     if must_wait(core) and not c.cut_off and qos0_must_wait(core, route, p, ingested, now):
@@ -192,7 +192,7 @@ def qos0_must_wait(core: Core, route: Route, p: Publish, ingested: bool, now: i6
 
 def ingest(
     core: Core,
-    c: Client | None,
+    c: Channel | None,
     s: Session | None,
     route: Route,
     source: Source,
@@ -267,7 +267,7 @@ def bypasses_store(core: Core, route: Route, p: Publish) -> bool:
     return core.health.error_since != 0 and p.qos == 1 and not p.retain and may_defer(core, route.durable)
 
 
-def refuse_store_failure(core: Core, c: Client, s: Session, p: Publish) -> None:
+def refuse_store_failure(core: Core, c: Channel, s: Session, p: Publish) -> None:
     """Refuse a PUBLISH because the disk has failed for too long."""
     if c.version == V5:
         core.ledger.drop(0, DISK, 1)
@@ -284,7 +284,7 @@ def queues_push_back(core: Core, route: Route, p: Publish) -> bool:
     return False
 
 
-def wait_for_store(core: Core, c: Client) -> None:
+def wait_for_store(core: Core, c: Channel) -> None:
     quota: i64 = core.limits.store_bytes_max
     lasting = core.health.error_since != 0 or (quota != 0 and core.quota.fill(quota) >= quota)
     core.pause(c, FULL if lasting else COMMIT)
@@ -304,7 +304,7 @@ def needs_no_room(core: Core, route: Route, p: Publish) -> bool:
     return old is not None and not route.durable and size_of(route, p) <= old.size
 
 
-def refuses_retained(core: Core, c: Client, s: Session, route: Route, p: Publish) -> bool:
+def refuses_retained(core: Core, c: Channel, s: Session, route: Route, p: Publish) -> bool:
     """Refuse it when retained messages are at their limit. Not from an uplink's remote, which would repeat it."""
     if len(p.frame) == p.body or c.remote is not None or admits_retained(core, route.name, size_of(route, p)):
         return False
@@ -313,7 +313,7 @@ def refuses_retained(core: Core, c: Client, s: Session, route: Route, p: Publish
     return True
 
 
-def refuse(core: Core, c: Client, s: Session, p: Publish, why: str) -> None:
+def refuse(core: Core, c: Channel, s: Session, p: Publish, why: str) -> None:
     """Answer Quota Exceeded. MQTT 3.1.1 cannot: it is closed without an acknowledgement."""
     if c.version != V5:
         raise PacketError(QUOTA_EXCEEDED, why)
@@ -348,7 +348,7 @@ def note_content(s: Session, route: Route, p: Publish) -> None:
     s.awaiting_crcs[p.packet_id] = crc_of(route, p)
 
 
-def admit(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> bool:
+def admit(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> bool:
     """Admit a QoS 1 or 2 PUBLISH. Return False if it was already acknowledged, refused or paused."""
     if p.qos == 2 and p.packet_id in s.awaiting:
         if is_retransmission(core, s, route, p):
@@ -399,7 +399,7 @@ def reserved_topic_qos0(core: Core, s: Session, route: Route, p: Publish, now: i
         delayed.schedule(core, s, route, p, now)
 
 
-def reserved_topic(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> None:
     """Handle QoS 1 or 2 on a forbidden or $delayed topic. Over quota, 3.1.1 is disconnected so that it retransmits."""
     reason = delayed.refusal(core, route, p)
     if not reason:
@@ -430,7 +430,7 @@ def count_received(core: Core, p: Publish) -> None:
         ledger.received_bytes_qos2 += size
 
 
-def publish_acknowledged(core: Core, c: Client, s: Session, route: Route, p: Publish, now: i64) -> None:
+def publish_acknowledged(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> None:
     if not admit(core, c, s, route, p, now):
         return
     count_received(core, p)
@@ -446,7 +446,7 @@ def publish_acknowledged(core: Core, c: Client, s: Session, route: Route, p: Pub
 
 
 def _route_acknowledged(
-    core: Core, c: Client, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64
+    core: Core, c: Channel, s: Session, route: Route, p: Publish, m: Message, plain: Message, now: i64
 ) -> None:
     """Deliver and acknowledge ``m``. ``plain`` is the version to retain, without ingest properties."""
     saves_retained = p.retain and not retain_at_interval(core, route, plain, now)
@@ -464,7 +464,7 @@ def _route_acknowledged(
     acknowledge(core, c, s, p, m.seq != 0 or saves_retained, reason)
 
 
-def publish_durable(core: Core, c: Client, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
+def publish_durable(core: Core, c: Channel, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
     """Deliver QoS 1 to durable queues; PUBACK follows once each has persisted or acknowledged the message."""
     m.client = c
     m.packet_id = packet_id
@@ -477,7 +477,7 @@ def publish_durable(core: Core, c: Client, s: Session, route: Route, m: Message,
         release_acks(core, c)
 
 
-def on_pubrel(core: Core, c: Client, s: Session, p: Ack) -> None:
+def on_pubrel(core: Core, c: Channel, s: Session, p: Ack) -> None:
     """Send PUBCOMP after the commit that removes the id, also for an unknown id [MQTT-4.3.3]."""
     core.ledger.pubrel_received += 1
     core.ledger.pubcomp_sent += 1

@@ -6,14 +6,14 @@ from gateway.core.log.deferred_write import commit_all, is_uncommitted
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Waiter
 from gateway.core.model.message import PendingAck
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBACK, PUBREC, Publish
 
 PONG: Final = b"\xd0\x00"
 
 
-def pong(core: Core, c: Client) -> None:
+def pong(core: Core, c: Channel) -> None:
     """Send PINGRESP once earlier QoS 0 messages are durable, as their only acknowledgement, unless the disk fails."""
     number = c.qos0_commit
     committing = core.committing
@@ -53,7 +53,7 @@ def release_pongs(core: Core) -> None:
         commit.keep_waiters(others)
 
 
-def release_acks(core: Core, c: Client) -> None:
+def release_acks(core: Core, c: Channel) -> None:
     """Send the completed PUBACKs and PUBRECs at the head of their queues."""
     if c.closed or c.closing:
         return
@@ -74,7 +74,7 @@ def release_acks(core: Core, c: Client) -> None:
     core.touch(c)
 
 
-def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reason: int) -> None:
+def acknowledge(core: Core, c: Channel, s: Session, p: Publish, disk: bool, reason: int) -> None:
     """Send PUBACK or PUBREC in PUBLISH order; with ``disk``, after the open commit."""
     type = PUBACK
     queue = c.acks
@@ -109,7 +109,7 @@ def acknowledge(core: Core, c: Client, s: Session, p: Publish, disk: bool, reaso
         a.done = True
 
 
-def repeat_pubrec(core: Core, c: Client, s: Session, packet_id: int) -> None:
+def repeat_pubrec(core: Core, c: Channel, s: Session, packet_id: int) -> None:
     """Repeat the PUBREC for a duplicate QoS 2 PUBLISH."""
     number = s.awaiting[packet_id]
     a = PendingAck(c, PUBREC, packet_id)

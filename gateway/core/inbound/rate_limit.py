@@ -4,7 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.token_bucket import Meter
 from gateway.core.model.broker_state import PACED, Core
-from gateway.core.model.session import RATE, Client, Session
+from gateway.core.model.session import RATE, Channel, Session
 
 
 def shared_meter(core: Core, now: int) -> Meter | None:
@@ -28,7 +28,7 @@ def reload(core: Core, now: int) -> None:
             c.meter = meter(core, now)
 
 
-def take_token(core: Core, c: Client, s: Session, m: Meter, now: i64) -> bool:
+def take_token(core: Core, c: Channel, s: Session, m: Meter, now: i64) -> bool:
     """Take a token for one PUBLISH, or pause the client until one is available."""
     wait = m.wait(now)
     if wait == 0:

@@ -10,7 +10,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.packets import Publish
 
@@ -19,7 +19,7 @@ PROOF_MS_MIN: Final = 2500  # PINGREQs are sent by a timer of one second
 AHEAD_MS: Final = 2000  # tolerated skew of the host's clock
 
 
-def is_fresh(core: Core, c: Client, remote: Remote, p: Publish, now: i64) -> bool:
+def is_fresh(core: Core, c: Channel, remote: Remote, p: Publish, now: i64) -> bool:
     """Tell whether a command was issued within ``bridge.command_expiry``."""
     expiry: i64 = core.limits.command_expiry_ms
     if p.retain:
@@ -33,7 +33,7 @@ def is_fresh(core: Core, c: Client, remote: Remote, p: Publish, now: i64) -> boo
     return earliest <= scan.timestamp <= now + core.nodes.utc_offset_ms + AHEAD_MS
 
 
-def begin_proof(core: Core, c: Client, remote: Remote, now: i64) -> bool:
+def begin_proof(core: Core, c: Channel, remote: Remote, now: i64) -> bool:
     """Tell whether a PINGREQ is due; the caller must then send it."""
     expiry: i64 = core.limits.command_expiry_ms
     if not remote.takes_commands or expiry == 0 or remote.proof_ping != 0:

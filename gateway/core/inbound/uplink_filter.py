@@ -9,14 +9,14 @@ from gateway.core.base.loop_prevention import is_from
 from gateway.core.inbound.publisher_acks import acknowledge, repeat_pubrec
 from gateway.core.inbound.remote_commands import is_fresh
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.client_policy import replayed_by_uplink
 from gateway.core.outbound.uplink_nack import too_large
 from gateway.mqtt.packets import Publish
 
 
-def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish, now: i64) -> bool:
+def consumes(core: Core, c: Channel, s: Session, topic: bytes, p: Publish, now: i64) -> bool:
     """Handle a PUBLISH that must not be routed; return False for any other."""
     remote = c.remote
     if remote is not None:
@@ -51,7 +51,7 @@ def consumes(core: Core, c: Client, s: Session, topic: bytes, p: Publish, now: i
     return True
 
 
-def drops_command(core: Core, c: Client, s: Session, remote: Remote, topic: bytes, p: Publish, now: i64) -> bool:
+def drops_command(core: Core, c: Channel, s: Session, remote: Remote, topic: bytes, p: Publish, now: i64) -> bool:
     """Acknowledge and count a command that is late or of unknown age."""
     if not core.limits.command_expiry_ms or (b"/NCMD/" not in topic and b"/DCMD/" not in topic):
         return False

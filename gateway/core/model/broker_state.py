@@ -24,7 +24,7 @@ from gateway.core.model.message_log import MessageLog
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
 from gateway.core.model.retained import Retained
-from gateway.core.model.session import Backlog, Client, Group, Paused, Route, Session
+from gateway.core.model.session import Backlog, Channel, Group, Paused, Route, Session
 from gateway.core.model.sparkplug_nodes import Nodes
 from gateway.core.model.store_health import StoreHealth
 from gateway.core.model.uplink.state import Uplinks
@@ -162,7 +162,7 @@ class Admission:
     """Pending authentications, the broker-wide publish rate limit, and session counts."""
 
     def __init__(self) -> None:
-        self.pending: list[Client] = []  # waiting for authentication
+        self.pending: list[Channel] = []  # waiting for authentication
         self.asked: i64 = 0  # total number of requests
         self.meter: Meter | None = None
         self.sessions_max: int = 0  # since the start
@@ -182,15 +182,15 @@ class Core:
         self.by_sid: dict[int, Session] = {}
         self.groups: dict[str, Group] = {}
         self.group_by_sid: dict[int, Group] = {}
-        self.clients: dict[Client, bool] = {}
+        self.clients: dict[Channel, bool] = {}
         self.seen: dict[str, ClientHistory] = {}  # by client id, most recently connected last
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
-        self.sends: list[Client] = []  # connections that the driver must write or close
+        self.sends: list[Channel] = []  # connections that the driver must write or close
         self.flush: FlushCache | None = None  # set while writes are coalesced
         self.admission = Admission()
-        self.resumed: list[Client] = []
-        self.paused_clients: dict[Client, bool] = {}  # whose PUBLISHes are paused
+        self.resumed: list[Channel] = []
+        self.paused_clients: dict[Channel, bool] = {}  # whose PUBLISHes are paused
         self.waiting: i64 = 0  # bytes in RAM for slow clients: in-memory queues and unsent output
         self.reads: list[tuple[int, list[int]]] = []
         self.log_lines: list[str] = []
@@ -232,15 +232,15 @@ class Core:
         self.stopping: bool = False
         self.retry: bool = False  # paused publishers may be able to continue
         self.watches: list[Watch] = []  # active device probes
-        self.answering: list[Client] = []  # have acknowledgements to send in this loop iteration
+        self.answering: list[Channel] = []  # have acknowledgements to send in this loop iteration
 
-    def touch(self, c: Client) -> None:
+    def touch(self, c: Channel) -> None:
         """Schedule the connection for writing or closing."""
         if not c.in_sends:
             c.in_sends = True
             self.sends.append(c)
 
-    def send(self, c: Client, data: bytes) -> None:
+    def send(self, c: Channel, data: bytes) -> None:
         c.out.write(data)
         if not PUBLISH <= data[0] >> 4 <= PUBCOMP:  # those are counted by type
             self.ledger.control_sent += 1
@@ -248,11 +248,11 @@ class Core:
             c.in_sends = True
             self.sends.append(c)
 
-    def unblock(self, c: Client, reason: i64) -> None:
+    def unblock(self, c: Channel, reason: i64) -> None:
         if c.gate.open(reason):
             self.resumed.append(c)
 
-    def pause(self, c: Client, cause: i64) -> Paused:
+    def pause(self, c: Channel, cause: i64) -> Paused:
         """Pause the current PUBLISH; backpressure.py buffers it."""
         paused = c.paused
         if paused is None:
@@ -263,17 +263,17 @@ class Core:
         c.routed = 0
         return paused
 
-    def send_after_commit(self, c: Client, data: bytes) -> None:
+    def send_after_commit(self, c: Channel, data: bytes) -> None:
         """Send a response after the open commit. Too many pending responses pause reads."""
         self.commit.hurry()
         self.send_after(self.commit, c, data)
 
-    def send_after(self, commit: Commit, c: Client, data: bytes) -> None:
+    def send_after(self, commit: Commit, c: Channel, data: bytes) -> None:
         """Send a response after the given commit, which may be in progress."""
         commit.add_waiter(Waiter(SEND, c, None, 0, data))
         c.gate.response_deferred()
 
-    def response_sent(self, c: Client) -> None:
+    def response_sent(self, c: Channel) -> None:
         if c.gate.response_sent():
             self.resumed.append(c)
 
@@ -402,6 +402,6 @@ class Core:
             when: int = deadline
             self.commit.put_session((s.sid, s.client_id, 0, s.expiry_s, when))
 
-    def wait(self, kind: int, client: Client | None, session: Session | None, value: int, data: bytes) -> None:
+    def wait(self, kind: int, client: Channel | None, session: Session | None, value: int, data: bytes) -> None:
         self.commit.add_waiter(Waiter(kind, client, session, value, data))
         self.commit.hurry()

@@ -6,7 +6,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.message import Message, PendingAck, Segment
 from gateway.core.model.record_format import TargetSet
-from gateway.core.model.session import Backlog, Client, Session
+from gateway.core.model.session import Backlog, Channel, Session
 
 # actions that wait for a commit
 SEND: Final = 0  # bytes to a client
@@ -21,7 +21,7 @@ REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in t
 
 @final
 class Waiter:
-    def __init__(self, kind: int, client: Client | None, session: Session | None, value: int, data: bytes) -> None:
+    def __init__(self, kind: int, client: Channel | None, session: Session | None, value: int, data: bytes) -> None:
         self.kind = kind
         self.client = client
         self.session = session

@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.base.topics import matches
 
 if TYPE_CHECKING:
-    from gateway.core.model.session import Client, Session
+    from gateway.core.model.session import Channel, Session
 
 ENGINE_ID: Final = "$engine"  # client id of the session that writes to the engine; refused for clients
 
@@ -50,7 +50,7 @@ class EngineState:
         self.on: bool = False
         self.capture: list[str] = []
         self.writer: Session | None = None
-        self.client: Client | None = None  # of the writer, while the engine takes messages
+        self.client: Channel | None = None  # of the writer, while the engine takes messages
         self.drained: i64 = 0  # locally stored messages that the engine has acknowledged
         self.recorded: i64 = 0  # the checkpointed part of ``drained``
         self.news: bool = False  # ``recorded`` has changed

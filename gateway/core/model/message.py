@@ -9,7 +9,7 @@ from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
 
 if TYPE_CHECKING:
-    from gateway.core.model.session import Client, Target
+    from gateway.core.model.session import Channel, Target
 
 
 @final
@@ -45,7 +45,7 @@ NOBODY: Final[list["Target"]] = []  # shared empty list; never mutated
 class PendingAck:
     """An acknowledgement to a publisher that waits for a commit or for earlier acknowledgements."""
 
-    def __init__(self, client: "Client", type: int, packet_id: int) -> None:
+    def __init__(self, client: "Channel", type: int, packet_id: int) -> None:
         self.client = client
         self.type = type
         self.packet_id = packet_id

@@ -4,7 +4,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBLISH, Connect, Packet, Publish
 
 BYTES_MAX: Final = 16_777_216  # of buffered frames
@@ -38,7 +38,7 @@ class Watch:
     def __init__(self, client_id: str, will_topic: bytes) -> None:
         self.client_id = client_id
         self.will_topic = will_topic
-        self.client: Client | None = None  # its present connection
+        self.client: Channel | None = None  # its present connection
         self.connection: int = 0
         self.refuse: bool = False
         self.seen: list[Seen] = []
@@ -54,7 +54,7 @@ class Watch:
     def note(self, kind: int, at: int, connect: Connect | None = None) -> None:
         self.seen.append(Seen(kind, at, self.connection, connect, b"", None))
 
-    def packet(self, c: Client, p: Packet, now: int) -> None:
+    def packet(self, c: Channel, p: Packet, now: int) -> None:
         if p.type != PUBLISH or self.client is not c:
             return
         assert isinstance(p, Publish)
@@ -65,7 +65,7 @@ class Watch:
         topic = p.topic or c.aliases_in.get(p.alias, b"")
         self.seen.append(Seen(PUBLISHED, now, self.connection, None, topic, p))
 
-    def closed(self, c: Client, now: int) -> None:
+    def closed(self, c: Channel, now: int) -> None:
         if self.client is c:
             self.client = None
             self.note(CLOSED, now)

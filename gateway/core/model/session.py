@@ -257,7 +257,7 @@ class Session:
     def __init__(self, sid: int, client_id: str) -> None:
         self.sid = sid
         self.client_id = client_id
-        self.client: Client | None = None
+        self.client: Channel | None = None
         self.version: int = 4
         self.expiry_s: int = 0
         self.min_expiry_s: int = 0
@@ -374,7 +374,7 @@ class Paused:
 
 
 @final
-class Client:
+class Channel:
     """One network connection. ``link`` is the driver's; the core never looks into it."""
 
     def __init__(self, link: object, peer: str, max_packet_bytes: int, now: int) -> None:

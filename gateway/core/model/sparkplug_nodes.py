@@ -11,7 +11,7 @@ from sparkplug.topic import Topic, TopicError
 from sparkplug.topic import parse as parse_topic
 
 if TYPE_CHECKING:
-    from gateway.core.model.session import Client
+    from gateway.core.model.session import Channel
 
 NAMESPACE: Final = "spBv1.0/"
 
@@ -119,8 +119,8 @@ class Node:
         self.group = group
         self.edge = edge
         self.key = group + "/" + edge
-        self.client: Client | None = None  # the open connection that sent the birth
-        self.speaker: Client | None = None  # the connection that sent data without a birth
+        self.client: Channel | None = None  # the open connection that sent the birth
+        self.speaker: Channel | None = None  # the connection that sent data without a birth
         self.born: bool = False
         self.epoch: i64 = 0  # number of accepted births
         self.expected: i64 = -1  # the next sequence number, -1 = any
@@ -252,7 +252,7 @@ class Event:
         self.at = at
         self.a = a
         self.b = b
-        self.client: Client | None = node.client
+        self.client: Channel | None = node.client
         self.heard: int = node.heard  # before this event
 
 
@@ -302,7 +302,7 @@ class Nodes:
         self.stream_limits: dict[str, tuple[int, int]] = {}  # bytes and seconds, by client id
         self.news: bool = False  # for them
         # the primary host that is connected to this gateway
-        self.host: Client | None = None
+        self.host: Channel | None = None
         self.host_bypass: bool = False  # it gets the nodes' messages as they are published
         self.host_commands_dropped: int = 0
         self.host_states: dict[str, bytes] = {}

@@ -1,13 +1,13 @@
 """Write coalescing on the direct and device paths: tracks connections with unflushed PUBLISHes.
 
-Their number is in ``Client.waiting``, which is reset when the bytes are taken, so the two always agree.
+Their number is in ``Channel.waiting``, which is reset when the bytes are taken, so the two always agree.
 """
 
 from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 
 EVICTED: Final = "Client session was evicted due to cache size limit"
 
@@ -33,14 +33,14 @@ class FlushCache:
         self.idle_ms = idle_ms
         self.evicted: int = 0  # connections, at the size limit
         self.run_at: i64 = 0  # time of the next idle check, 0 = none
-        self._entries: dict[Client, Entry] = {}  # least recently written first
-        self._last: Client | None = None  # most recently written
-        self._waiting: dict[Client, bool] = {}  # with pending output; may be stale
+        self._entries: dict[Channel, Entry] = {}  # least recently written first
+        self._last: Channel | None = None  # most recently written
+        self._waiting: dict[Channel, bool] = {}  # with pending output; may be stale
 
     def __len__(self) -> int:
         return len(self._entries)
 
-    def wrote(self, c: Client, now: i64) -> bool:
+    def wrote(self, c: Channel, now: i64) -> bool:
         """Record a buffered PUBLISH; return True if the connection must be flushed now."""
         c.waiting += 1
         e = self._entries.get(c)
@@ -60,7 +60,7 @@ class FlushCache:
             self.run_at = now + self.interval_ms
         return False
 
-    def overflow(self) -> Client | None:
+    def overflow(self) -> Channel | None:
         """Evict the least recently written connection if the cache is too large; the caller must flush it."""
         if len(self._entries) <= self.size_max:
             return None
@@ -69,12 +69,12 @@ class FlushCache:
         self.evicted += 1
         return oldest
 
-    def flushed(self, c: Client, now: i64) -> None:
+    def flushed(self, c: Channel, now: i64) -> None:
         e = self._entries.get(c)
         if e is not None:
             e.flushed = now
 
-    def forget(self, c: Client) -> None:
+    def forget(self, c: Channel) -> None:
         self._entries.pop(c, None)
         self._waiting.pop(c, False)
         if not self._waiting:
@@ -82,9 +82,9 @@ class FlushCache:
         if self._last is c:
             self._last = None
 
-    def run(self, now: i64) -> list[Client]:
+    def run(self, now: i64) -> list[Channel]:
         """Return the idle and expired connections to flush."""
-        due: list[Client] = []
+        due: list[Channel] = []
         if self.run_at and now >= self.run_at:
             for c in list(self._waiting):
                 if c.waiting == 0:
@@ -93,7 +93,7 @@ class FlushCache:
                     del self._waiting[c]
                     due.append(c)
             self.run_at = now + self.interval_ms if self._waiting else 0
-        expired: list[Client] = []
+        expired: list[Channel] = []
         for c, e in self._entries.items():
             if now - e.wrote < self.expiration_ms:
                 break
@@ -113,6 +113,6 @@ class FlushCache:
                 at = expires
         return at
 
-    def everything(self) -> list[Client]:
+    def everything(self) -> list[Channel]:
         """Return all connections with pending output."""
         return [c for c in self._waiting if c.waiting]

@@ -9,7 +9,7 @@ from typing import Final
 from gateway.core.base.ingest_properties import is_late
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Node, Source
 from gateway.core.outbound.client_policy import is_internal, withholds
 from gateway.mqtt.user_properties import encode_pair
@@ -17,7 +17,7 @@ from gateway.mqtt.user_properties import encode_pair
 MARKS: Final = encode_pair(b"forebay-late", b"1") + encode_pair(b"forebay-repeated", b"1")
 
 
-def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
+def missing_births(core: Core, c: Channel, d: Delivery) -> list[Delivery]:
     """Return what to send before this ingested message, and note it as sent."""
     m = d.message
     b = d.backlog
@@ -47,7 +47,7 @@ def missing_births(core: Core, c: Client, d: Delivery) -> list[Delivery]:
     return found
 
 
-def has_latest(c: Client, node: Node, device: str, m: Message) -> bool:
+def has_latest(c: Channel, node: Node, device: str, m: Message) -> bool:
     """Tell whether the device's latest birth precedes the message and was sent, as is usual for live data."""
     owner = node.birth_sources.get(device)
     if owner is None or not owner.births:

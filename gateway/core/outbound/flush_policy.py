@@ -12,7 +12,7 @@ from gateway.core.base.counters import EXPIRED, QUEUE_FULL
 from gateway.core.base.limits import Limits
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import APPLICATION, DEVICE, DIRECT, Backlog, Client, Delivery, Session
+from gateway.core.model.session import APPLICATION, DEVICE, DIRECT, Backlog, Channel, Delivery, Session
 from gateway.core.model.write_coalescer import EVICTED, FlushCache
 from gateway.core.outbound.client_policy import apply_login, of_session
 
@@ -28,7 +28,7 @@ def flush_cache(limits: Limits) -> FlushCache | None:
     )
 
 
-def choose(core: Core, c: Client, s: Session, username: str | None) -> None:
+def choose(core: Core, c: Channel, s: Session, username: str | None) -> None:
     """Choose the connection's path, which affects delivery but not storage."""
     apply_login(core, s, username)
     if s.backlog is None:
@@ -40,7 +40,7 @@ def choose(core: Core, c: Client, s: Session, username: str | None) -> None:
     configure(core, c)
 
 
-def configure(core: Core, c: Client) -> None:
+def configure(core: Core, c: Channel) -> None:
     """Apply the path's settings; a count of 0 or 1 disables coalescing."""
     limits = core.limits
     c.buffer = 0
@@ -65,7 +65,7 @@ def reload(core: Core) -> None:
             configure(core, c)
 
 
-def coalesce(core: Core, c: Client, d: Delivery, now: i64) -> None:
+def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     """Flush or coalesce a PUBLISH that was just buffered."""
     if c.path == APPLICATION:
         add_to_batch(core, c)
@@ -77,7 +77,7 @@ def coalesce(core: Core, c: Client, d: Delivery, now: i64) -> None:
         delay_flush(core, c, now)
 
 
-def fills_window(c: Client, d: Delivery) -> bool:
+def fills_window(c: Channel, d: Delivery) -> bool:
     """Tell whether this delivery takes the last slot, so that waiting for more is pointless."""
     s = c.session
     if s is None or d.qos == 0:
@@ -85,13 +85,13 @@ def fills_window(c: Client, d: Delivery) -> bool:
     return s.inflight.used + (0 if d.counted else 1) >= c.window
 
 
-def add_to_batch(core: Core, c: Client) -> None:
+def add_to_batch(core: Core, c: Channel) -> None:
     if c.in_batch:
         c.batch += 1
     core.touch(c)
 
 
-def delay_flush(core: Core, c: Client, now: i64) -> None:
+def delay_flush(core: Core, c: Channel, now: i64) -> None:
     """Delay the flush, unless the count is reached or the connection is congested."""
     flush = core.flush
     assert flush is not None

@@ -8,7 +8,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.send import write
 from gateway.mqtt.encode import encode_ack
@@ -37,7 +37,7 @@ def check(core: Core, now: i64) -> None:
                 expire_awaiting(core, s, now)
 
 
-def retransmit_overdue(core: Core, c: Client, s: Session, now: i64) -> None:
+def retransmit_overdue(core: Core, c: Channel, s: Session, now: i64) -> None:
     """Retransmit PUBLISH (with DUP) or PUBREL in the original order."""
     if s.inflight.resend or c.congested:
         return

@@ -9,7 +9,16 @@ from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_r
 from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
-from gateway.core.model.session import APPLICATION, BATCH_MAX, DEVICE, Backlog, Client, Delivery, PriorityQueue, Session
+from gateway.core.model.session import (
+    APPLICATION,
+    BATCH_MAX,
+    DEVICE,
+    Backlog,
+    Channel,
+    Delivery,
+    PriorityQueue,
+    Session,
+)
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
 from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
@@ -54,7 +63,7 @@ def pump(core: Core, s: Session, now: i64) -> None:
         pump_all(core, s, c, now)
 
 
-def trickle(core: Core, s: Session, c: Client, now: i64) -> None:
+def trickle(core: Core, s: Session, c: Channel, now: i64) -> None:
     """Send one message of any QoS per free slot to a congested connection below its high watermark."""
     n: i64 = c.window - s.inflight.used
     high = core.high()
@@ -62,7 +71,7 @@ def trickle(core: Core, s: Session, c: Client, now: i64) -> None:
         n -= 1
 
 
-def send_next(core: Core, s: Session, c: Client, now: i64) -> bool:
+def send_next(core: Core, s: Session, c: Channel, now: i64) -> bool:
     """Send or drop the next queued message; return False if none can be."""
     ranks = s.ranks
     if ranks is not None:
@@ -79,7 +88,7 @@ def send_next(core: Core, s: Session, c: Client, now: i64) -> bool:
     return bool(s.queue.qos12) and s.inflight.used < c.window and start_head(core, s, c, s.queue.qos12, now)
 
 
-def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
+def pump_batch(core: Core, s: Session, c: Channel, now: i64) -> None:
     """Send and flush at most BATCH_MAX packets per loop iteration, for fairness; on_writable() continues."""
     c.in_batch = True
     pump_all(core, s, c, now)
@@ -89,7 +98,7 @@ def pump_batch(core: Core, s: Session, c: Client, now: i64) -> None:
         core.touch(c)
 
 
-def pump_all(core: Core, s: Session, c: Client, now: i64) -> None:
+def pump_all(core: Core, s: Session, c: Channel, now: i64) -> None:
     if s.inflight.resend and not retransmit_inflight(core, s, c, now):
         return
     ranks = s.ranks
@@ -109,7 +118,7 @@ def pump_all(core: Core, s: Session, c: Client, now: i64) -> None:
             break
 
 
-def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -> None:
+def send0(core: Core, s: Session, c: Channel, queue0: Fifo[Delivery], now: i64) -> None:
     d = s.queue.pop(core, queue0)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
@@ -117,7 +126,7 @@ def send0(core: Core, s: Session, c: Client, queue0: Fifo[Delivery], now: i64) -
         send_qos0(core, s, c, d, now)
 
 
-def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i64) -> bool:
+def start_head(core: Core, s: Session, c: Channel, queue: Fifo[Delivery], now: i64) -> bool:
     """Send the head of an in-memory queue into a free slot; return False if no packet id is available."""
     d = s.queue.pop(core, queue)
     if d.message.deadline and d.message.deadline < now:
@@ -128,7 +137,7 @@ def start_head(core: Core, s: Session, c: Client, queue: Fifo[Delivery], now: i6
     return True
 
 
-def send_by_priority(core: Core, s: Session, c: Client, ranks: list[PriorityQueue], now: i64) -> bool:
+def send_by_priority(core: Core, s: Session, c: Channel, ranks: list[PriorityQueue], now: i64) -> bool:
     """Send one message of the scheduled priority, QoS 0 first because it needs no slot.
 
     Return False if nothing is queued or loaded, or if that priority waits for a slot. QoS 0 messages of a lower
@@ -167,14 +176,14 @@ def ready(b: Backlog, before: i64) -> bool:
     return bool(b.ram) and (before == 0 or b.ram.head().message.seq < before)
 
 
-def resume_qos0(c: Client, s: Session) -> None:
+def resume_qos0(c: Channel, s: Session) -> None:
     """Re-enable the QoS 0 fast path once no QoS 0 is queued."""
     if c.qos0_queued and not has_queued_qos0(s):
         c.qos0_queued = False
         c.set_quick()
 
 
-def pump_backlog(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> None:
+def pump_backlog(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> None:
     going = True
     while going:
         while b.ram and not c.jammed():
@@ -185,7 +194,7 @@ def pump_backlog(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> Non
             return
 
 
-def send_head(core: Core, s: Session, c: Client, b: Backlog, now: i64) -> bool:
+def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
     """Send or drop the head of a durable queue; return False if it must wait. QoS 1 never overtakes staged QoS 2."""
     d = b.ram.head()
     if d.packet_id:
@@ -230,7 +239,7 @@ def throttled(core: Core, s: Session, now: i64) -> bool:
     return wait != 0
 
 
-def retransmit_inflight(core: Core, s: Session, c: Client, now: i64) -> bool:
+def retransmit_inflight(core: Core, s: Session, c: Channel, now: i64) -> bool:
     """Retransmit after a reconnect, with the same ids and order [MQTT-4.4.0-1]; return True when finished."""
     while s.inflight.resend:
         packet_id = s.inflight.resend.head()
@@ -262,7 +271,7 @@ def retransmit_inflight(core: Core, s: Session, c: Client, now: i64) -> bool:
     return True
 
 
-def retransmit_pubrel(core: Core, c: Client, packet_id: int) -> None:
+def retransmit_pubrel(core: Core, c: Channel, packet_id: int) -> None:
     data = encode_ack(PUBREL, packet_id, 0, c.version)
     core.ledger.pubrel_sent += 1
     if c.in_batch:

@@ -12,7 +12,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import IDS, STAGED_SEND
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Client, Delivery, Session, Target
+from gateway.core.model.session import Backlog, Channel, Delivery, Session, Target
 from gateway.core.outbound import uplink_send
 from gateway.core.outbound.birth_repeats import missing_births
 from gateway.core.outbound.expiry import is_late_command
@@ -27,7 +27,7 @@ INFLIGHT_BYTES_MIN: Final = 131_072  # that a client may have inflight when memo
 ROOM: Final = 512  # upper bound of the PUBLISH overhead without subscription identifiers
 
 
-def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
+def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     """Put the PUBLISH on the connection; False when it is above the client's Maximum Packet Size [MQTT-3.1.2-24]."""
     m = d.message
     out = c.out
@@ -57,7 +57,7 @@ def write(core: Core, c: Client, d: Delivery, dup: bool, now: i64) -> bool:
     return True
 
 
-def repeat_births(core: Core, c: Client, d: Delivery, now: i64) -> None:
+def repeat_births(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     s = c.session
     for birth in missing_births(core, c, d):
         if write(core, c, birth, False, now) and s is not None:
@@ -71,7 +71,7 @@ def expire_inflight(core: Core, s: Session, d: Delivery, now: i64) -> None:
     drop(core, s, d, EXPIRED, now)
 
 
-def send_qos0(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
+def send_qos0(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> None:
     if write(core, c, d, False, now):
         s.settled += 1
         if d.backlog is not None:
@@ -94,7 +94,7 @@ def count_sent(core: Core, d: Delivery) -> None:
         ledger.sent_bytes_qos2 += size
 
 
-def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: int = 0) -> bytes:
+def encoded(c: Channel, d: Delivery, dup: bool, now: i64, sending: bool, rest: int = 0) -> bytes:
     """Encode the PUBLISH for this client; a new topic alias is registered only when ``sending``.
 
     With the payload's length in ``rest``, the caller writes the payload.
@@ -128,13 +128,13 @@ def encoded(c: Client, d: Delivery, dup: bool, now: i64, sending: bool, rest: in
     return frame
 
 
-def congest(c: Client) -> None:
+def congest(c: Channel) -> None:
     if not c.congested and not c.closing:
         c.congested = True
         c.set_quick()
 
 
-def update_congestion(core: Core, c: Client, unsent: i64, buffered: i64) -> bool:
+def update_congestion(core: Core, c: Channel, unsent: i64, buffered: i64) -> bool:
     """Apply the watermarks to the driver's ``unsent`` bytes; return True when congestion ends.
 
     ``buffered`` bytes are still in the core and count only against the low watermark.
@@ -193,7 +193,7 @@ def take_id(core: Core, s: Session, now: i64) -> i64:
             return packet_id
 
 
-def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
+def start(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> bool:
     """Put a delivery inflight; False = no packet id yet. Durable QoS 2 waits for the commit of its id."""
     if not c.simple and not fits(c, d, now):
         drop(core, s, d, TOO_LARGE, now)
@@ -219,7 +219,7 @@ def start(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> bool:
     return True
 
 
-def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
+def limit_inflight(core: Core, s: Session, c: Channel, size: i64) -> None:
     """Narrow the window to what the client's part of the memory limit allows for messages of this size."""
     most: i64 = core.limits.waiting_bytes_max
     if most == 0 or c.remote is not None:  # an uplink's window is the owner's setting
@@ -230,7 +230,7 @@ def limit_inflight(core: Core, s: Session, c: Client, size: i64) -> None:
         c.window = min(c.window, most // size + 1)
 
 
-def fits(c: Client, d: Delivery, now: i64) -> bool:
+def fits(c: Channel, d: Delivery, now: i64) -> bool:
     """Check the Maximum Packet Size and, for an uplink, its forwarding rules."""
     if c.remote is not None:
         return uplink_send.accepts(c, c.remote, d, now)
@@ -259,7 +259,7 @@ def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now
     return True
 
 
-def retransmit_restored(core: Core, s: Session, c: Client, d: Delivery, now: i64) -> None:
+def retransmit_restored(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> None:
     """Retransmit a restored delivery with its original packet id and order [MQTT-4.4.0-1]."""
     b = d.backlog
     assert b is not None

@@ -14,7 +14,7 @@ from gateway.core.log.readahead import refill
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Client, Delivery, Group, Session, Target
+from gateway.core.model.session import Backlog, Channel, Delivery, Group, Session, Target
 from gateway.core.outbound.expiry import has_expired
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
@@ -71,7 +71,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             if d.message.waits:
                 return
             pair = next_pair(core, g, b)
-            c: Client | None = pair[1].client if pair is not None else None
+            c: Channel | None = pair[1].client if pair is not None else None
             if pair is None or c is None:
                 if core.limits.shared_strategy == HASH_TOPIC and not b.at_end() and refill(core, b, True):
                     continue  # later messages may be for members that have room

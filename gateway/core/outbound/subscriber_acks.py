@@ -9,7 +9,7 @@ from gateway.core.log.durable_queue import settle
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import RELEASE
 from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.outbound import uplink_isolation
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import has_queued, pump
@@ -105,7 +105,7 @@ def complete_on_uplink(core: Core, s: Session, d: Delivery, now: i64) -> None:
         uplink_isolation.advance(core, s, c, c.remote, now)
 
 
-def on_pubrec(core: Core, c: Client, s: Session, p: Ack, now: i64) -> None:
+def on_pubrec(core: Core, c: Channel, s: Session, p: Ack, now: i64) -> None:
     core.ledger.pubrec_received += 1
     d = s.inflight.by_id.get(p.packet_id)
     if p.reason >= 0x80 and (d is None or d.state != SENT):

@@ -14,7 +14,7 @@ from gateway.core.base.identity import quoted
 from gateway.core.log.durable_queue import forget_inflight, recall, requeue
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
 from gateway.core.outbound import uplink_rate
@@ -190,7 +190,7 @@ def is_overtaken(s: Session, remote: Remote, d: Delivery) -> bool:
     return remote.accepted_last > max(send_number(s, d), x.resent_after if x is not None else 0)
 
 
-def accepted(core: Core, s: Session, c: Client, remote: Remote, d: Delivery) -> None:
+def accepted(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery) -> None:
     """Record a successful PUBACK or PUBREC. Call advance() once the delivery has left the window."""
     p = remote.progress
     p.accepted += 1
@@ -265,7 +265,7 @@ def attached(s: Session, p: Progress) -> None:
         s.inflight.cancel_resend(withheld)
 
 
-def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+def tick(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
     """End a pause that is over, and attend to suspects that nothing has followed."""
     p = remote.progress
     prune(p)
@@ -283,7 +283,7 @@ def tick(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
     advance(core, s, c, remote, now)
 
 
-def advance(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+def advance(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
     """Send the next message of an isolation, or end it."""
     p = remote.progress
     if not p.isolating or c.closing or not remote.window:
@@ -331,7 +331,7 @@ def next_suspect(p: Progress, more: bool) -> Suspect | None:
     return least
 
 
-def retry(core: Core, s: Session, c: Client, p: Progress, x: Suspect, now: i64) -> None:
+def retry(core: Core, s: Session, c: Channel, p: Progress, x: Suspect, now: i64) -> None:
     """Send a suspect alone. It keeps its packet id if the remote may know it."""
     d = x.delivery
     b = d.backlog

@@ -6,7 +6,7 @@ from gateway.core.base.counters import TOO_LARGE
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, THROTTLED, Progress
 from gateway.core.outbound import uplink_isolation, uplink_rate
@@ -16,7 +16,7 @@ from gateway.core.outbound.uplink_verdict import WHY_CLOSED, WHY_SILENT, kind_of
 from gateway.mqtt.packets import Publish
 
 
-def refused(core: Core, s: Session, c: Client, remote: Remote, d: Delivery, reason: int, now: i64) -> None:
+def refused(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery, reason: int, now: i64) -> None:
     """Handle a failing PUBACK or PUBREC."""
     p = remote.progress
     b = d.backlog
@@ -48,7 +48,7 @@ def count_refusal(core: Core, s: Session, p: Progress, d: Delivery, kind: int, c
         core.uplinks.count(s, code)
 
 
-def connection_ended(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> None:
+def connection_ended(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
     """Draw conclusions from the messages that were inflight; call before the window is cleared."""
     p = remote.progress
     kind = remote.failure or (CLOSED if c.closed else 0)

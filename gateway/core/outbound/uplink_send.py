@@ -8,14 +8,14 @@ from gateway.core.base.loop_prevention import add_hop, hops
 from gateway.core.base.topics import matches
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
 
 
-def accepts(c: Client, remote: Remote, d: Delivery, now: i64) -> bool:
+def accepts(c: Channel, remote: Remote, d: Delivery, now: i64) -> bool:
     remote.there = remote.name(d.message.topic)
     if remote.there and c.max_packet == 0 and remote.max_payload == 0 and bare(d):
         return True
@@ -32,7 +32,7 @@ def stays_qos2(remote: Remote | None, d: Delivery) -> bool:
     return d.qos == 2
 
 
-def write(c: Client, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
+def write(c: Channel, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
     m = d.message
     if d.qos == 1 and not dup and bare(d):  # accepts() has checked it
         c.out.write_publish(remote.there, d.packet_id, remote.bare, m.payload)
@@ -90,7 +90,7 @@ def bare(d: Delivery) -> bool:
     return not d.retain and m.deadline == 0 and not m.props and not m.received
 
 
-def drop_reason(c: Client, remote: Remote, d: Delivery, now: i64) -> str:
+def drop_reason(c: Channel, remote: Remote, d: Delivery, now: i64) -> str:
     """Return the drop reason if the message cannot be forwarded, else ""."""
     m = d.message
     topic = remote.name(m.topic)

@@ -11,7 +11,7 @@ from gateway.core.base.topics import Subscription, check_name_levels
 from gateway.core.log.group_commit import pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Group, Route, Session, Target
+from gateway.core.model.session import Channel, Group, Route, Session, Target
 from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.client_policy import withholds
@@ -30,7 +30,7 @@ DELAY_S_MAX: Final = 4_294_967
 CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time
 
 
-def resolve(core: Core, c: Client, topic: bytes) -> Route:
+def resolve(core: Core, c: Channel, topic: bytes) -> Route:
     """Look up a topic that missed the connection's cache. Raises PacketError."""
     remote = c.remote
     route = local_route(core, topic) if remote is None else remote_route(core, remote, topic)

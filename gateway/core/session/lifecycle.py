@@ -21,7 +21,7 @@ from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.commit import CONNACKED
 from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
-from gateway.core.model.session import Backlog, Client, Session
+from gateway.core.model.session import Backlog, Channel, Session
 from gateway.core.outbound import uplink_nack
 from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay, rights_for, rule_of
 from gateway.core.outbound.flush_policy import choose
@@ -54,7 +54,7 @@ from gateway.mqtt.reasons import (
 )
 
 
-def on_connect(core: Core, c: Client, p: Connect) -> None:
+def on_connect(core: Core, c: Channel, p: Connect) -> None:
     """Validate a CONNECT, then ask the driver to authenticate it."""
     if c.connect is not None:
         raise ProtocolError("second CONNECT")  # [MQTT-3.1.0-2]
@@ -124,7 +124,7 @@ def server_keep_alive(core: Core, p: Connect) -> int:
     return most if most and not 0 < (forced or p.keep_alive) <= most else forced
 
 
-def refuse(core: Core, c: Client, reason: int, why: str) -> None:
+def refuse(core: Core, c: Channel, reason: int, why: str) -> None:
     """Send a failing CONNACK and close the connection [MQTT-3.2.2-7]."""
     core.ledger.connections_refused += 1
     p = c.connect
@@ -138,14 +138,14 @@ def refuse(core: Core, c: Client, reason: int, why: str) -> None:
     core.touch(c)
 
 
-def turn_away(core: Core, c: Client, reason: int, why: str = "") -> None:
+def turn_away(core: Core, c: Channel, reason: int, why: str = "") -> None:
     """Refuse a connection that waits for its CONNACK. ``why`` is for the log."""
     if not c.closed and not c.closing:
         core.unblock(c, CONNECTING)
         refuse(core, c, reason, why or reason_name(reason))
 
 
-def on_authenticated(core: Core, c: Client, ok: bool, now: i64) -> None:
+def on_authenticated(core: Core, c: Channel, ok: bool, now: i64) -> None:
     if c.closed or c.closing:
         return
     p = c.connect
@@ -188,7 +188,7 @@ def new_client_id(core: Core) -> str:
     return f"auto-{core.seed:016x}-{core.next_sid}"
 
 
-def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
+def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
     assigned = "" if p.client_id else new_client_id(core)
     client_id = p.client_id or assigned
     expiry_s, least = expiry_of(core, p)
@@ -247,7 +247,7 @@ def admit(core: Core, c: Client, p: Connect, now: i64) -> None:
         send_connack(core, c, data, now)
 
 
-def claim(core: Core, c: Client, client_id: str, user: str) -> Session | None:
+def claim(core: Core, c: Channel, client_id: str, user: str) -> Session | None:
     """Rename the session that waits under a declared collector's id pattern, if this client is that collector."""
     for collector in core.limits.declared:
         if collector.user == user and matches(client_id, collector.client_id):
@@ -264,13 +264,13 @@ def claim(core: Core, c: Client, client_id: str, user: str) -> Session | None:
     return None
 
 
-def log_clean_start(core: Core, c: Client, s: Session, p: Connect) -> None:
+def log_clean_start(core: Core, c: Channel, s: Session, p: Connect) -> None:
     if s.owed():
         who = describe(c.peer, s.client_id, p.username or "")
         core.log_lines.append(f"clean start of {who}: {s.owed()} queued messages dropped")
 
 
-def note_connect(core: Core, c: Client, s: Session, p: Connect, rival: str, now: i64) -> None:
+def note_connect(core: Core, c: Channel, s: Session, p: Connect, rival: str, now: i64) -> None:
     """Record the connection for the doctor. ``rival`` is the address of the one that it replaces, if any."""
     seen = remember(core.seen, s.client_id)
     if rival:
@@ -304,7 +304,7 @@ def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
     return s
 
 
-def apply_properties(core: Core, c: Client, p: Connect) -> None:
+def apply_properties(core: Core, c: Channel, p: Connect) -> None:
     """Apply the CONNECT's options within the limits."""
     limits = core.limits
     properties = p.properties if p.properties is not None else Properties()
@@ -320,13 +320,13 @@ def apply_properties(core: Core, c: Client, p: Connect) -> None:
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
 
 
-def choose_path(core: Core, c: Client, s: Session, p: Connect) -> None:
+def choose_path(core: Core, c: Channel, s: Session, p: Connect) -> None:
     choose(core, c, s, p.username)
     if core.engine.on:
         engine_reader.connected(core, s, p)
 
 
-def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, expiry_s: int) -> Connack:
+def connack(core: Core, c: Channel, p: Connect, present: bool, assigned: str, expiry_s: int) -> Connack:
     if c.version != V5:
         return Connack(present, 0)
     limits = core.limits
@@ -346,7 +346,7 @@ def connack(core: Core, c: Client, p: Connect, present: bool, assigned: str, exp
     return Connack(present, 0, out)
 
 
-def send_connack(core: Core, c: Client, data: bytes, now: i64) -> None:
+def send_connack(core: Core, c: Channel, data: bytes, now: i64) -> None:
     """Send the CONNACK and resume the session."""
     s = c.session
     if c.closed or c.closing or s is None or s.client is not c:
@@ -362,7 +362,7 @@ def send_connack(core: Core, c: Client, data: bytes, now: i64) -> None:
     resume_session(core, c, s, now)
 
 
-def resume_session(core: Core, c: Client, s: Session, now: i64) -> None:
+def resume_session(core: Core, c: Channel, s: Session, now: i64) -> None:
     """Retransmit the inflight messages on a new connection, then send the queued ones."""
     c.connected = True
     c.heard = now
@@ -379,7 +379,7 @@ def resume_session(core: Core, c: Client, s: Session, now: i64) -> None:
     pump_retained(core, s, now)
 
 
-def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) -> None:
+def on_disconnect(core: Core, c: Channel, s: Session, p: Disconnect, now: i64) -> None:
     properties = p.properties
     if properties is not None and properties.session_expiry_interval >= 0:
         asked = properties.session_expiry_interval
@@ -393,7 +393,7 @@ def on_disconnect(core: Core, c: Client, s: Session, p: Disconnect, now: i64) ->
     detach(core, c, s, p.reason == 0, now, "closed by the client")
 
 
-def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> None:
+def disconnect(core: Core, c: Channel, reason: int, now: i64, why: str = "") -> None:
     """Close a connection; MQTT 5 peers get a DISCONNECT with the reason."""
     if c.closing or c.closed:
         return
@@ -408,7 +408,7 @@ def disconnect(core: Core, c: Client, reason: int, now: i64, why: str = "") -> N
         detach(core, c, s, False, now, why or reason_name(reason))
 
 
-def detach(core: Core, c: Client, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
+def detach(core: Core, c: Channel, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
     """The session has no connection any more; ``why`` is for the log."""
     if c.paused is not None:
         backpressure.connection_ended(core, c, s, c.paused, now)
@@ -460,7 +460,7 @@ def keep_offline(core: Core, s: Session, now: i64) -> None:
     core.commit_lazily(now)
 
 
-def log_disconnect(core: Core, c: Client, s: Session, why: str) -> None:
+def log_disconnect(core: Core, c: Channel, s: Session, why: str) -> None:
     if core.limits.log_connections and c.connected and not is_internal(s.client_id):
         core.log_lines.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
 

@@ -7,7 +7,7 @@ from gateway.core.inbound.publisher_acks import release_acks
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import PendingAck
 from gateway.core.model.probe_capture import CONNECTED, REFUSED, Watch
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBACK, PUBREC, Connect, Packet
 
 
@@ -20,26 +20,26 @@ def watch(core: Core, w: Watch, now: int) -> None:
             attach(w, c, now)
 
 
-def admitted(core: Core, c: Client, client_id: str, p: Connect, now: int) -> None:
+def admitted(core: Core, c: Channel, client_id: str, p: Connect, now: int) -> None:
     for w in core.watches:
         if w.fits(client_id, p):
             attach(w, c, now)
 
 
-def attach(w: Watch, c: Client, now: int) -> None:
+def attach(w: Watch, c: Channel, now: int) -> None:
     w.client = c
     w.connection += 1
     c.watch = w
     w.note(CONNECTED, now, c.connect)
 
 
-def packet(c: Client, p: Packet, now: int) -> None:
+def packet(c: Channel, p: Packet, now: int) -> None:
     w = c.watch
     assert isinstance(w, Watch)
     w.packet(c, p, now)
 
 
-def closed(c: Client, now: int) -> None:
+def closed(c: Channel, now: int) -> None:
     w = c.watch
     assert isinstance(w, Watch)
     w.closed(c, now)
@@ -54,13 +54,13 @@ def refused(core: Core, p: Connect, now: int) -> bool:
     return False
 
 
-def withhold(c: Client) -> None:
+def withhold(c: Channel) -> None:
     """Withhold further acknowledgements by queueing one that never completes."""
     c.acks.append(PendingAck(c, PUBACK, 0))
     c.recs.append(PendingAck(c, PUBREC, 0))
 
 
-def release(core: Core, c: Client) -> None:
+def release(core: Core, c: Channel) -> None:
     """Send the withheld acknowledgements."""
     for queue in (c.acks, c.recs):
         for a in [a for a in queue if a.packet_id == 0]:

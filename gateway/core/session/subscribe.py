@@ -13,7 +13,7 @@ from gateway.core.log.replay import begin
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.commit import RETAINED
-from gateway.core.model.session import Backlog, Client, Group, Session
+from gateway.core.model.session import Backlog, Channel, Group, Session
 from gateway.core.outbound.retained_delivery import PENDING, add, pending_flag
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, regroup
@@ -33,7 +33,7 @@ TOLD_MAX: Final = 10  # filters listed in one log line
 SUBSCRIBE_MS: Final = 3000  # how long a queue is held back for a client that does not subscribe
 
 
-def check_request(c: Client, filters: list[str]) -> None:
+def check_request(c: Channel, filters: list[str]) -> None:
     """Raise PacketError for a SUBSCRIBE or UNSUBSCRIBE that cannot be answered, before any of it takes effect."""
     if c.version != V5:
         for filter in filters:
@@ -43,7 +43,7 @@ def check_request(c: Client, filters: list[str]) -> None:
         raise PacketError(PACKET_TOO_LARGE, "the response would exceed its Maximum Packet Size")  # [MQTT-3.1.2-24]
 
 
-def on_subscribe(core: Core, c: Client, s: Session, p: Subscribe, now: i64) -> None:
+def on_subscribe(core: Core, c: Channel, s: Session, p: Subscribe, now: i64) -> None:
     """Subscribe; send SUBACK after the commit, followed by the retained messages."""
     check_request(c, [f.filter for f in p.filters])
     identifier = 0
@@ -176,7 +176,7 @@ def end_group(core: Core, g: Group, now: i64) -> None:
     core.ledger.forget(g.sid)
 
 
-def on_unsubscribe(core: Core, c: Client, s: Session, p: Unsubscribe, now: i64) -> None:
+def on_unsubscribe(core: Core, c: Channel, s: Session, p: Unsubscribe, now: i64) -> None:
     check_request(c, p.filters)
     reasons = [0 if unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED for filter in p.filters]
     unsuback = encode(Unsuback(p.packet_id, reasons), c.version)
@@ -242,14 +242,14 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
         core.alarms.append(f"{s.client_id}: subscription removed by the ACL: {told}{more}")
 
 
-def hold_queue(c: Client, now: i64) -> None:
+def hold_queue(c: Channel, now: i64) -> None:
     """Let a client that was told Session Present 0 subscribe first: Telegraf hangs if messages precede its SUBACK."""
     c.subscribe_by = now + SUBSCRIBE_MS
     c.full_window = c.window
     c.window = 0
 
 
-def release_queue(core: Core, c: Client, s: Session, now: i64) -> None:
+def release_queue(core: Core, c: Channel, s: Session, now: i64) -> None:
     c.subscribe_by = 0
     c.window = c.full_window
     c.full_window = 0

@@ -11,7 +11,7 @@ from gateway.core.base.counters import EXPIRED
 from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Route
+from gateway.core.model.session import Channel, Route
 from gateway.core.model.sparkplug_nodes import (
     COMMAND,
     DBIRTH,
@@ -57,7 +57,7 @@ def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
     return made
 
 
-def classify(core: Core, c: Client | None, source: Source, payload: bytes, qos: i64, dup: bool, now: i64) -> i64:
+def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos: i64, dup: bool, now: i64) -> i64:
     """Record a node's message (not a command); return LIVE, LATE or REPEATED (not to be delivered).
 
     ``c`` is None for a will. Call it once, after the message has passed backpressure.
@@ -96,7 +96,7 @@ def classify(core: Core, c: Client | None, source: Source, payload: bytes, qos: 
     return verdict
 
 
-def is_duplicate(node: Node, c: Client | None, source: Source, payload: bytes, seq: i64) -> bool:
+def is_duplicate(node: Node, c: Channel | None, source: Source, payload: bytes, seq: i64) -> bool:
     """Detect a duplicate by topic, sequence number and payload, which includes its timestamp.
 
     Sequence numbers wrap around, so a message with the expected number is not a duplicate.
@@ -119,7 +119,7 @@ def is_duplicate(node: Node, c: Client | None, source: Source, payload: bytes, s
     return False
 
 
-def connection_ended(core: Core, c: Client, clean: bool, now: i64) -> None:
+def connection_ended(core: Core, c: Channel, clean: bool, now: i64) -> None:
     """Detach the connection's nodes, which now need a new birth."""
     for node in c.nodes:
         emit(core, LEFT, node, None, now, 1 if clean else 0, 0)

@@ -12,7 +12,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import CURRENT, EARLIER, UNSEEN, UNSURE
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.model.sparkplug_nodes import (
     BORN,
     DBIRTH,
@@ -97,7 +97,7 @@ def on_death(core: Core, source: Source, dup: bool, now: i64) -> i64:
     return LIVE
 
 
-def on_birth(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, now: i64) -> i64:
+def on_birth(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, now: i64) -> i64:
     """Handle NBIRTH. The last one to arrive is current, unless it is evidently from the backlog."""
     node = source.node
     scan = core.nodes.scan
@@ -146,7 +146,7 @@ def on_birth(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, 
     return LIVE
 
 
-def bd_seq_of_will(core: Core, c: Client | None, node: Node) -> i64:
+def bd_seq_of_will(core: Core, c: Channel | None, node: Node) -> i64:
     """Return the bdSeq of the connection's will if that is the node's NDEATH, or else -1."""
     connect = None if c is None else c.connect
     will = None if connect is None else connect.will
@@ -177,7 +177,7 @@ def doubt(core: Core, source: Source, now: i64) -> None:
         emit(core, DOUBT, source.node, source, now, 0, 0)
 
 
-def on_data(core: Core, c: Client | None, source: Source, qos: i64, dup: bool, now: i64) -> i64:
+def on_data(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, now: i64) -> i64:
     """Classify any message other than NBIRTH and NDEATH."""
     node = source.node
     scan = core.nodes.scan
@@ -225,7 +225,7 @@ def is_ahead(node: Node, time: i64, now: i64) -> bool:
     return time > now + node.skew + JITTER_MS
 
 
-def continues_backlog(core: Core, c: Client | None, source: Source, qos: i64, now: i64) -> bool:
+def continues_backlog(core: Core, c: Channel | None, source: Source, qos: i64, now: i64) -> bool:
     """Judge a message that has the backlog's next seq. If that backlog proves to be live, it becomes the sequence."""
     node = source.node
     backlog = node.backlog

@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.uplink_isolation import blocked_text
 
@@ -18,7 +18,7 @@ STUCK_MS: Final = 2000  # of failures without an acceptance, before the uplink c
 SLOWEST_BYTES_PER_MS: Final = 1  # of a link on which an isolated message outlasts the keep alive
 
 
-def ping(core: Core, c: Client, remote: Remote, now: i64) -> None:
+def ping(core: Core, c: Channel, remote: Remote, now: i64) -> None:
     remote.pinged = now
     remote.pings += 1
     core.send(c, b"\xc0\x00")
@@ -31,7 +31,7 @@ def oldest(s: Session) -> Delivery | None:
     return None
 
 
-def is_overdue(core: Core, s: Session, c: Client, remote: Remote, now: i64) -> bool:
+def is_overdue(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> bool:
     """Time the oldest unacknowledged packet; runs once a second."""
     d = oldest(s)
     p = remote.progress

@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
 from gateway.core.model.read_gate import CONNECTING
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Leaving, Remote
 from gateway.core.uplink import ack_timeout, subscriptions
 from gateway.mqtt.packets import PINGRESP, Packet
@@ -20,7 +20,7 @@ LONGEST_MS: Final = 10_000
 EARLY_MAX: Final = 32  # packets, which prove as much as the PINGRESP
 
 
-def on_early(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
+def on_early(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> None:
     """Keep a packet that follows the replacement's CONNACK, and begin once that connection has proved to work."""
     remote.early.append(p)
     old = core.uplinks.calls.get(remote.login.uplink)
@@ -30,7 +30,7 @@ def on_early(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None
             begin(core, old, old.session, old.remote, remote, now)
 
 
-def begin(core: Core, c: Client, s: Session, remote: Remote, successor: Remote, now: i64) -> None:
+def begin(core: Core, c: Channel, s: Session, remote: Remote, successor: Remote, now: i64) -> None:
     """Send no further messages, and end the subscriptions that the successor's login names."""
     keep_alive_ms: i64 = successor.login.keep_alive_s * 1000
     leaving = Leaving(now, now + min(LONGEST_MS, keep_alive_ms or LONGEST_MS))
@@ -42,24 +42,24 @@ def begin(core: Core, c: Client, s: Session, remote: Remote, successor: Remote, 
     probe(core, c, s, remote, leaving, now)
 
 
-def probe(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> None:
+def probe(core: Core, c: Channel, s: Session, remote: Remote, leaving: Leaving, now: i64) -> None:
     ack_timeout.ping(core, c, remote, now)
     leaving.ping = remote.pings
     leaving.received = remote.progress.received if is_idle(c, s) else -1
 
 
-def is_idle(c: Client, s: Session) -> bool:
+def is_idle(c: Channel, s: Session) -> bool:
     return not (s.inflight.used or s.awaiting or c.unacked or c.recs or c.paused is not None)
 
 
-def is_done(c: Client, s: Session, remote: Remote, leaving: Leaving) -> bool:
+def is_done(c: Channel, s: Session, remote: Remote, leaving: Leaving) -> bool:
     """A round trip without any message shows that the remote's queue is empty."""
     quiet = remote.pongs >= leaving.ping and remote.progress.received == leaving.received
     leaving.done = quiet and not remote.unsubscribing and is_idle(c, s)
     return leaving.done
 
 
-def tick(core: Core, c: Client, s: Session, remote: Remote, leaving: Leaving, now: i64) -> bool:
+def tick(core: Core, c: Channel, s: Session, remote: Remote, leaving: Leaving, now: i64) -> bool:
     """Return True when the connection is to be closed."""
     if now >= leaving.until or now - max(c.heard, leaving.since) >= SILENCE_MS or is_done(c, s, remote, leaving):
         return True

@@ -26,7 +26,7 @@ from gateway.core.inbound import remote_commands
 from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import APPLICATION, Client, Session
+from gateway.core.model.session import APPLICATION, Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import SILENT
 from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
@@ -76,7 +76,7 @@ PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
 QOS2_WINDOW_V3: Final = 20
 
 
-def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Client:
+def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Channel:
     """Send CONNECT on an open transport. The previous connection is closed now, or with ``login.replaces`` later."""
     uplink = s.uplink
     assert uplink is not None
@@ -87,7 +87,7 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     if before is not None and not stands_by:
         close(core, before, REPLACED, SESSION_TAKEN_OVER, now)
     opened: int = now
-    c = Client(link, peer, core.limits.max_packet_bytes, opened)
+    c = Channel(link, peer, core.limits.max_packet_bytes, opened)
     c.decoder = Decoder(core.limits.max_packet_bytes, login.version)
     c.decoder.passes_over = login.version != V5  # 3.1.1 cannot learn the limit and would retransmit
     c.decoder.any_failure_code = True
@@ -125,7 +125,7 @@ def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, cl
     return made
 
 
-def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> None:
+def on_connack(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> None:
     """Handle a packet on a connection that does not carry the session yet. Raises PacketError."""
     if remote.connack is not None:
         handover.on_early(core, c, remote, p, now)
@@ -159,7 +159,7 @@ def on_connack(core: Core, c: Client, remote: Remote, p: Packet, now: i64) -> No
         accept(core, c, s, remote, p, False, now)
 
 
-def accept(core: Core, c: Client, s: Session, remote: Remote, p: Connack, proven: bool, now: i64) -> None:
+def accept(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, proven: bool, now: i64) -> None:
     """Carry the session on this connection, at once or when the previous one has ended."""
     remote.probed = None
     remote_session.answered(core, s, remote, p.session_present, proven, now)
@@ -173,7 +173,7 @@ def accept(core: Core, c: Client, s: Session, remote: Remote, p: Connack, proven
     ack_timeout.ping(core, c, remote, now)
 
 
-def start(core: Core, c: Client, s: Session, remote: Remote, p: Connack, now: i64) -> None:
+def start(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, now: i64) -> None:
     """Carry the session on an accepted connection."""
     name = remote.login.uplink
     if core.uplinks.standby.get(name) is c:
@@ -190,7 +190,7 @@ def start(core: Core, c: Client, s: Session, remote: Remote, p: Connack, now: i6
     resend_retained(core, s, remote, now)
 
 
-def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) -> bool:
+def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack) -> bool:
     """Apply the remote's limits; return False if it supports only QoS 0 and a rule needs more."""
     uplink = s.uplink
     assert uplink is not None
@@ -218,7 +218,7 @@ def apply_limits(core: Core, c: Client, s: Session, remote: Remote, p: Connack) 
     return remote.qos_max > 0 or not [rule for rule in uplink.out_rules() if rule.qos]
 
 
-def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now: i64) -> None:
+def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, now: i64) -> None:
     """Attach the session to this connection; reset its protocol state if the remote has none."""
     assert s.uplink is not None
     remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
@@ -246,7 +246,7 @@ def attach(core: Core, c: Client, s: Session, remote: Remote, present: bool, now
     remote.pinged = now
 
 
-def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: i64) -> None:
+def on_other(core: Core, c: Channel, s: Session, remote: Remote, p: Packet, now: i64) -> None:
     """Handle a packet that only servers send. Raises PacketError for any other."""
     if p.type == PINGRESP:
         remote.pongs += 1
@@ -283,7 +283,7 @@ def on_other(core: Core, c: Client, s: Session, remote: Remote, p: Packet, now: 
         raise ProtocolError("a server must not send this packet")
 
 
-def refuse(core: Core, c: Client, code: int, text: str) -> None:
+def refuse(core: Core, c: Channel, code: int, text: str) -> None:
     remote = c.remote
     assert remote is not None
     remote.refused = True
@@ -292,7 +292,7 @@ def refuse(core: Core, c: Client, code: int, text: str) -> None:
     core.touch(c)
 
 
-def close(core: Core, c: Client, text: str, reason: int, now: i64) -> None:
+def close(core: Core, c: Channel, text: str, reason: int, now: i64) -> None:
     """Close an uplink connection; ``text`` is the reason to report."""
     remote = c.remote
     assert remote is not None
@@ -314,14 +314,14 @@ def close_all(core: Core, name: str, text: str, now: i64) -> None:
         close(core, c, text, ADMINISTRATIVE_ACTION, now)
 
 
-def closed(core: Core, c: Client, remote: Remote, now: i64) -> Client | None:
+def closed(core: Core, c: Channel, remote: Remote, now: i64) -> Channel | None:
     """Report the end of a connection. Return its replacement if that takes over; its early packets are then due."""
     uplinks = core.uplinks
     name = remote.login.uplink
     s = core.sessions.get(SESSION_PREFIX + name)
     if s is not None and not c.connected and remote.connack is None:
         remote_session.unanswered(core, s, remote, now)
-    successor: Client | None = None
+    successor: Channel | None = None
     if uplinks.standby.get(name) is c:
         del uplinks.standby[name]
     elif uplinks.calls.get(name) is c:

@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.base.loop_prevention import origin_pair
 from gateway.core.base.uplink_config import DEAD_PREFIX, REPLAY_PREFIX, SESSION_PREFIX, Activity, Event, Login, Uplink
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound import client_policy
 from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
@@ -71,7 +71,7 @@ class UplinkPort:
         if uplink is not None:
             set_up(self._core, uplink, now)
 
-    def dial(self, link: object, peer: str, login: Login, now: int) -> Client:
+    def dial(self, link: object, peer: str, login: Login, now: int) -> Channel:
         """Send CONNECT on an open transport, closing any previous one. Raises KeyError for an unknown uplink."""
         core = self._core
         s = core.sessions[SESSION_PREFIX + login.uplink]

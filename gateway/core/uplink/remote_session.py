@@ -16,7 +16,7 @@ from gateway.core.base.uplink_config import SESSION_PREFIX, Login, rule_for
 from gateway.core.log.durable_queue import forget_id, requeue, restore_released
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import Progress
 from gateway.core.model.uplink.sessions import ADDRESSES_MAX, RemoteSessions
@@ -183,7 +183,7 @@ def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessio
     return abandoned
 
 
-def check(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
+def check(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
     """Trust an address again once a connection has outlasted every other session behind it.
 
     A 3.1.1 broker may keep a session for ever, as mosquitto does by default.

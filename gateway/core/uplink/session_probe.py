@@ -9,7 +9,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.uplink import ack_timeout, remote_session, side_traffic
 from gateway.mqtt.packets import PINGRESP, PUBLISH, PUBREL, Connack
@@ -31,13 +31,13 @@ def is_needed(core: Core, s: Session, remote: Remote) -> bool:
     return in_doubt and any(rule.qos == 2 for rule in remote.rules)
 
 
-def begin(core: Core, c: Client, remote: Remote, connack: Connack, now: i64) -> None:
+def begin(core: Core, c: Channel, remote: Remote, connack: Connack, now: i64) -> None:
     remote.probed = connack
     side_traffic.send_heartbeat(core, c, remote, PAYLOAD)
     ack_timeout.ping(core, c, remote, now)
 
 
-def tick(core: Core, c: Client, remote: Remote, now: i64) -> None:
+def tick(core: Core, c: Channel, remote: Remote, now: i64) -> None:
     if remote.early and remote.pings < PINGS and now - remote.pinged >= ROUTING_MS:
         ack_timeout.ping(core, c, remote, now)
 

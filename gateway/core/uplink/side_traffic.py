@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.uplink_config import HEARTBEAT, STATUS, UNWELCOME, Event
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.uplink import subscriptions
 from gateway.mqtt.encode import encode_publish
@@ -21,7 +21,7 @@ TRIAL_MS: Final = 1500
 TRIAL_ENDS: Final = 3  # in a row, for a verdict; one less if the remote gives a reason code
 
 
-def begin(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
+def begin(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
     """Subscribe and publish the status on a new connection, or withhold what may end it."""
     login = remote.login
     p = remote.progress
@@ -35,13 +35,13 @@ def begin(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
         remote.unconfirmed = bool(login.beat_topic or login.status_topic)
 
 
-def publish_status(core: Core, c: Client, remote: Remote) -> None:
+def publish_status(core: Core, c: Channel, remote: Remote) -> None:
     if remote.login.status_topic:
         topic = remote.login.status_topic.encode()
         core.send(c, encode_publish(c.version, topic, b"1", 0, remote.retains, False, 0, b""))
 
 
-def send_heartbeat(core: Core, c: Client, remote: Remote, data: bytes) -> bool:
+def send_heartbeat(core: Core, c: Channel, remote: Remote, data: bytes) -> bool:
     """Return False if the heartbeat is withheld; the last one is sent on release."""
     if HEARTBEAT in remote.withheld:
         remote.withheld_beat = data
@@ -50,7 +50,7 @@ def send_heartbeat(core: Core, c: Client, remote: Remote, data: bytes) -> bool:
     return True
 
 
-def tick(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
+def tick(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
     p = remote.progress
     passed = now - remote.sent_own_at
     if remote.on_trial and passed >= TRIAL_MS:
@@ -72,7 +72,7 @@ def tick(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
         release(core, c, s, remote, now)
 
 
-def release(core: Core, c: Client, s: Session, remote: Remote, now: i64) -> None:
+def release(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
     remote.sent_own_at = now
     if remote.withheld.pop(0) == STATUS:
         publish_status(core, c, remote)

@@ -4,7 +4,7 @@ from typing import Final
 
 from gateway.core.base.uplink_config import DENIED, Event, Uplink
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Client, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import V5, Filter, Subscribe, Unsubscribe
@@ -25,7 +25,7 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
     return Filter(topic, 0, False, False, 2 if version == V5 else 0)
 
 
-def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote, heartbeat: bool) -> None:
+def subscribe_rules(core: Core, c: Channel, s: Session, remote: Remote, heartbeat: bool) -> None:
     """Subscribe to the "in" rules and, with ``heartbeat``, to its topic."""
     assert s.uplink is not None
     known = remote.present or (c.connected and remote.connack is not None and bool(remote.login.ends_filters))
@@ -36,11 +36,11 @@ def subscribe_rules(core: Core, c: Client, s: Session, remote: Remote, heartbeat
         subscribe(core, c, s, remote, filters)
 
 
-def subscribe_heartbeat(core: Core, c: Client, s: Session, remote: Remote) -> None:
+def subscribe_heartbeat(core: Core, c: Channel, s: Session, remote: Remote) -> None:
     subscribe(core, c, s, remote, [heartbeat_filter(remote.login.beat_topic, c.version)])
 
 
-def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[Filter]) -> None:
+def subscribe(core: Core, c: Channel, s: Session, remote: Remote, filters: list[Filter]) -> None:
     """Send SUBSCRIBE, split to fit the remote's Maximum Packet Size."""
     if len(filters) > FILTERS_MAX:
         for at in range(0, len(filters), FILTERS_MAX):
@@ -59,7 +59,7 @@ def subscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[F
         subscribe(core, c, s, remote, filters[half:])
 
 
-def unsubscribe(core: Core, c: Client, s: Session, remote: Remote, filters: list[str]) -> None:
+def unsubscribe(core: Core, c: Channel, s: Session, remote: Remote, filters: list[str]) -> None:
     """Send UNSUBSCRIBE, split likewise. FORGOTTEN follows the last UNSUBACK."""
     if len(filters) > FILTERS_MAX:
         for at in range(0, len(filters), FILTERS_MAX):

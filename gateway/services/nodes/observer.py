@@ -8,7 +8,7 @@ import json
 from collections.abc import Callable, Iterable
 from typing import Any, Final, final
 
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
 from gateway.services.nodes.compressed_payloads import inflated
 from gateway.services.nodes.facts import LossWindow, NodeFacts
@@ -41,7 +41,7 @@ class Observed:
 
     def __init__(self, key: str) -> None:
         self.facts = NodeFacts(key)
-        self.client: Client | None = None
+        self.client: Channel | None = None
         self.connected = False
         self.away: tuple[int, str] | None = None
         self.gap: tuple[int, int, int] | None = None
@@ -160,7 +160,7 @@ class Observer:
         """Start a new QoS count for a node."""
         self.refresh(node).facts.mark()
 
-    def _connected(self, seen: Observed, node: Node, client: Client, bd_seq: int) -> None:
+    def _connected(self, seen: Observed, node: Node, client: Channel, bd_seq: int) -> None:
         facts = seen.facts
         seen.client = client
         facts.connects += 1

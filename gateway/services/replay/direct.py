@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import Any, Final, final
 
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.services.replay.host_view import HostView
 from gateway.services.replay.pump import Pump
 from sparkplug._replay.node_replay import NodeReplay
@@ -32,8 +32,8 @@ class Direct:
         self._states: dict[str, bytes] = {}  # the last payloads that it was given, by topic
         self._pump, self._context = pump, pump.context
         self._port = pump.context.turn.router.host
-        self._client: Client | None = None  # while it is online
-        self._connection: Client | None = None
+        self._client: Channel | None = None  # while it is online
+        self._connection: Channel | None = None
         self._online_at = 0
         self._receives = False  # the host has been given a node
         self._bypass = False

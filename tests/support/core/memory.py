@@ -12,7 +12,7 @@ from gateway.core.base.uplink_config import Login
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import Entry
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
@@ -121,7 +121,7 @@ class MemoryLink:
         self.broker = broker
         peer = f"127.0.0.1:{number}"
         router = broker.router
-        self.client: Client = (
+        self.client: Channel = (
             router.open(self, peer, broker.now) if login is None else router.uplinks.dial(self, peer, login, broker.now)
         )
         self.inbox = bytearray()
@@ -187,10 +187,10 @@ class MemoryBroker:
         self.seed = 0
         self.holding = False
         self.doubting = False  # logins are left to the test
-        self.doubted: list[Client] = []
+        self.doubted: list[Channel] = []
         self.submitted: Batch | None = None
         self.opened = 0
-        self.links: dict[Client, MemoryLink] = {}
+        self.links: dict[Channel, MemoryLink] = {}
         self.router: Router
         self._start(None)
 
@@ -274,7 +274,7 @@ class MemoryBroker:
             moved = True
         return moved or self.router.needs_iteration()
 
-    def _write(self, client: Client) -> None:
+    def _write(self, client: Channel) -> None:
         data = client.take()
         link = self.links.get(client)
         if link is None:

@@ -4,7 +4,7 @@ from typing import final
 
 from gateway.core.base.uplink_config import BEAT, Event, Login
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, Delivery, Session
+from gateway.core.model.session import Channel, Delivery, Session
 from gateway.core.model.uplink.progress import Progress
 from gateway.core.model.uplink.sessions import RemoteSessions
 
@@ -24,8 +24,8 @@ class DeadLetter:
 @final
 class Uplinks:
     def __init__(self) -> None:
-        self.calls: dict[str, Client] = {}  # by uplink name, including handshakes in progress
-        self.standby: dict[str, Client] = {}  # their replacements
+        self.calls: dict[str, Channel] = {}  # by uplink name, including handshakes in progress
+        self.standby: dict[str, Channel] = {}  # their replacements
         self.events: list[Event] = []
         self.dead: list[DeadLetter] = []  # no copy yet
         self.copying: list[DeadLetter] = []  # the copy awaits its commit

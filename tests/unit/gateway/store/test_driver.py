@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from gateway.core.base.limits import Limits
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.mqtt import packets
 from gateway.mqtt.decode import Decoder
@@ -68,7 +68,7 @@ def decoded(frame: bytes) -> packets.Packet:
     return packet
 
 
-def persistent_client(rig: Rig, client_id: str) -> Client:
+def persistent_client(rig: Rig, client_id: str) -> Channel:
     client = rig.router.open(object(), "peer", rig.now())
     rig.router.on_packet(client, packets.Connect(4, client_id, False, 0), rig.now())
     for asking in rig.router.take_auth():

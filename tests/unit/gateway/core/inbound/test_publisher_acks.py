@@ -8,13 +8,13 @@ from gateway.core.base.limits import Limits
 from gateway.core.inbound.publisher_acks import release_acks
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import PendingAck
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBACK, PUBREC
 from tests.support.core.core_rig import broker, connect
 from tests.support.core.memory import MemoryBroker
 
 
-def waiting(c: Client, type: int, *ids: int) -> list[PendingAck]:
+def waiting(c: Channel, type: int, *ids: int) -> list[PendingAck]:
     made = [PendingAck(c, type, id) for id in ids]
     for a in made:
         (c.acks if type == PUBACK else c.recs).append(a)
@@ -25,7 +25,7 @@ def waiting(c: Client, type: int, *ids: int) -> list[PendingAck]:
 
 def test_only_completed_head_is_acknowledged() -> None:
     core = Core(Limits(), 0, 1)
-    c = Client(None, "", 100, 0)
+    c = Channel(None, "", 100, 0)
     c.version = 4
     acks = waiting(c, PUBACK, 1, 2, 300)
     recs = waiting(c, PUBREC, 7)
@@ -43,7 +43,7 @@ def test_only_completed_head_is_acknowledged() -> None:
 
 def test_reason_code_is_sent() -> None:
     core = Core(Limits(), 0, 1)
-    c = Client(None, "", 100, 0)
+    c = Channel(None, "", 100, 0)
     c.version = 5
     a = waiting(c, PUBACK, 1)[0]
     a.done, a.reason = True, 0x97
@@ -53,7 +53,7 @@ def test_reason_code_is_sent() -> None:
 
 def test_disconnected_publisher_gets_no_acknowledgement() -> None:
     core = Core(Limits(), 0, 1)
-    c = Client(None, "", 100, 0)
+    c = Channel(None, "", 100, 0)
     waiting(c, PUBACK, 1)[0].done = True
     c.closing = True
     release_acks(core, c)

@@ -59,10 +59,10 @@ def test_driver_is_woken_only_for_earlier_deadlines() -> None:
 
 
 def test_commit_without_pending_changes_is_idle() -> None:
-    from gateway.core.model.session import Client
+    from gateway.core.model.session import Channel
 
     commit = Commit(1)
-    a = PendingAck(Client(None, "", 100, 0), PUBACK, 1)
+    a = PendingAck(Channel(None, "", 100, 0), PUBACK, 1)
     commit.acks.append(a)
     assert not commit.idle()
     a.done = True

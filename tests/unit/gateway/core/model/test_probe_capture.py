@@ -1,7 +1,7 @@
 """The buffer of a probed client's events."""
 
 from gateway.core.model.probe_capture import BYTES_MAX, CLOSED, CONNECTED, PUBLISHED, Watch
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBACK, Ack, Connect, Publish, Will
 
 WILL = b"spBv1.0/g/NDEATH/e"
@@ -25,7 +25,7 @@ def test_matches_by_client_id_or_will() -> None:
 
 
 def test_captured_events_are_returned_once() -> None:
-    w, c = Watch("press", WILL), Client(None, "", 100, 0)
+    w, c = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client, w.connection = c, 2
     w.note(CONNECTED, 5, connect("press"))
     w.packet(c, publish(b"a", b"payload"), 6)
@@ -43,7 +43,7 @@ def test_captured_events_are_returned_once() -> None:
 
 
 def test_a_topic_alias_is_resolved() -> None:
-    w, c = Watch("press", WILL), Client(None, "", 100, 0)
+    w, c = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client = c
     c.aliases_in[3] = b"long/topic"
     w.packet(c, publish(b"", alias=3), 0)
@@ -51,8 +51,8 @@ def test_a_topic_alias_is_resolved() -> None:
 
 
 def test_another_connection_is_not_noted() -> None:
-    w, old = Watch("press", WILL), Client(None, "", 100, 0)
-    w.client = Client(None, "", 100, 0)
+    w, old = Watch("press", WILL), Channel(None, "", 100, 0)
+    w.client = Channel(None, "", 100, 0)
     w.packet(old, publish(b"a"), 0)
     w.closed(old, 0)
     assert w.take() == []
@@ -60,7 +60,7 @@ def test_another_connection_is_not_noted() -> None:
 
 
 def test_unfetched_events_are_bounded() -> None:
-    w, c = Watch("press", WILL), Client(None, "", 100, 0)
+    w, c = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client = c
     half = publish(b"a", b"x" * (BYTES_MAX // 2))
     for _ in range(4):

@@ -1,7 +1,7 @@
 """Queue cursors, and a connection's pending output."""
 
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Client, Delivery
+from gateway.core.model.session import Backlog, Channel, Delivery
 
 
 def delivery(seq: int) -> Delivery:
@@ -29,7 +29,7 @@ def test_everything_beyond_the_window_is_pending() -> None:
 
 
 def test_take_gives_all_bytes_once() -> None:
-    c = Client(None, "peer", 1000, 0)
+    c = Channel(None, "peer", 1000, 0)
     c.out.write(b"a")
     c.out.write(b"b")
     assert c.take() == b"ab"
@@ -38,7 +38,7 @@ def test_take_gives_all_bytes_once() -> None:
 
 
 def test_only_a_plain_connection_takes_frames_as_they_came() -> None:
-    c = Client(None, "peer", 1000, 0)
+    c = Channel(None, "peer", 1000, 0)
     c.version, c.connected = 5, True
     c.set_quick()
     assert c.quick == 5

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.model import sparkplug_nodes
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.model.sparkplug_nodes import TAP_BYTES_MAX, TAP_MESSAGES_MAX, Birth, Nodes, Source, Tap, parse
 
 
@@ -106,7 +106,7 @@ def made(known: Nodes, number: int) -> Source:
 def test_only_silent_nodes_are_evicted_at_the_limit() -> None:
     known = Nodes()
     sources = [made(known, number) for number in range(sparkplug_nodes.NODES_MAX)]
-    here = Client(None, "", 100, 0)
+    here = Channel(None, "", 100, 0)
     sources[0].node.client = here
     sources[1].node.speaker = here
     birth = known.source_of("spBv1.0/g/NBIRTH/e2")

@@ -3,14 +3,14 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.model.session import Client
+from gateway.core.model.session import Channel
 from gateway.core.model.write_coalescer import FlushCache
 
 IDLE, INTERVAL, EXPIRATION = 200, 100, 5000
 
 
-def client(buffer: int = 5) -> Client:
-    made = Client(object(), "peer", 1000, 0)
+def client(buffer: int = 5) -> Channel:
+    made = Channel(object(), "peer", 1000, 0)
     made.buffer = buffer
     return made
 

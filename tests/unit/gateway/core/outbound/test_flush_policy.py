@@ -6,7 +6,7 @@ import pytest
 
 from gateway.core.base.limits import ClientRule, Limits
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import APPLICATION, Client
+from gateway.core.model.session import APPLICATION, Channel
 from gateway.core.outbound.flush_policy import add_to_batch, configure, flush_cache
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
@@ -296,7 +296,7 @@ def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> No
 
 
 def test_only_packets_within_a_batch_count_against_it() -> None:
-    core, c = Core(Limits(), 0, 0), Client(object(), "peer", 1000, 0)
+    core, c = Core(Limits(), 0, 0), Channel(object(), "peer", 1000, 0)
     c.path = APPLICATION
     configure(core, c)
     for in_batch, count in ((True, 1), (True, 2), (False, 2)):

@@ -6,7 +6,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Client, RetainedCursor, Session
+from gateway.core.model.session import Channel, RetainedCursor, Session
 from gateway.core.outbound import retained_delivery
 
 
@@ -20,8 +20,8 @@ def core() -> Core:
     return core
 
 
-def subscribed(core: Core, qos: int) -> tuple[Session, Client]:
-    s, c = Session(1, "s"), Client(None, "peer", 1000, 0)
+def subscribed(core: Core, qos: int) -> tuple[Session, Channel]:
+    s, c = Session(1, "s"), Channel(None, "peer", 1000, 0)
     c.connected, c.version, c.window = True, 4, 3
     s.client, c.session = c, s
     sub = Subscription(1, "t/#", qos)

@@ -5,7 +5,7 @@ import pytest
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Backlog, Client, Session
+from gateway.core.model.session import Backlog, Channel, Session
 from gateway.core.routing.route_cache import (
     CACHE_BYTES_MIN,
     CACHED_TOPIC_BYTES_MAX,
@@ -54,7 +54,7 @@ def test_qos_levels_stored_for_a_durable_session(qos: int, raised: bool, store0:
 
 def test_a_route_holds_until_a_subscription_changes() -> None:
     core = core_with(Subscription(1, "a", 1, False, False, 0, 0))
-    c, other = Client(None, "", 100, 0), Client(None, "", 100, 0)
+    c, other = Channel(None, "", 100, 0), Channel(None, "", 100, 0)
     route = resolve(core, c, b"a")
     assert resolve(core, other, b"a") is route
     assert route_of(core, "a") is route
@@ -65,7 +65,7 @@ def test_a_route_holds_until_a_subscription_changes() -> None:
 def test_the_caches_of_all_connections_share_one_limit():
     core = core_with()
     core.limits.waiting_bytes_max = 1
-    clients = [Client(None, "", 100, 0) for _ in range(10)]
+    clients = [Channel(None, "", 100, 0) for _ in range(10)]
     core.clients = dict.fromkeys(clients, True)
     for n in range(30_000):
         resolve(core, clients[n % 10], str(n).encode())
@@ -86,18 +86,18 @@ def test_bad_topics_are_refused_once_and_for_all(topic: bytes) -> None:
     core = core_with()
     for _ in range(2):
         with pytest.raises(PacketError):
-            resolve(core, Client(None, "", 100, 0), topic)
+            resolve(core, Channel(None, "", 100, 0), topic)
 
 
 def test_too_many_levels() -> None:
     core = core_with()
     core.limits.max_topic_levels = 3
-    resolve(core, Client(None, "", 100, 0), b"a/b/c")
+    resolve(core, Channel(None, "", 100, 0), b"a/b/c")
     with pytest.raises(PacketError):
-        resolve(core, Client(None, "", 100, 0), b"a/b/c/d")
-    resolve(core, Client(None, "", 100, 0), b"$delayed/5/a/b/c")
+        resolve(core, Channel(None, "", 100, 0), b"a/b/c/d")
+    resolve(core, Channel(None, "", 100, 0), b"$delayed/5/a/b/c")
     with pytest.raises(PacketError):
-        resolve(core, Client(None, "", 100, 0), b"$delayed/5/a/b/c/d")
+        resolve(core, Channel(None, "", 100, 0), b"$delayed/5/a/b/c/d")
 
 
 def test_a_group_that_becomes_durable_is_seen_by_known_routes() -> None:
@@ -111,7 +111,7 @@ def test_a_group_that_becomes_durable_is_seen_by_known_routes() -> None:
 
 def test_long_topic_is_not_cached() -> None:
     core = core_with(Subscription(1, "#", 1, False, False, 0, 0))
-    c = Client(None, "", 100, 0)
+    c = Channel(None, "", 100, 0)
     for size in (CACHED_TOPIC_BYTES_MAX, CACHED_TOPIC_BYTES_MAX + 1):
         assert len(resolve(core, c, b"x" * size).targets) == 1
     assert [len(topic) for topic in core.routes.by_topic] == [CACHED_TOPIC_BYTES_MAX]
