@@ -8,7 +8,7 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import Batch, ReadRow
 from gateway.core.router import Router
-from gateway.store.db.connection import DAMAGED, LOST
+from gateway.store.failure import Failure, Fatal
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.system.clock import offset_at_start, read_clocks, stamp
@@ -51,7 +51,7 @@ class StoreDriver:
         self._next_at = 0
         self._waits: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._result: tuple[int, str | None] = STAMP_ALONE, None  # of the last commit
+        self._result: tuple[int, Failure | None] = STAMP_ALONE, None  # of the last commit
         self._wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         weakref.finalize(self, os.close, self._wakeup).atexit = False
 
@@ -122,7 +122,7 @@ class StoreDriver:
         if now >= self._usage_at:
             self._report_usage(now)
 
-    def on_done(self, number: int, error: str | None) -> None:
+    def on_done(self, number: int, error: Failure | None) -> None:
         """Called on the writer thread when a commit succeeds or fails.
 
         Unlike ``call_soon_threadsafe``, this wakes the loop without holding the GIL, which saves two context switches.
@@ -141,7 +141,7 @@ class StoreDriver:
         now = self._now()
         stored = 0 if self._flying is None else self._flying.stored
         self._flying = None
-        if error is not None and error.startswith((DAMAGED, LOST)):
+        if isinstance(error, Fatal):
             self.fatal = error
         if number == STAMP_ALONE:
             if error is not None:
@@ -149,7 +149,7 @@ class StoreDriver:
         elif error is None:
             self._router.on_committed(number, now, stored)
         else:
-            self._router.on_commit_failed(number, error, now)
+            self._router.on_commit_failed(number, str(error), now)
         if error is None:
             self._report_usage(now)
         else:

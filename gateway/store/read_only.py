@@ -19,6 +19,7 @@ from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.snapshot import load
+from gateway.store.failure import Failure
 from gateway.store.reader import OnRead, SegmentReader
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
@@ -101,7 +102,7 @@ class ReadOnlyStore:
 
     def submit(self, batch: Batch) -> None:
         self._failed += 1
-        self._on_done(batch.number, self._reason)
+        self._on_done(batch.number, Failure(self._reason))
 
     def set_quota(self, quota_bytes: int) -> None:
         """Do nothing, since nothing is written."""

@@ -117,7 +117,7 @@ class Store:
         """Commit one batch. Wait for ``on_done(batch.number, reason)`` before submitting the next.
 
         None means that the batch is durable. Otherwise nothing was applied and the caller may retry, unless the reason
-        begins with "database damaged" or "database gone": those need a new ``open``.
+        is ``Fatal``, which needs a new ``open``.
         """
         assert self._writer is not None
         self._writer.submit(batch)

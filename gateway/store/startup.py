@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.store_batch import Snapshot
 from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, beside, file_bytes, is_damage, one_line
-from gateway.store.db.damage.read_errors import PAUSE_S, READ_ERROR, RETRY_S, ReadError, reading
+from gateway.store.db.damage.read_errors import PAUSE_S, RETRY_S, ReadError, reading
 from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.damage.sectors import BadSectors, find_bad, still_bad
 from gateway.store.db.journal import JournalContent, Replay, apply_replay, read_position
@@ -82,7 +82,7 @@ class Startup:
 
     def _open_or_salvage(self, skip_unreadable: bool) -> Opened:
         self._damage += rebuild.finish_interrupted(self._path)
-        reason = ""
+        reason, unreadable = "", False
         for _ in range(2):  # damage must show twice
             try:
                 lines, frames = rebuild.set_aside_damaged_log(self._path)
@@ -95,12 +95,13 @@ class Startup:
                 if not skip_unreadable:
                     raise
                 reason = one_line(error)
+                unreadable = True
                 break
             except sqlite3.Error as error:
                 if not is_damage(error):
                     raise
                 reason = one_line(error)
-        if not self._confirm_bad_sectors() and (self._bad or reason.startswith(READ_ERROR)):
+        if not self._confirm_bad_sectors() and (self._bad or unreadable):
             raise ReadError
         if not can_salvage(self._path):
             with suppress(sqlite3.Error):

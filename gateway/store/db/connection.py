@@ -12,8 +12,7 @@ Connect = Callable[[], sqlite3.Connection]
 
 PAGE_BYTES: Final = 4096
 DATABASE: Final = "forebay.db"
-DAMAGED: Final = "database damaged"  # prefix of a failure reason
-LOST: Final = "database gone"  # likewise
+DAMAGED: Final = "database damaged"
 SUSPECT: Final = ".suspect"  # a file beside the database: the next start checks the whole database
 # a fallback: the writer checkpoints earlier, between commits
 _AUTOCHECKPOINT_PAGES: Final = 4096

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import Batch
-from gateway.store import reader, startup, writer
+from gateway.store import commits, maintenance, reader, startup
 from gateway.store.admin.backup import BackupError, take
 from gateway.store.admin.queue_reader import QueueError, waiting
 from gateway.store.db.connection import StoreError
@@ -149,7 +149,7 @@ def burst_while_serving(path: Path) -> None:
 
 @scenario
 def burst_during_checkpoints(path: Path) -> None:
-    writer._CHECKPOINT_BYTES = writer._METER_S = 0
+    maintenance._CHECKPOINT_BYTES = maintenance._METER_S = 0
     with closing(filled(path)) as one:
         fail("-wal")
         assert one.commit(batch(12)) is None
@@ -210,7 +210,7 @@ def bad_sector_in_target_lists(path: Path) -> None:
 def bad_sector_in_any_page_does_not_keep_the_store_down(path: Path) -> None:
     filled(path).close()
     saved = shutil.copytree(path.parent, path.parent.with_name("saved"))
-    startup.RETRY_S = startup.BAD_SECTOR_S = writer._BLOCKED_S = 0
+    startup.RETRY_S = startup.BAD_SECTOR_S = commits._BLOCKED_S = 0
     for offset in range(0, path.stat().st_size, 4096):
         reset(path, saved)
         fail(f"#{path.stat().st_ino}", offset, 4096)

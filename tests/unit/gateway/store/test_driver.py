@@ -154,7 +154,7 @@ async def test_store_error_is_logged_once_and_retried(tmp_path: Path) -> None:
     await rig.until(lambda: rig.store.stats().failed_commits >= 3)
     assert "disk full" in str(rig.router.status(rig.now())["store"])
     assert rig.store._writer is not None
-    rig.store._writer._min_free_bytes = 0
+    rig.store._writer._space.min_free_bytes = 0
     await rig.until(lambda: rig.router.core.log.segments != {} and rig.pump.idle)
     assert rig.router.take_alarms()[0].startswith("store write failed: disk full")
     await rig.close()

@@ -1,0 +1,107 @@
+"""Measure the store and its file system, and refuse messages that would take reserved space."""
+
+import logging
+import os
+import sqlite3
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, final
+
+from gateway.core.base.store_batch import Batch
+from gateway.store import space
+from gateway.store.db.connection import (
+    PAGE_BYTES,
+    file_bytes,
+    one_line,
+)
+from gateway.store.db.damage.read_errors import reading
+from gateway.store.deferred_deletes import DeferredDeletes
+from gateway.store.failure import Failure, NoSpace
+from gateway.store.reserve_file import ReserveFile
+from gateway.store.write_connection import WriteConnection
+
+_log: Final = logging.getLogger("forebay.store")
+
+_ROOM_BYTES: Final = 1024 * 1024  # reserved, because deleting messages also writes
+_WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
+_NEARLY_FULL_BYTES: Final = 64 * 1024 * 1024
+
+
+@final
+class DiskSpace:
+    """Only the writer thread calls it. Other threads may read ``used_bytes`` and ``free_bytes``."""
+
+    def __init__(self, db: WriteConnection, min_free_bytes: int, spare: ReserveFile) -> None:
+        self._db = db
+        self.min_free_bytes = min_free_bytes
+        self.spare = spare
+        self.deferred = DeferredDeletes()
+        self.gauged_at = 0.0
+        self.gauged_bytes = 0
+        self.pages_used = 0
+        self.used_bytes = 0
+        self.free_bytes = 0
+        self.free_pages = 0
+        self.gauge_error = ""
+        self.wal_bytes_max = _WAL_BYTES_LEAST
+        self.gauge()
+
+    def refusal(self, batch: Batch, figures: os.statvfs_result, flush: Callable[[], bool]) -> Failure | None:
+        """Return why a batch with messages does not fit, after trying to make room for it."""
+        if self._db.wal_held > self.wal_bytes_max:
+            self._db.checkpoint()
+            if self._db.wal_held > self.wal_bytes_max:
+                return NoSpace(
+                    f"write-ahead log full: another program keeps a read transaction open on {self._db.path}"
+                )
+        size = len(batch.records) + len(batch.targets) + sum([len(row[3]) for row in batch.more_rows])
+        least = max(self.min_free_bytes, _ROOM_BYTES)
+        if _room(figures) < least + _NEARLY_FULL_BYTES:
+            self._db.meter.read()  # the last reading may miss some small commits
+        if _room(figures) - 2 * (size + self._db.committer.pending.bytes) - self._db.wal_bytes() >= least:
+            return None
+        if self._db.committer.pending.commits:
+            flush()
+        self._db.checkpoint()
+        # a fresh log is written over the old one, and free pages of the file are taken first
+        in_log = max(0, size - file_bytes(self._db.wal))
+        in_file = max(0, size + self._db.wal_bytes() - self.gauge() * PAGE_BYTES)
+        left = self.free_bytes - in_log - in_file
+        if left >= least:
+            return None
+        if space.make_room(Path(self._db.directory), self.free_bytes + least - left, "messages"):
+            return self.refusal(batch, os.statvfs(self._db.directory), flush)
+        return NoSpace(f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free")
+
+    def gauge(self) -> int:
+        """Refresh the gauges; the number of free pages in the file."""
+        self.gauged_at = time.monotonic()
+        self.gauged_bytes = self._db.meter.last
+        free = 0
+        try:
+            self.free_bytes = _room(os.statvfs(self._db.directory))
+            self.spare.restore(self.free_bytes, max(self.min_free_bytes, _ROOM_BYTES))
+            if self._db.connection is not None:
+                with reading():
+                    pages, free = self._db.connection.execute(
+                        "SELECT page_count, freelist_count FROM pragma_page_count, pragma_freelist_count"
+                    ).fetchone()
+                self.pages_used = pages - free
+            self.gauge_error = ""
+        except (sqlite3.Error, OSError) as error:
+            if one_line(error) != self.gauge_error:
+                self.gauge_error = one_line(error)
+                _log.warning("the size of the store cannot be read: %s", self.gauge_error)
+        self.free_pages = free
+        self.estimate()
+        return free
+
+    def estimate(self) -> None:
+        """Publish one figure, since other threads could see its parts change."""
+        pending = self._db.committer.pending
+        self.used_bytes = max(0, self.pages_used * PAGE_BYTES + pending.bytes - pending.freed - self.deferred.bytes)
+
+
+def _room(figures: os.statvfs_result) -> int:
+    return figures.f_bavail * figures.f_frsize
