@@ -55,7 +55,7 @@ def stamp_death(topic: str, payload: bytes, now: int) -> bytes:
     while at < len(payload):
         end = _field_end(payload, at)
         if end < 0:
-            return payload  # no protobuf: not ours to repair
+            return payload  # not protobuf, so leave it unchanged
         if _read(payload, at)[0] >> 3 != _TIMESTAMP:
             kept += payload[at:end]
         at = end

@@ -42,7 +42,7 @@ def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MA
     if len(message.metrics) > items_max:
         raise PayloadError(TOO_MANY)
     types, metrics = types or _NO_TYPES, None
-    if len(data) > _LARGE_BYTES:  # what is refused is refused before anything else is done with all of it
+    if len(data) > _LARGE_BYTES:  # reject oversized payloads before any other work
         metrics = Reader(None, items_max, False).metrics(message.metrics, types)
     # To look for unknown fields in each message would be slow: does it serialise to fewer bytes without them?
     message.DiscardUnknownFields()

@@ -17,6 +17,7 @@ from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug._republish.destination import Destination, encodable
 from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
 from sparkplug._republish.device_values import DeviceValues
+from sparkplug._republish.sequences import Sequence
 from sparkplug._republish.sources import Kind, Node, Output, QueuedPart, StoredBirth, Target, ToSource, shape
 from sparkplug.actions import Command, Connect, Publish
 from sparkplug.datatypes import DataType
@@ -25,7 +26,6 @@ from sparkplug.node import EdgeNode, Phase
 from sparkplug.payload import decode, encode
 from sparkplug.scan import Scan
 from sparkplug.sequence import due
-from sparkplug.sequences import Sequence
 from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, TopicError, build, parse
 
 __all__ = ["Republisher"]

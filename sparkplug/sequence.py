@@ -17,11 +17,11 @@ T = TypeVar("T")
 class Verdict(IntEnum):
     """What to do with a message."""
 
-    NOW = 0  # the next one: take it, then what ready() gives
-    HELD = 1  # something before it is missing; ready() gives it later
-    LATE = 2  # of an earlier time: keep it as history, it says nothing of now
+    NOW = 0  # the next in sequence: handle it, then those from ready()
+    HELD = 1  # buffered behind a gap; ready() returns it later
+    LATE = 2  # from an earlier period: history, which does not change the current state
     DUPLICATE = 3  # came before: drop it
-    FULL = 4  # the same seq waits already with other bytes: give up what is missing, then ask again
+    FULL = 4  # another message with this seq is buffered: skip the gap, then retry
 
 
 def due(since: int, delay_ms: int, now: int) -> bool:
@@ -47,7 +47,7 @@ class Reorder(Generic[T]):
     def __init__(self, timeout_ms: int = 2000) -> None:
         self.timeout_ms = timeout_ms
         self.expected = 0
-        self.since: int | None = None  # when the oldest hole was seen; None: there is none
+        self.since: int | None = None  # when the oldest gap was seen; None without a gap
         self.lost = 0  # messages that never came, as far as seq can tell
         self._born_at = 0  # timestamp of the birth in force
         self._last_at = 0  # and of the last message taken

@@ -14,7 +14,7 @@ _LINE: Final = re.compile(
     r"^\s*(Compatible|Version|Build|Verity Salt|Verity Hash|Verity Size):\s+'?(.*?)'?$", re.MULTILINE
 )
 _BUILD: Final = re.compile(r"schema=(\d+) min_reader=(\d+)")
-_TAIL_BYTES: Final = 8  # how long the signature before it is
+_TAIL_BYTES: Final = 8  # the size of the preceding signature
 
 
 class BundleError(Exception):

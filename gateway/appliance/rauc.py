@@ -24,7 +24,7 @@ def system_conf(where: Appliance) -> str:
         f"\n[slot.root.{number}]\ndevice={where.devices[slot]}\ntype=raw\nbootname={slot}\n"
         for number, slot in enumerate(SLOTS)
     )
-    # a machine without a clock may believe that it is before the day on which the certificate begins
+    # a machine without a clock may be set before the certificate's start
     return f"""[system]
 compatible={where.compatible}
 bootloader=custom

@@ -12,7 +12,7 @@ from gateway.appliance.facts import Facts, about, read
 
 SLOTS: Final = ("a", "b")
 BOOT_ENV: Final = "run/forebay-boot.env"  # as the initramfs found things, relative to the disk that it came from
-TRIAL: Final = "run/forebay-trial"  # the initramfs left it: unless it is gone in time, the machine starts again
+TRIAL: Final = "run/forebay-trial"  # created by the initramfs; the machine reboots unless it is removed in time
 SWITCHING: Final = "run/forebay-switching"  # another version boots next, so the store must keep its format
 ABOUT: Final = "usr/lib/forebay/image.json"
 

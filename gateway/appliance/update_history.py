@@ -37,7 +37,7 @@ class Pending:
     version: str
     boot_id: str
     no_rollback: bool = False
-    asked: bool = False  # a way back that somebody asked for
+    asked: bool = False  # a manual rollback
 
 
 @final

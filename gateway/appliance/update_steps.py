@@ -30,7 +30,7 @@ DONE: Final = "done"
 NOTHING: Final = "nothing to confirm"
 UNHEALTHY: Final = "unhealthy"
 LEAVE: Final = "leave"  # unhealthy, and the next boot is of the other slot
-# why something ended, said by who could not tell its caller: RAUC's backend, or the unit that leaves a version
+# the failure reason from RAUC's backend or the rollback unit, which cannot return it to a caller
 LAST_WORDS: Final = "last-words"
 _WORDS_MAX: Final = 300
 
@@ -85,7 +85,7 @@ class Updates:
         """Install a verified bundle into the inactive slot, for a trial at the next boot."""
         slot = other(self.where.slot)
         conf = rauc.write_conf(self.where)
-        # what is overwritten boots no more; then its name, so that also what a power cut leaves has one
+        # make the slot unbootable first, then record its version, so that both hold after a power cut
         self.mark(slot, False)
         self.journal.slots = {self.where.slot: self.own, slot: bundle.holds}
         self.journal.pending = Pending(slot, bundle.holds.version, self.where.boot_id, no_rollback)

@@ -15,9 +15,9 @@ from gateway.util.files import BINARY, lock_now, sync_folder
 
 _BATCH_S: Final = 0.02  # a batch waits so long for more
 _AGAIN_S: Final = 1.0  # before a file that cannot be written is tried again
-_HELD: Final = 10  # batches that may wait before we read no more
+_HELD: Final = 10  # pending batches before reading pauses
 _ID: Final = "forebay-id"
-_DIGITS: Final = 20  # more a gateway never says, and no number is made of them
+_DIGITS: Final = 20  # limit for an ingest id; longer text is not parsed
 _RECEIVED: Final = "forebay-received"
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, Protocol, final
 
 from gateway.util.files import BINARY, synced
 
-_TAIL_BYTES: Final = 8 * 1024 * 1024  # of a file of lines, where what may come again is looked for
+_TAIL_BYTES: Final = 8 * 1024 * 1024  # the end of a JSON Lines file that is searched for duplicates
 _REMEMBERED: Final = 100_000  # ingest ids
 _HEAD: Final = b'{"topic": "'  # of a line
 _ROWS: Final = 200  # of one SQL statement
@@ -52,7 +52,7 @@ class Database:
         self._database: Any = None
 
     def open(self) -> None:
-        import sqlite3  # here, since other commands do without
+        import sqlite3  # imported late, since other commands do not need it
 
         import sqlite_utils
 

@@ -57,7 +57,7 @@ class Copies:
     def __init__(self, publish: Publish, journal: Path, clock_ms: Callable[[], int] = _boottime_ms) -> None:
         self.through_broker: bool = False
         self.journaled: int = 0  # copies that wait in the journal
-        self.unread: int = 0  # that the broker has for nobody
+        self.unread: int = 0  # copies that had no subscriber
         self._publish = publish
         self._path = journal
         self._clock_ms = clock_ms
@@ -195,7 +195,7 @@ class Copies:
                         continue
                     _fail(adding, error)
                     continue
-                except Exception as error:  # who waits must hear of it, whatever it is
+                except Exception as error:  # the waiters must get any error
                     _fail(adding, JournalError(f"{self._path}: {error}"))
                     continue
                 self.journaled += len(rows)
@@ -216,7 +216,7 @@ class Copies:
                 if not error.is_busy:
                     _log.error("the journal cannot be read: %s", error)
                     wait_s = _PAUSE_MAX_S
-            except Exception:  # what waits must not wait for ever
+            except Exception:  # the remaining copies must not stall
                 _log.exception("%s: copies cannot be published", self._path)
                 wait_s = _PAUSE_MAX_S
             with contextlib.suppress(TimeoutError):

@@ -51,7 +51,7 @@ class Journal:
     """One file. All methods belong to one thread, the first that calls ``open``, and raise JournalError."""
 
     def __init__(self, path: Path, boot: str) -> None:
-        self.damaged: int = 0  # rows that made no sense and were put into a table of their own
+        self.damaged: int = 0  # invalid rows, moved to a separate table
         self._path, self._boot = path, boot
         self._database: sqlite3.Connection | None = None
 
@@ -172,7 +172,7 @@ def _set_journal_mode(database: sqlite3.Connection) -> None:
 
 
 def _named(where: str, error: sqlite3.Error | OSError) -> JournalError:
-    code = getattr(error, "sqlite_errorcode", 0) & 0xFF  # the rest says more exactly which
+    code = getattr(error, "sqlite_errorcode", 0) & 0xFF  # the low byte is the primary result code
     return JournalError(f"{where}: {error}", code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED))
 
 

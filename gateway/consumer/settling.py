@@ -108,7 +108,7 @@ class Settler:
             else:
                 self._stats.unsupported += 1
                 text = str(action.error)
-                # at QoS 0 no window bounds how often that is
+                # at QoS 0, no inflight window limits how often this happens
                 level = logging.DEBUG if delivery.qos == 0 and text in self._told else logging.WARNING
                 self._told.add(text)
                 _log.log(

@@ -18,13 +18,13 @@ class HandlerStats:
     delayed: int = 0  # copies for later
     dead_lettered: int = 0
     given_up: int = 0  # had the last attempt, and there is no dead-letter topic
-    left: int = 0  # unacknowledged for good: they come back when the session resumes
+    left: int = 0  # left unacknowledged; redelivered when the session resumes
     unsupported: int = 0  # outcomes that MQTT cannot carry out (AckError)
     decode_errors: int = 0
     handler_errors: int = 0
     copies_refused: int = 0  # by the broker; their originals are left
-    expired: int = 0  # their life ends before the copy was due
-    overflowed: int = 0  # QoS 0, let go since the handler is too slow
+    expired: int = 0  # expired before the copy was due
+    overflowed: int = 0  # QoS 0 messages dropped because the handler is too slow
     handler_s: float = 0.0  # time spent in the handler
 
 
@@ -47,5 +47,5 @@ class Stats:
     running: int
     copies: int
     journal: int
-    unrouted: int  # came for no filter of ours, and were acknowledged
+    unrouted: int  # matched no handler, and were acknowledged
     handlers: dict[str, HandlerStats] = field(default_factory=dict)

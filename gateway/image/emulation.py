@@ -8,9 +8,7 @@ from gateway.image.build_tools import environment, run
 from gateway.image.plan import BuildError, Plan
 
 BINFMT: Final = Path("/proc/sys/fs/binfmt_misc")
-RULES: Final = Path(
-    "/usr/lib/binfmt.d"
-)  # of the package qemu-user-static; where systemd runs, it has put them in force
+RULES: Final = Path("/usr/lib/binfmt.d")  # from qemu-user-static; systemd registers them where it runs
 
 
 def allow(plan: Plan, binfmt: Path = BINFMT, rules: Path = RULES) -> None:

@@ -113,7 +113,7 @@ def bootstrap(plan: Plan, sources: Sequence[Source], packages: Sequence[Path], r
     command += [f"--architectures={plan.arch}", f"--include={','.join([plan.kernel, *PACKAGES, *plan.packages])}"]
     command += [f"--dpkgopt=path-exclude={pattern}" for pattern in _EXCLUDED]
     command += [f"--dpkgopt=path-include={pattern}" for pattern in _INCLUDED]
-    # the mirror may be a copy of some day
+    # the mirror may be a snapshot
     command += ['--aptopt=Acquire::Check-Valid-Until "false"', '--aptopt=APT::Install-Recommends "false"']
     command += [f"--customize-hook={hook}" for hook in hooks]
     if plan.backports:

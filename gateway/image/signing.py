@@ -96,7 +96,7 @@ def check(data: Path, signature: Path, authority: Path) -> None:
         data,
     ]
     try:
-        # the authority's clock is not that of a gateway which was never online
+        # a gateway that was never online may have a wrong clock
         run([*command, "-CAfile", authority, "-purpose", "any", "-no_check_time", "-out", os.devnull], environment(0))
     except BuildError:
         raise BuildError(f"{data}: invalid signature: the file was modified, or signed under another CA") from None

@@ -70,7 +70,7 @@ def grow(disk: str, data: str, mounted: Path, shipped_id: str, make_id: Callable
     dump = _run(["sfdisk", "--dump", disk])
     table = new_table(dump, _bytes(disk), shipped_id, make_id)
     if table is not None:
-        # the partitions in use stay where they are: the kernel is told of the last one alone
+        # the other partitions are in use, so update only the last one in the kernel
         _run(["sfdisk", "--no-reread", "--force", "--no-tell-kernel", disk], table)
         _run(["partx", "--update", "--nr", re.sub(r"^.*?([0-9]+)$", r"\1", data), disk])
         said.append(f"{disk}: partition table rewritten")

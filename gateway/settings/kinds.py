@@ -28,7 +28,7 @@ _DURATIONS_MS |= {
     for name in names.split()
     for plural in ("", "s")
 }
-SIZE_MAX: Final = 1 << 50  # bytes; what is compiled counts them in 64 bits
+SIZE_MAX: Final = 1 << 50  # bytes; the compiled core uses 64-bit integers
 KEYS: Final = Path("/etc/forebay/credentials")  # what forebay.service loads from there, only its process can read
 KEY_PREFIX: Final = "keys_"  # what systemd puts before the names of that folder
 _WHOLE = re.compile(r"[+-]?[0-9]{1,30}")  # int() refuses what is far longer

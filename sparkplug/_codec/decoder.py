@@ -62,7 +62,7 @@ def parse(data: bytes) -> Pb:
     message = Pb()
     try:
         message.ParseFromString(data)
-    except UnicodeDecodeError:  # where protobuf has no C part; the other gives bytes for such a string
+    except UnicodeDecodeError:  # raised by pure-Python protobuf; the C version returns bytes
         raise PayloadError(NO_UTF8) from None
     except DecodeError:
         raise PayloadError("not a Sparkplug B payload: the protobuf message is damaged or too deep") from None
@@ -90,7 +90,7 @@ class Reader:
     def __init__(self, canonical: bytes | None, items_max: int, keep: bool) -> None:
         self._items = items_max
         self._keep = keep
-        # what a name of no bytes, an alias of 0, a timestamp of 0 and flags that are true look like; then two tags
+        # the encodings of an empty name, alias 0, timestamp 0 and true flags; then two tags
         data = b"\x0a\0\x10\0\x18\0\x28\1\x42\x4a" if canonical is None else canonical
         self._empty_names = b"\x0a\0" in data
         self._zero_aliases = b"\x10\0" in data
@@ -148,7 +148,7 @@ class Reader:
                     value, wire, unknown = self._unusual(message, datatype, is_null, depth)
                 if keep:
                     unknown += self.unknown(message)
-                # half of what a call of the class costs
+                # twice as fast as calling the class
                 metric = new(Metric)
                 metric.name = name
                 metric.alias = alias

@@ -18,8 +18,8 @@ _EARLY_MAX: Final = 256  # messages kept until the birth that they belong to
 _EARLY_BYTES_MAX: Final = 1_000_000
 _DEVICES_MAX: Final = 10_000
 _DEATHS: Final = 8  # how many deaths are remembered: births on their way may be overtaken by more than one
-_OVERTAKEN_MS: Final = 10_000  # a birth cannot be overtaken by one that was made so much later
-_ANSWER_MS: Final = 30_000  # a node whose death is in doubt must show itself within that time
+_OVERTAKEN_MS: Final = 10_000  # a birth this much newer cannot have overtaken another
+_ANSWER_MS: Final = 30_000  # time for a node to prove that it is alive after a doubtful death
 
 
 class _Raw(NamedTuple):
@@ -45,10 +45,10 @@ class NodeView:
         self._owners: dict[int, str | None] = {}  # alias -> the source that it belongs to
         self._birth_digest: int | None = None
         self._birth_at = 0
-        self._before: dict[str | None, Source] = {}  # as the birth before named things, for what comes late
+        self._before: dict[str | None, Source] = {}  # the previous birth's tables, for late data
         self._before_at = 0
         self._dead: deque[int | None] = deque(maxlen=_DEATHS)  # bdSeqs of deaths without a birth since
-        self._suspect: int | None = None  # digest of a birth that was not believed
+        self._suspect: int | None = None  # digest of a rejected birth
         self._early: deque[_Raw] = deque()
         self._early_bytes = 0
         self._early_since: int | None = None
@@ -153,9 +153,9 @@ class NodeView:
         bd_seq = bd_seq_of(decode(data).metrics)
         self._dead.append(bd_seq)
         if not self.node.online:
-            return []  # twice is no fault: an explicit death and the will
+            return []  # a duplicate is normal: an explicit death, then the will
         if bd_seq != self.bd_seq and bd_seq is not None and self.bd_seq is not None:
-            # Of an earlier session. Or the node gives its will another number than its births: it must show itself.
+            # From an earlier session, or the will's bdSeq never matches the births. The node must prove it is alive.
             self._doubt_since = now
             self.wants_rebirth = True
             return [Refused(str(topic), f"bdSeq {bd_seq} does not match the current birth's {self.bd_seq}")]
@@ -165,7 +165,7 @@ class NodeView:
         if not self.node.online:
             return []
         actions: list[Action] = []
-        while self.order.since is not None:  # what waits was sent before this
+        while self.order.since is not None:  # the buffered messages precede this one
             actions += self._give_up(now)
         self._doubt_since = None
         self.node.online, self.node.at = False, now

@@ -8,9 +8,9 @@ from typing import final
 
 from sparkplug._republish.birth_history import BirthHistory
 from sparkplug._republish.device_values import DeviceValues
+from sparkplug._republish.sequences import Sequences
 from sparkplug.actions import Action
 from sparkplug.model import Metric, PropertySet
-from sparkplug.sequences import Sequences
 from sparkplug.topic import NodeId
 
 

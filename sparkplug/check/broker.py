@@ -83,7 +83,7 @@ class BrokerWatch:
             elif message.qos > qos:
                 verdicts.unmet(f"{message.topic}: QoS {message.qos}, published at {qos}", "conformance-mqtt-qos1")
         elif not self._on_will_delivered(message, at) and message.topic not in self._retained:
-            return  # of before the watching began
+            return  # published before the check began
         if message.retain:
             kept = self._retained.get(message.topic)
             good = kept is not None and kept.holds(message.payload, at, self._grace_ms)

@@ -74,7 +74,7 @@ class EdgeWatch:
         self._owed: set[str] = set()  # devices whose DBIRTH must follow a rebirth
         self._primary: StateTopic | None = None
         self._said: state.State | None = None  # the last valid STATE of the primary host
-        self._reasons = ""  # why what was read of hosts until now does not allow a birth
+        self._reasons = ""  # why the STATE messages so far do not allow a birth
         self._offline_at: int | None = None
         self._stale_offline = False
         self._left: str | None = None  # the server that was left because the primary host is offline

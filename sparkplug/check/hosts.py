@@ -13,7 +13,7 @@ from sparkplug.check.verdicts import Verdicts
 from sparkplug.sequence import SEQ_COUNT
 from sparkplug.topic import MessageType, NodeId, StateTopic, Topic
 
-_NOW_MS: Final = 60_000  # how far a time of now may be from the time at which it is seen
+_NOW_MS: Final = 60_000  # tolerance of a timestamp that should be current
 _TOPIC: Final = "host-topic-phid"
 _FLOW: Final = "message-flow-phid-sparkplug"
 _APP: Final = "operational-behavior-host-application"

@@ -5,7 +5,7 @@ from typing import Final, final
 
 PREFIX: Final = "tck-id-"
 
-# Below a role in brackets: a level and what is required, then the ids that come to that.
+# Under each [role]: a level and a summary, then the ids that it covers.
 _TABLE: Final = """
 [payload]
 MUST topics are spBv1.0/GROUP/TYPE/NODE[/DEVICE]

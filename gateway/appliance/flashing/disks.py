@@ -14,7 +14,7 @@ from gateway.util.units import size
 _COLUMNS: Final = (
     "NAME,PATH,TYPE,SIZE,RM,RO,HOTPLUG,TRAN,VENDOR,MODEL,SERIAL,MOUNTPOINTS,PARTUUID,UUID,LABEL,PARTLABEL,PKNAME"
 )
-# who has one of these mounted is the running system, whatever else is on the disk
+# a disk with one of these mounts is the system disk
 _SYSTEM: Final = frozenset(
     ("/", "/usr", "/boot", "/boot/efi", "/boot/firmware", "/efi", "/etc", "/home", "/var", "/data", "[SWAP]")
 )

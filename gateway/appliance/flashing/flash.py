@@ -18,7 +18,7 @@ from gateway.appliance.flashing.unpack import ImageError, Unpacked
 from gateway.util.units import size
 
 CHUNK_BYTES: Final = 4 << 20
-# What a boot begins with is written last: a disk whose writing was cut short boots nothing, rather than half of it.
+# The boot sectors are written last, so that an interrupted write leaves a disk that does not boot.
 HEAD_BYTES: Final = 1 << 20
 _SYNC_BYTES: Final = 32 << 20  # in the page cache at most twice: the rate that is shown is that of the disk
 _BLKFLSBUF: Final = 0x1261
