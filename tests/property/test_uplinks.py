@@ -19,6 +19,10 @@ def test_in_memory(seed: int) -> None:
     in_memory(seed)
 
 
+def test_a_kill_while_the_publisher_has_many_open_handshakes() -> None:
+    in_memory(608)
+
+
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 @pytest.mark.parametrize("topology", ["one broker", "balancer"])
 @pytest.mark.parametrize("between", ["nothing", "kill"])

@@ -50,10 +50,17 @@ class Client(Endpoint):
         self.got = defaultdict(list) if got is None else got
         self.ready = asyncio.Event()
         self._sent: dict[int, bytes] = {}
+        self._released: dict[int, None] = {}  # packet ids that wait for their PUBCOMP
 
     def connection_made(self, transport) -> None:
         super().connection_made(transport)
         self.send(mqtt.Connect(4, self.name, self.clean, 0))
+
+    def resume(self, previous: "Client") -> None:
+        """Continue a session: repeat its PUBRELs [MQTT-4.4.0-1], and reuse none of its packet ids [MQTT-2.3.1-2]."""
+        self._sent, self._released = previous._sent, previous._released
+        for packet_id in self._released:
+            self.send(mqtt.Ack(mqtt.PUBREL, packet_id))
 
     def publish(self, topic: str, payload: bytes, qos: int) -> None:
         packet_id = len(self._sent) + 1
@@ -72,7 +79,10 @@ class Client(Endpoint):
         elif p.type in (mqtt.PUBACK, mqtt.PUBREC):
             self.acknowledged.add(self._sent[p.packet_id])
             if p.type == mqtt.PUBREC:
+                self._released[p.packet_id] = None
                 self.send(mqtt.Ack(mqtt.PUBREL, p.packet_id))
+        elif p.type == mqtt.PUBCOMP:
+            del self._released[p.packet_id]
 
 
 class Session:

@@ -75,7 +75,7 @@ class Run:
         self.uplink = scenario.uplink(self.ports)
         self.centres = [await self._client(one, "centre", ("line/#", UP_COMMAND)) for one in self.brokers]
         self.gateway = await world.gateway(self.uplink)
-        await self._connect_machine()
+        self.machine = await self._connect_machine()
         await asyncio.sleep(1)
         async with asyncio.timeout(60):
             while not self.record.answered:  # noqa: ASYNC110
@@ -89,8 +89,8 @@ class Run:
         await asyncio.wait_for(client.ready.wait(), 60)
         return client
 
-    async def _connect_machine(self) -> None:
-        self.machine = await self._client(self.gateway.connect, "machine", ("order/#", DOWN_COMMAND), clean=False)
+    async def _connect_machine(self) -> Client:
+        return await self._client(self.gateway.connect, "machine", ("order/#", DOWN_COMMAND), clean=False)
 
     async def _step(self, step: int) -> None:
         def publish(clients: list[Client], topic: str, payload: str) -> None:
@@ -122,7 +122,9 @@ class Run:
         if kind == "kill":
             async with self._managing:
                 await self.gateway.restart()
-                await self._connect_machine()
+                machine = await self._connect_machine()
+                machine.resume(self.machine)
+                self.machine = machine
                 self.excused.append(now())
         elif kind == "edit":
             edits = [{"ack_timeout": 4}, {"max_inflight": 5}, {"addresses": self.uplink["addresses"][::-1]}]
