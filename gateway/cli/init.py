@@ -22,7 +22,7 @@ SERVER_NAME: Final = "gateway"
 
 
 def init(
-    user: Annotated[str, typer.Option(metavar="NAME", help="The first user, for a device to log in with.")] = "plc",
+    user: Annotated[str, typer.Option(metavar="NAME", help="Name of the first user, for a device.")] = "plc",
     password_file: PasswordFileOption = None,
     hosts: Annotated[
         list[str] | None,
@@ -31,7 +31,7 @@ def init(
     bind: Annotated[str, typer.Option(metavar="ADDRESS", help="The address to listen on.")] = "0.0.0.0",
     port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port without TLS.")] = 1883,
     tls_port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port with TLS.")] = 8883,
-    tls_only: Annotated[bool, typer.Option("--tls-only", help="Offer the port without TLS on loopback only.")] = False,
+    tls_only: Annotated[bool, typer.Option("--tls-only", help="Bind the plain MQTT port to loopback only.")] = False,
     rsa: Annotated[bool, typer.Option("--rsa", help="Use RSA keys, for clients that lack ECDSA.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,

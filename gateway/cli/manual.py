@@ -21,7 +21,7 @@ EXIT: Final = (
     ("0", "Success."),
     ("1", "Failure, or a negative result of a check such as acl check, config diff or size; doctor: warnings."),
     ("2", "Invalid usage or settings. The error names the file, key, value and allowed values."),
-    ("3", "The broker is not running or not responding; service status: the service is not active."),
+    ("3", "The broker is not running or not responding."),
     ("4", "doctor: errors, such as message loss during the outage."),
 )
 _ENVIRONMENT: Final = (
@@ -77,7 +77,7 @@ def _commands(group: Any, words: list[str]) -> Iterator[str]:
 
 def _argument(argument: Any) -> str:
     name = argument.metavar or argument.name.upper()
-    return name if argument.required or name.startswith("[") else f"[{name}]"
+    return (name if argument.required else f"[{name}]") + ("" if argument.nargs == 1 else "...")
 
 
 def _parameters(command: Any) -> Iterator[str]:

@@ -32,6 +32,7 @@ SOURCES: Final = {
     "reboot": "system.machine:reboot", "restart": "system.machine:restart",
 }  # fmt: skip
 LINUX_ONLY: Final = ("init", "run", "web", "service", "appliance", "image", "consume")
+_PLACEHOLDERS: Final = {"int": "N", "float": "NUMBER", "path": "PATH", "Path": "PATH", "file": "FILE", "dir": "FOLDER"}
 _PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}
 
 
@@ -61,6 +62,10 @@ class Commands(TyperGroup):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.commands = _LazyCommands()  # type: ignore[assignment]
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        _name_values(self)  # Typer adds the completion options after __init__
+        super().format_help(ctx, formatter)
 
     def list_commands(self, ctx: Any) -> list[str]:
         return list(self.commands)
@@ -92,17 +97,27 @@ def _load(name: str) -> Any:
         if first == name and isinstance(command, TyperGroup) == bool(rest):
             described = command.commands[rest] if rest else command
             described.help += f"\n\nExample: forebay {path} {arguments}"
-    _name_values(command)
+    for one in (command, *_below(command)):
+        _name_values(one)
     return command
 
 
-def _name_values(command: Any) -> None:
-    """Keep Python's type names out of the help: a flag takes no value, and a repeatable option takes one at a time."""
-    for option in command.params:
-        if option.param_type_name == "option" and option.metavar is None and (option.is_flag or option.multiple):
-            option.metavar = "" if option.is_flag else "VALUE"
+def _below(command: Any) -> Iterator[Any]:
     for inner in getattr(command, "commands", {}).values():
-        _name_values(inner)
+        yield inner
+        yield from _below(inner)
+
+
+def _name_values(command: Any) -> None:
+    """Replace the Python types that Typer shows in the help, such as ``<list[str]>``, by placeholders."""
+    ctx = typer.Context(command)
+    for parameter in command.get_params(ctx):  # with --help
+        label = parameter.display_type(ctx).strip("<>").removeprefix("list[").removesuffix("]")
+        choices = label if parameter.type_descriptor.is_choice else ""
+        if parameter.param_type_name == "argument":
+            parameter.display_type_rich = lambda ctx, choices=choices: choices  # its name is its placeholder
+        elif parameter.metavar is None:
+            parameter.metavar = "" if parameter.is_flag else choices or _PLACEHOLDERS.get(label.split()[0], "VALUE")
 
 
 def _single(name: str, function: Any, **options: Any) -> Any:

@@ -46,7 +46,7 @@ def from_toml(value: str) -> Any:
 def set_(
     assignments: Annotated[
         list[str],
-        typer.Argument(metavar="KEY=VALUE...", show_default=False, autocompletion=completion.assignments),
+        typer.Argument(metavar="KEY=VALUE", show_default=False, autocompletion=completion.assignments),
     ],
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
@@ -67,7 +67,7 @@ def set_(
 
 
 def unset(
-    names: Annotated[list[str], typer.Argument(metavar="KEY...", show_default=False, autocompletion=completion.keys)],
+    names: Annotated[list[str], typer.Argument(metavar="KEY", show_default=False, autocompletion=completion.keys)],
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
@@ -93,7 +93,7 @@ def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> No
 
 
 def rollback(
-    to: Annotated[str, typer.Argument(metavar="[NAME]", help="Version from config history (default: newest).")] = "",
+    to: Annotated[str, typer.Argument(metavar="NAME", help="Version from config history (default: newest).")] = "",
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
@@ -103,7 +103,7 @@ def rollback(
 
 
 def dismiss(config: ConfigOption = None, as_json: JsonOption = False) -> None:
-    """Stop reporting the card's present errors, and a change that was undone at a start."""
+    """Dismiss the current reports of card errors and of settings changes that were undone at start-up."""
     say(as_json, "dismissed", **gateway_at(config, None).call(operations.dismiss))
 
 

@@ -35,23 +35,23 @@ def add(
         str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
     ] = "",
     stand_in: Annotated[
-        bool, typer.Option("--stand-in", help="Keep the nodes of this primary host publishing while it is away.")
+        bool, typer.Option("--stand-in", help="Report this primary host online while it is offline.")
     ] = False,
     decoded: Annotated[
         bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
     ] = False,
     payload: Annotated[
-        str, typer.Option(metavar="json|number|text", help="What Telegraf parses the payloads as.")
+        str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.")
     ] = "json",
     tls: Annotated[
         bool | None,
         typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener."),
     ] = None,
     max_inflight: Annotated[
-        int | None, typer.Option(min=1, max=65_535, help="Messages that this collector may leave unacknowledged.")
+        int | None, typer.Option(min=1, max=65_535, help="Maximum unacknowledged messages for this collector.")
     ] = None,
     drain_rate: Annotated[
-        int | None, typer.Option(min=0, max=1_000_000, help="Messages per second while it catches up; 0 = unlimited.")
+        int | None, typer.Option(min=0, max=1_000_000, help="Backlog messages per second; 0 = unlimited.")
     ] = None,
     outage: OutageOption = "8h",
     config: ConfigOption = None,

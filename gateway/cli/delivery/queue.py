@@ -65,7 +65,7 @@ ClientArgument = Annotated[
 ]
 PositionsOption = Annotated[
     list[int] | None,
-    typer.Option("--position", min=1, help="Only the message at this position, as listed; may be repeated."),
+    typer.Option("--position", min=1, help="Select the message at this position of queue peek; may be repeated."),
 ]
 
 

@@ -54,7 +54,9 @@ def probe(
     settle: SettleOption = 10.0,
     outage: OutageOption = 20.0,
     out: Annotated[Path | None, typer.Option("--out", "-o", help="Profile file to write (default: NAME.toml).")] = None,
-    force: Annotated[bool, typer.Option("--force", help="Overwrite a foreign or edited file.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Overwrite a file that was edited or is not from a probe.")
+    ] = False,
     install: Annotated[bool, typer.Option(help="Install the profile on the gateway, where it applies at once.")] = True,
     yes: Annotated[
         bool, typer.Option("--yes", help="Disrupt the device without asking, and skip manual steps.")

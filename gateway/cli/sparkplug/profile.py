@@ -70,7 +70,7 @@ def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = Non
 
 @app.command()
 def check(
-    files: Annotated[list[Path], typer.Argument(metavar="FILE...", show_default=False)], as_json: JsonOption = False
+    files: Annotated[list[Path], typer.Argument(metavar="FILE", show_default=False)], as_json: JsonOption = False
 ) -> None:
     """Validate profile files. Exit code 2 if any is invalid."""
     found = [(path, _faults(path)) for path in files]
@@ -95,7 +95,7 @@ def _faults(path: Path) -> list[str]:
 
 @app.command()
 def match(
-    node: Annotated[str, typer.Argument(metavar="[GROUP/NODE]", help="A node that the running broker knows.")] = "",
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="A node that the running broker knows.")] = "",
     client_id: Annotated[str, typer.Option("--client-id", help="The MQTT client id.")] = "",
     make: Annotated[str, typer.Option("--make", help="Properties/Hardware Make of its birth.")] = "",
     model: Annotated[str, typer.Option("--model", help="Properties/Hardware Model of its birth.")] = "",

@@ -72,14 +72,16 @@ SourceOption = Annotated[
     typer.Option("--source", metavar="GROUP[/NODE]", help="Republish only this group or node; may be repeated."),
 ]
 RateOption = Annotated[
-    float, typer.Option("--rate", min=0, help="Backlog messages per second beyond those that arrive; 0 = no limit.")
+    float, typer.Option("--rate", min=0, help="Backlog messages per second on top of the live traffic; 0 = no limit.")
 ]
 LiveOption = Annotated[
     float, typer.Option("--live", min=0, help="Messages older than this many seconds count as backlog.")
 ]
 WindowOption = Annotated[
     float,
-    typer.Option("--replay-window", min=0, help="With --primary-host: seconds of data to send again after its loss."),
+    typer.Option(
+        "--replay-window", min=0, help="With --primary-host: seconds of data to resend when the host returns."
+    ),
 ]
 RetryOption = Annotated[
     float | None,

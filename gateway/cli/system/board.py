@@ -31,7 +31,7 @@ def board_command(
     name: Annotated[
         str,
         typer.Argument(
-            metavar="[NAME]", help="Board to show (default: this machine).", show_default=False, autocompletion=names
+            metavar="NAME", help="Board to show (default: this machine).", show_default=False, autocompletion=names
         ),
     ] = "",
     as_list: Annotated[bool, typer.Option("--list", help="List the known boards.")] = False,

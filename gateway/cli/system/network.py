@@ -46,7 +46,9 @@ def set_(
     ssid: Annotated[str, typer.Option(help="Wi-Fi network; its password comes from --password-file.")] = "",
     country: Annotated[str, typer.Option(help="Wi-Fi country code, such as DE.")] = "",
     password_file: PasswordFileOption = None,
-    revert_after: Annotated[int, typer.Option(metavar="SECONDS", min=20, max=3600, help="Time to confirm.")] = 120,
+    revert_after: Annotated[
+        int, typer.Option(metavar="SECONDS", min=20, max=3600, help="Revert unless confirmed within this time.")
+    ] = 120,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,

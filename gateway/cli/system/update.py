@@ -26,7 +26,7 @@ ROOT = Path("/")
 app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
 
 SourceArgument = Annotated[
-    str, typer.Argument(metavar="[SOURCE]", help="Bundle file, URL, or locally a folder (default: a USB stick).")
+    str, typer.Argument(metavar="SOURCE", help="Bundle file, URL, or locally a folder (default: a USB stick).")
 ]
 RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of the appliance.")]
 NoRollbackOption = Annotated[

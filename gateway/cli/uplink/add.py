@@ -34,7 +34,7 @@ def add(
     addresses: Annotated[
         list[str],
         typer.Argument(
-            metavar="ADDRESS...", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order.", show_default=False
+            metavar="ADDRESS", help="mqtt://, mqtts://, ws:// or wss:// URLs, in failover order.", show_default=False
         ),
     ],
     out: Annotated[Filters, typer.Option("--out", metavar="FILTER", help="Send these topics; may be repeated.")] = None,

@@ -21,7 +21,7 @@ def check_uplink(
     topics: Annotated[
         list[str] | None,
         typer.Option(
-            "--publish", metavar="TOPIC", help="Also send an empty message as this local topic would be sent."
+            "--publish", metavar="TOPIC", help="Also send an empty message on this local topic, mapped by the rules."
         ),
     ] = None,
     config: ConfigOption = None,

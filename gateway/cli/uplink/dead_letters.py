@@ -56,7 +56,7 @@ def replay(
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Queue an uplink's dead letters for it again. Local subscribers do not get them a second time."""
+    """Move an uplink's dead letters back to its queue. Local subscribers do not get them a second time."""
     gateway = gateway_at(config, data_dir)
     moved = sum(gateway.call(queues.requeue, queue, positions or None) for queue in _queues(gateway, name))
     say(as_json, f"{shown(name)}: {moved} dead letters queued again", name=name, requeued=moved)

@@ -1,9 +1,12 @@
 """Task groups and examples in the help."""
 
+import re
 import shlex
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import typer
 from typer.main import get_command
 
 from gateway.cli.help import EXAMPLES, GROUPS
@@ -26,3 +29,24 @@ def test_example_is_in_the_help_and_parses(path: str) -> None:
         command = command.commands[name]
     assert command.help.count(f"Example: forebay {path} ") == 1
     command.make_context(path, shlex.split(EXAMPLES[path]))
+
+
+def help_records(command: Any) -> Iterator[str]:
+    """Yield the name and value column of every parameter. Rendering all pages would take ten seconds."""
+    ctx = typer.Context(command)
+    yield from (record[0] for one in command.get_params(ctx) if (record := one.get_help_record(ctx)))
+    for inner in getattr(command, "commands", {}).values():
+        yield from help_records(inner)
+
+
+def test_no_help_page_shows_a_python_type(forebay: Forebay) -> None:
+    texts = [record for command in ROOT.commands.values() for record in help_records(command)]
+    assert len(texts) > 500
+    texts += [forebay(*words, "--help").out for words in ((), ("config",), ("config", "set"), ("uplink", "add"))]
+    assert [text for text in texts if re.search(r"<[a-z]|list\[", text)] == []
+
+
+def test_help_names_values_and_lists_choices(forebay: Forebay) -> None:
+    assert re.search(r"--config +-c +PATH ", forebay("queue", "peek", "--help").out)
+    assert re.search(r"--count +-n +N ", forebay("queue", "peek", "--help").out)
+    assert "tbmq|emqx|mosquitto" in forebay("config", "import", "--help").out
