@@ -1,7 +1,6 @@
 """``forebay safe-mode``: show or leave safe mode."""
 
 import json
-from typing import Any
 
 import typer
 
@@ -19,7 +18,7 @@ app = typer.Typer(
 @app.command()
 def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
     """Show whether the gateway is in safe mode. Exit code 1 if it is."""
-    found: dict[str, Any] | None = gateway_at(config, data_dir).call(broker.status)["safe_mode"]
+    found = gateway_at(config, data_dir).call(broker.status)["safe_mode"]
     if as_json:
         typer.echo(json.dumps(found))
     elif found is None:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import Any, Final, final
 
 from gateway.commission.sizing import Load
+from gateway.status.broker import Status
+from gateway.status.sessions import SessionRow
 
 Row = Mapping[str, Any]
 
@@ -19,8 +21,8 @@ MOSTLY: Final = 0.8
 class Reading:
     """The broker's status and sessions at one time."""
 
-    status: Row
-    sessions: Sequence[Row]
+    status: Status
+    sessions: Sequence[SessionRow]
 
 
 @final

@@ -19,6 +19,7 @@ from gateway.core.status import report
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.packets import PUBACK, V5, Ack, Filter, Publish
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
+from gateway.status.sessions import SessionRow
 
 
 @final
@@ -221,7 +222,7 @@ class EnginePort:
 
     # administration
 
-    def row(self, now: int) -> dict[str, object] | None:
+    def row(self, now: int) -> SessionRow | None:
         """Return the writer's row of ``forebay sessions``."""
         s: Session | None = self._core.engine.writer
         return None if s is None else report.session_row(self._core, s, now, True)

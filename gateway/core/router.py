@@ -71,6 +71,8 @@ from gateway.mqtt.reasons import (
     UNSUPPORTED_PROTOCOL_VERSION,
     reason_name,
 )
+from gateway.status.broker import CoreStatus
+from gateway.status.sessions import SessionRow
 
 READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
 FLUSH_BYTES: Final = 4_194_304
@@ -482,10 +484,10 @@ class Router:
     def release_withheld(self, c: Channel) -> None:
         probe.release(self.core, c)
 
-    def status(self, now: int, brief: bool = False) -> dict[str, object]:
+    def status(self, now: int, brief: bool = False) -> CoreStatus:
         return report.status(self.core, now, brief)
 
-    def sessions(self, now: int) -> Iterator[dict[str, object]]:
+    def sessions(self, now: int) -> Iterator[SessionRow]:
         """Iterate over the sessions; safe across event-loop iterations."""
         return report.session_rows(self.core, now)
 
@@ -493,7 +495,7 @@ class Router:
         """List the sessions, which the caller must not change."""
         return list(self.core.sessions.values())
 
-    def longest(self, most: int, now: int) -> list[dict[str, object]]:
+    def longest(self, most: int, now: int) -> list[SessionRow]:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)
 
@@ -501,7 +503,7 @@ class Router:
         """Return the client and flow data for the doctor."""
         return facts(self.core, now)
 
-    def session(self, client_id: str, now: int) -> dict[str, object] | None:
+    def session(self, client_id: str, now: int) -> SessionRow | None:
         s = self.core.sessions.get(client_id)
         if s is not None:
             return report.session_row(self.core, s, now)

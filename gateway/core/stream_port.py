@@ -25,6 +25,7 @@ from gateway.core.session.lifecycle import end_session
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.mqtt.packets import Filter
+from gateway.status.sessions import SessionRow
 
 
 @final
@@ -189,10 +190,10 @@ class StreamPort:
             self._refused[s.sid] = self._refused.get(s.sid, 0) + 1
             s.settled -= 1
 
-    def row(self, name: str, now: int) -> dict[str, object]:
+    def row(self, name: str, now: int) -> SessionRow | None:
         """Return the stream's row of ``forebay sessions``."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
-        return {} if s is None else report.session_row(self._core, s, now)
+        return None if s is None else report.session_row(self._core, s, now)
 
     def hurry(self, now: int) -> None:
         """Request a commit at once. Unlike an urgent one, it is made even if it has only rows of the bridge."""

@@ -1,15 +1,15 @@
 """Findings about the certificates that the gateway presents, and the CAs and revocation lists that it trusts."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator
 
 from gateway.auth.certificates import WARN_S, kind_of
 from gateway.doctor.finding import ERROR, GATEWAY, WARNING, Finding
 from gateway.doctor.store import HERE
+from gateway.status.process import CertificateRow
 from gateway.util.units import span
 
 
-def check(rows: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+def check(rows: Iterable[CertificateRow]) -> Iterator[Finding]:
     """Judge the ``certificates`` of a status."""
     for row in rows:
         name, left = f"the {kind_of(row['name'])} {row['name']}", row["expires_in_s"]

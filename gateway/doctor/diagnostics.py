@@ -10,10 +10,18 @@ from typing import Any
 from gateway.core.base.limits import NEVER
 from gateway.doctor.snapshot import Gateway
 from gateway.settings.table import Settings
+from gateway.status.alarms import AlarmsStatus
+from gateway.status.broker import Status
+from gateway.status.process import SafeModeStatus
+from gateway.status.sparkplug import NodeRow
 
 
 def collect(
-    facts: Mapping[str, Any], status: Mapping[str, Any], settings: Settings, nodes: Iterable[dict[str, Any]]
+    facts: Mapping[str, Any],
+    status: Status,
+    settings: Settings,
+    nodes: Iterable[NodeRow],
+    alarms: AlarmsStatus | None = None,
 ) -> dict[str, Any]:
     """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""
     gateway = gateway_of(settings, status, facts)
@@ -31,14 +39,14 @@ def collect(
         "settings_faults": status.get("settings_faults", []),
         "uplinks": status["uplinks"],
         "replays": status.get("replays", ()),
-        "webhook": status.get("alarms", {}).get("webhook"),
+        "webhook": alarms and alarms["webhook"],
         "decoded": status.get("decoded"),
         "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),
     }
 
 
-def gateway_of(settings: Settings, status: Mapping[str, Any], facts: Mapping[str, Any]) -> Gateway:
+def gateway_of(settings: Settings, status: Status, facts: Mapping[str, Any]) -> Gateway:
     limits, store, counters = settings.limits(), status["store"], status["counters"]
     wear = status["wear"]
     messages = sum(counters[f"received_qos{qos}"] for qos in (0, 1, 2))
@@ -76,7 +84,7 @@ def gateway_of(settings: Settings, status: Mapping[str, Any], facts: Mapping[str
     )
 
 
-def _safe_mode(found: Mapping[str, Any] | None) -> str:
+def _safe_mode(found: SafeModeStatus | None) -> str:
     if found is None:
         return ""
     return f"after {found['crashes']} crashes" + (", with the last good settings" if found["last_good"] else "")

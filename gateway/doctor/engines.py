@@ -1,14 +1,14 @@
 """Check the availability and durability of an external log engine."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
 from gateway.doctor.finding import AWAY_TOO_LONG, GATEWAY, NOTE, POWER_CUT, WARNING, Finding
+from gateway.status.engine import EngineLog, EngineStatus, ExternalEngine
 
 HERE = "this gateway"
 
 
-def check(engine: Mapping[str, Any]) -> Iterator[Finding]:
+def check(engine: EngineStatus) -> Iterator[Finding]:
     if "state" not in engine:
         return
     name, log = engine["name"], engine.get("log") or {}
@@ -45,7 +45,7 @@ def check(engine: Mapping[str, Any]) -> Iterator[Finding]:
         yield from _kafka(log, machine)
 
 
-def _delivery(engine: Mapping[str, Any], log: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+def _delivery(engine: ExternalEngine, log: EngineLog, machine: str) -> Iterator[Finding]:
     name = engine["name"]
     for one in engine.get("applications", ()):
         if one.get("error") and engine["state"] != "down":
@@ -72,7 +72,7 @@ def _delivery(engine: Mapping[str, Any], log: Mapping[str, Any], machine: str) -
         )  # fmt: skip
 
 
-def _kafka(log: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+def _kafka(log: EngineLog, machine: str) -> Iterator[Finding]:
     if log.get("replicas") == 1:
         yield Finding(
             "engine_one_replica", WARNING, "the application topics have only one replica",

@@ -39,9 +39,10 @@ _DROP_SETTINGS: Final = {
 
 
 def check(case: Case) -> Iterator[Finding]:
-    yield from store.check(case.snapshot.store)
-    yield from store.old_copies(case.snapshot.store)
-    yield from pacing.check(case.snapshot.store)
+    if case.snapshot.store:
+        yield from store.check(case.snapshot.store)
+        yield from store.old_copies(case.snapshot.store)
+        yield from pacing.check(case.snapshot.store)
     yield from settings_faults.check(case.snapshot.settings_faults)
     yield from certificates.check(case.snapshot.certificates)
     yield from _disk(case)
@@ -96,7 +97,7 @@ def _disk(case: Case) -> Iterator[Finding]:
         return
     leaf, pages = pages_of(row_bytes(Load(rate=rate, payload=gateway.message_bytes), 1))
     size: float = leaf + pages * PAGE  # alone in its commit, the most that it takes
-    if share := case.snapshot.store.get("stored_share"):
+    if case.snapshot.store and (share := case.snapshot.store.get("stored_share")):
         size = min(size, share * (gateway.message_bytes + RECORD_BYTES))
     room = gateway.store_max - gateway.store_used
     lasts, wanted = max(0.0, room / (rate * size)), rate * size * case.ask.outage_s

@@ -1,10 +1,11 @@
 """The finding about commit pacing. ``forebay status`` shows it too."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from gateway.doctor.finding import GATEWAY, WARNING, Finding
 from gateway.doctor.store import HERE
+from gateway.status.store import PacingStatus, StoreStatus
 from gateway.system.commit_pacer import life_text
 from gateway.util.units import size
 
@@ -13,14 +14,15 @@ RETAINED_SHARE: Final = 0.5  # of the commits, from which retained traffic count
 RETAINED_REMEDY: Final = 'store.retained_interval = "10s", if a crash may cost the last 10 s of retained values'
 
 
-def is_retained_traffic(store: Mapping[str, Any]) -> bool:
+def is_retained_traffic(store: StoreStatus | None) -> bool:
     """Tell whether retained messages cause most commits."""
-    return bool((store.get("pacing") or {}).get("retained_share", 0) >= RETAINED_SHARE)
+    pacing = store.get("pacing") if store else None
+    return pacing is not None and pacing.get("retained_share", 0) >= RETAINED_SHARE
 
 
-def check(store: Mapping[str, Any]) -> Iterator[Finding]:
+def check(store: StoreStatus) -> Iterator[Finding]:
     """Judge the ``store`` object of a status. An older gateway sends no ``pacing``, or only a part of it."""
-    pacing = store.get("pacing")
+    pacing: PacingStatus | None = store.get("pacing")
     if not pacing:
         return
     if pacing["limited"] and pacing["interval_ms"]:
@@ -36,7 +38,7 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
         remedy += "remove store.commit_interval_ms"
     else:
         what += life_text(pacing.get("life_s"))
-        why = f"the flash wear allowance is spent; {size(pacing['earned_day_bytes'])} a day are added to it"
+        why = f"the flash wear allowance is spent; {size(pacing['earned_day_bytes'] or 0)} a day are added to it"
         remedy += "use storage with more endurance and set store.endurance"
     if is_retained_traffic(store):
         why += "; most commits save retained messages"

@@ -1,11 +1,12 @@
 """Report uplinks and local clients whose messages do not move."""
 
 import shlex
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from gateway.doctor.finding import COLLECTOR, ERROR, GATEWAY, PUBLISHER, WARNING, Finding
 from gateway.doctor.snapshot_index import Case
+from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import span
 
 HERE: Final = "this gateway"
@@ -23,17 +24,17 @@ def check(case: Case) -> Iterator[Finding]:
     yield from _clients(case)
 
 
-def _operation(uplink: Mapping[str, Any]) -> Iterator[Finding]:
+def _operation(uplink: UplinkStatus) -> Iterator[Finding]:
     name, stuck_s = uplink["name"], uplink.get("no_progress_s") or 0
     if uplink["state"] == "orphaned":
         yield Finding(
-            "uplink_orphaned", ERROR, f"nothing sends the backlog of the former uplink {name}", uplink["error"],
-            "forebay uplink list", GATEWAY, HERE,
+            "uplink_orphaned", ERROR, f"nothing sends the backlog of the former uplink {name}",
+            uplink["error"] or "", "forebay uplink list", GATEWAY, HERE,
         )  # fmt: skip
-    if uplink.get("takeovers"):
+    if takeovers := uplink.get("takeovers"):
         yield Finding(
             "uplink_taken_over", ERROR, f"the uplink {name} keeps losing its session {uplink['remote_client_id']}",
-            uplink["takeovers"], "client_id here, and in gateways with a copy of these settings or this data folder",
+            takeovers, "client_id here, and in gateways with a copy of these settings or this data folder",
             GATEWAY, HERE,
         )  # fmt: skip
     explained = uplink["state"] in ("paused", "stalled", "refused") or uplink.get("blocked")
@@ -45,17 +46,18 @@ def _operation(uplink: Mapping[str, Any]) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _state(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
     name, error = uplink["name"], uplink.get("error") or uplink.get("last_error") or "no reason was given"
-    if uplink.get("blocked") and uplink.get("rejecting"):
+    blocked = uplink.get("blocked")
+    if blocked and uplink.get("rejecting"):
         yield Finding(
             "uplink_rejected", ERROR, f"the remote broker accepts no message from the uplink {name}",
-            uplink["blocked"], f"{PERMISSIONS}, its quotas, and the uplink's remote_prefix, qos and preset",
+            blocked, f"{PERMISSIONS}, its quotas, and the uplink's remote_prefix, qos and preset",
             COLLECTOR, machine,
         )  # fmt: skip
-    elif uplink.get("blocked"):
+    elif blocked:
         yield Finding(
-            "uplink_blocked", WARNING, f"the queue of the uplink {name} does not move", uplink["blocked"],
+            "uplink_blocked", WARNING, f"the queue of the uplink {name} does not move", blocked,
             f"the remote broker's log; forebay queue peek '$uplink/{name}' shows the message", COLLECTOR, machine,
         )  # fmt: skip
     elif uplink["state"] == "stalled" and (uplink.get("queue_messages") or uplink.get("inflight")):
@@ -86,7 +88,7 @@ def _state(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _losses(uplink: Mapping[str, Any], machine: str) -> Iterator[Finding]:
+def _losses(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
     name = uplink["name"]
     for topic, code in (uplink.get("denied") or {}).items():
         yield Finding(

@@ -1,14 +1,15 @@
 """Check the Sparkplug replays: those of uplinks, and the one for a directly connected primary host."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from gateway.doctor.finding import GATEWAY, NOTE, WARNING, Finding
+from gateway.status.sparkplug import ReplayRow
 
 HERE: Final = "this gateway"
 
 
-def check(replays: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+def check(replays: Iterable[ReplayRow]) -> Iterator[Finding]:
     for row in replays:
         name = f"uplink {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
         table = "uplink.sparkplug" if row["uplink"] else "primary_host"
@@ -42,7 +43,7 @@ def check(replays: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _delivery(row: Mapping[str, Any], name: str, table: str) -> Iterator[Finding]:
+def _delivery(row: ReplayRow, name: str, table: str) -> Iterator[Finding]:
     waits = f"about {row['backlog']} messages wait on disk"
     if row.get("ignored_state"):
         kept = "all data stays queued until a valid STATE arrives" if row["host_in_doubt"] else waits

@@ -31,7 +31,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
         certificates=tuple(told.get("certificates", ())),
         settings_faults=tuple(told.get("settings_faults", ())),
-        store=told.get("store", {}),
+        store=told.get("store"),
         uplinks=tuple(told["uplinks"]),
         replays=tuple(told.get("replays", ())),
         webhook=told.get("webhook"),

@@ -1,12 +1,13 @@
 """Findings about card entries and settings that are not in effect."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from gateway.doctor.finding import ERROR, GATEWAY, Finding
 from gateway.doctor.store import HERE
+from gateway.status.process import SettingsFault
 
 
-def check(rows: Iterable[Mapping[str, str]]) -> Iterator[Finding]:
+def check(rows: Iterable[SettingsFault]) -> Iterator[Finding]:
     """Judge the ``settings_faults`` of a status."""
     for row in rows:
         if row["source"] == "card":

@@ -5,6 +5,12 @@ from dataclasses import dataclass, field
 from typing import Any, final
 
 from gateway.settings.groups.collector import CollectorRule
+from gateway.status.alarms import WebhookStatus
+from gateway.status.engine import EngineStatus, LocalEngine
+from gateway.status.process import CertificateRow, SettingsFault
+from gateway.status.sparkplug import DecodedStatus, ReplayRow
+from gateway.status.store import StoreStatus
+from gateway.status.uplinks import UplinkStatus
 
 
 @final
@@ -139,14 +145,14 @@ class Snapshot:
     routes_left_out: int = 0
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
     nodes: tuple[Mapping[str, Any], ...] = ()  # of the Sparkplug bridge
-    certificates: tuple[Mapping[str, Any], ...] = ()  # as in the status
-    settings_faults: tuple[Mapping[str, str], ...] = ()  # likewise
-    store: Mapping[str, Any] = field(default_factory=dict)  # as in the status
-    uplinks: tuple[Mapping[str, Any], ...] = ()
-    replays: tuple[Mapping[str, Any], ...] = ()  # as in the status
-    webhook: Mapping[str, Any] | None = None  # as in forebay alarms
-    decoded: Mapping[str, Any] | None = None  # as in the status
-    engine: Mapping[str, Any] = field(default_factory=dict)  # of the log of the applications, where that is not here
+    certificates: tuple[CertificateRow, ...] = ()
+    settings_faults: tuple[SettingsFault, ...] = ()
+    store: StoreStatus | None = None  # an older gateway sends none
+    uplinks: tuple[UplinkStatus, ...] = ()
+    replays: tuple[ReplayRow, ...] = ()
+    webhook: WebhookStatus | None = None
+    decoded: DecodedStatus | None = None
+    engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))
 
 
 @final

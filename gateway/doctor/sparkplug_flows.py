@@ -3,13 +3,14 @@
 The specification requires clean sessions and QoS 0 of hosts and edge nodes, so every remedy is a gateway setting.
 """
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.finding import COLLECTOR_AWAY, ERROR, GATEWAY, GATEWAY_KILLED, WARNING, Finding
 from gateway.doctor.snapshot_index import Case
+from gateway.status.sparkplug import DecodedStatus
 
 HERE: Final = "this gateway"
 DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")
@@ -52,7 +53,7 @@ def _plain_uplinks(case: Case) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _decoded(row: Mapping[str, Any]) -> Iterator[Finding]:
+def _decoded(row: DecodedStatus) -> Iterator[Finding]:
     if row["error"]:
         yield Finding(
             "decoded_waiting", WARNING, f"{row['queued']} Sparkplug messages wait to be decoded", row["error"],

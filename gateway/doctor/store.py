@@ -1,9 +1,10 @@
 """Findings about a store that is filling up or cannot be read. ``forebay status`` shows them too."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from gateway.doctor.finding import ERROR, GATEWAY, WARNING, Finding
+from gateway.status.store import StoreStatus
 from gateway.util.units import size, span
 
 HERE: Final = "this gateway"
@@ -20,9 +21,9 @@ _SHARES: Final = {
 }
 
 
-def check(store: Mapping[str, Any]) -> Iterator[Finding]:
+def check(store: StoreStatus) -> Iterator[Finding]:
     """Judge the ``store`` object of a status. An older gateway sends none of the fields that matter here."""
-    if "when_full" not in store:
+    if not store.get("when_full"):
         return
     yield from _quota(store)
     for key, (name, remedy) in _SHARES.items():
@@ -40,7 +41,7 @@ def check(store: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding("store_read_errors", ERROR, what, why, "replace the disk", GATEWAY, HERE)
 
 
-def old_copies(store: Mapping[str, Any]) -> Iterator[Finding]:
+def old_copies(store: StoreStatus) -> Iterator[Finding]:
     if copies := store.get("old_copies"):
         names = ", ".join(copy["name"] for copy in copies[-_COPIES_SHOWN:])
         what = f"old copies of the database take {size(sum(copy['bytes'] for copy in copies))}: {names}"
@@ -48,7 +49,7 @@ def old_copies(store: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding("store_old_copies", WARNING, what, why, "delete them from the data folder", GATEWAY, HERE)
 
 
-def _quota(store: Mapping[str, Any]) -> Iterator[Finding]:
+def _quota(store: StoreStatus) -> Iterator[Finding]:
     name = ", then ".join(store["evict_from"]) or "the largest queue"
     remedy = f"connect {name}, or forebay sessions remove if it is not needed, or raise store.max_bytes"
     why = f'store.when_full is "{store["when_full"]}"'

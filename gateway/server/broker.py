@@ -39,6 +39,7 @@ from gateway.services.base import Context
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.registry import Services
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
+from gateway.status.process import ProcessStatus
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import JOURNALED
 from gateway.store.driver import StoreDriver
@@ -294,7 +295,7 @@ class Broker:
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._services.configure(settings)
 
-    def _own_status(self, now: int) -> dict[str, Any]:
+    def _own_status(self, now: int) -> ProcessStatus:
         return {
             **self._faults.report(),
             "board": self._board_name,

@@ -7,12 +7,13 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.appliance import facts
 from gateway.auth import renewal, trust
 from gateway.auth.certificates import read_chain
 from gateway.settings.table import Settings
+from gateway.status.process import CertificateFile, CertificateRow
 from gateway.system.addresses import addresses
 from gateway.system.clock import ntp_synchronised
 from gateway.util.log import Log
@@ -39,7 +40,7 @@ class CertificateWatch:
         self._settings = settings
         self._log = log
         self._names = names
-        self._rows: list[dict[str, Any]] = []
+        self._rows: list[CertificateFile] = []
         self._error = ""  # of the last renewal
         self._retry_at = 0.0
         self._logged: set[str] = set()
@@ -52,10 +53,7 @@ class CertificateWatch:
         if self._task is not None:
             self._task.cancel()
 
-    def report(self) -> list[dict[str, Any]]:
-        """List ``name``, ``file``, ``not_after`` (UTC seconds), ``expires_in_s``, ``renews``, ``error``
-        (of the renewal), and the fields of ``Trust``.
-        """
+    def report(self) -> list[CertificateRow]:
         now = time.time_ns() // 1_000_000_000
         return [{**row, "expires_in_s": row["not_after"] - now} for row in self._rows]
 
@@ -94,23 +92,23 @@ class CertificateWatch:
         names = self._names()
         return names if renewal.is_due(folder, path, names, time.time_ns() // 1_000_000, ntp_synchronised()) else None
 
-    def _read(self, settings: Settings) -> Iterator[dict[str, Any]]:
+    def _read(self, settings: Settings) -> Iterator[CertificateFile]:
         for name, path in _configured(settings):
             if chain := read_chain(path):
                 own = name == "tls.cert" and renewal.is_own(settings.data_dir / "ca", path, time.time_ns() // 1_000_000)
                 not_after = min(certificate.not_after for certificate in chain)
-                error = self._error if own else ""
-                yield {
-                    "name": name,
-                    "file": str(path),
-                    "renews": own,
-                    "error": error,
-                    **trust.Trust(not_after)._asdict(),
-                }
+                yield _row(name, path, trust.Trust(not_after), own, self._error if own else "")
             else:  # the certificate that was loaded is still in use
                 yield from (row for row in self._rows if row["name"] == name)
         for name, path, state in trust.of_settings(settings, time.time_ns() // 1_000_000_000):
-            yield {"name": name, "file": str(path), "renews": False, "error": "", **state._asdict()}
+            yield _row(name, path, state)
+
+
+def _row(name: str, path: Path, state: trust.Trust, renews: bool = False, error: str = "") -> CertificateFile:
+    return {
+        "name": name, "file": str(path), "renews": renews, "error": error,
+        "not_after": state.not_after, "warn_s": state.warn_s, "problem": state.problem, "admits": state.admits,
+    }  # fmt: skip
 
 
 def _configured(settings: Settings) -> Iterator[tuple[str, Path]]:

@@ -104,8 +104,8 @@ class Commands:
 
         now = self._turn.now()
         known = self._bridge.nodes() if self.settings.bridge_enabled else ()
-        status = self._reporter.status(now) | {"alarms": self._services.status_of("alarms")}
-        return collect(self._turn.router.facts(now), status, self.settings, known)
+        status, alarms = self._reporter.status(now), self._services.status_of("alarms")
+        return collect(self._turn.router.facts(now), status, self.settings, known, alarms)
 
 
 def _confirm(action: Callable[[], None], _request: Request) -> bool:

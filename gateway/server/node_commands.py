@@ -6,9 +6,10 @@ from typing import Any
 from gateway.net.connection import Turn
 from gateway.net.control import CommandError
 from gateway.services.nodes.bridge import Bridge
+from gateway.status.sparkplug import NodeRow
 
 
-def list_nodes(bridge: Bridge, turn: Turn, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def list_nodes(bridge: Bridge, turn: Turn, request: dict[str, Any]) -> Iterator[NodeRow]:
     return bridge.nodes()
 
 

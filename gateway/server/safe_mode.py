@@ -6,11 +6,12 @@ Settings are good once a run with them has lasted ``safe_mode.within``; the file
 import dataclasses
 import threading
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.server.crash_history import CrashHistory
 from gateway.server.last_good import ACCESS
 from gateway.settings.table import TABLE, Settings, SettingsError, load
+from gateway.status.process import SafeModeStatus
 from gateway.system.clock import boot_id, boottime_ms
 from gateway.util.files import replace
 from gateway.util.log import Log
@@ -89,7 +90,7 @@ class SafeMode:
         self._settled = False
         self._log.error(f"staying in safe mode: {why}")
 
-    def report(self) -> dict[str, Any] | None:
+    def report(self) -> SafeModeStatus | None:
         """Return the safe mode part of the status, or None outside safe mode."""
         if not self.safe:
             return None

@@ -1,11 +1,11 @@
 """The control commands for one session and its queue. They raise CommandError."""
 
-from collections.abc import Mapping
 from typing import Any
 
 from gateway.core.session.purge import NO_QUEUE, PRESENT
 from gateway.net.control import CommandError
 from gateway.services.base import Context
+from gateway.status.sessions import SessionRow
 
 
 def client_id_of(request: dict[str, Any]) -> str:
@@ -15,7 +15,7 @@ def client_id_of(request: dict[str, Any]) -> str:
     return client_id
 
 
-def show(context: Context, request: dict[str, Any]) -> Mapping[str, object]:
+def show(context: Context, request: dict[str, Any]) -> SessionRow:
     turn, client_id = context.turn, client_id_of(request)
     session = turn.router.session(client_id, turn.now())
     if session is None:

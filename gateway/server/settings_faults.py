@@ -5,12 +5,13 @@ import os
 import threading
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.appliance.facts import CARD_ERRORS
 from gateway.server import last_good
 from gateway.settings.ports import displaced
 from gateway.settings.table import Settings
+from gateway.status.process import SettingsFault, SettingsStatus
 from gateway.util.files import replace
 from gateway.util.log import Log
 
@@ -26,7 +27,7 @@ class SettingsFaults:
     def __init__(self, log: Log, supervised: bool) -> None:
         self._log = log
         self._supervised = supervised
-        self._faults: list[dict[str, str]] = []
+        self._faults: list[SettingsFault] = []
         self._pending: list[str] = []
 
     def started(self, settings: Settings, is_proven: bool) -> None:
@@ -51,8 +52,8 @@ class SettingsFaults:
             except OSError as error:
                 self._log.warning(f"the settings cannot be recorded as good: {error.filename}: {error.strerror}")
 
-    def report(self) -> dict[str, Any]:
-        noted = [{"source": "settings", "text": text} for text in _management_faults()]
+    def report(self) -> SettingsStatus:
+        noted: list[SettingsFault] = [{"source": "settings", "text": text} for text in _management_faults()]
         return {"settings_faults": self._faults + noted, "restart_pending": self._pending}
 
 

@@ -2,12 +2,17 @@
 
 import os
 from collections.abc import Callable
-from typing import Any, Final, final
+from typing import Final, final
 
 import gateway.core.router
 from gateway import __version__
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.registry import Services
+from gateway.status.broker import Report, ServicesStatus, StartCounters, Status
+from gateway.status.process import ProcessStatus
+from gateway.status.sparkplug import ReplayRow
+from gateway.status.store import StoreStatus
+from gateway.status.uplinks import ListedUplink, UplinkStatus
 from gateway.store.driver import StoreDriver
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
@@ -24,27 +29,30 @@ class Reporter:
 
     def __init__(
         self, services: Services, bridge: Bridge, store: Store | ReadOnlyStore, driver: StoreDriver,
-        own: Callable[[int], dict[str, Any]],
+        own: Callable[[int], ProcessStatus],
     ) -> None:  # fmt: skip
         router, now = services.context.turn.router, services.context.turn.now()
         self._router, self._log = router, services.context.log
         self._services, self._bridge, self._store, self._driver, self._own = services, bridge, store, driver, own
         self._started_ms = now
         loaded = router.status(now)
-        self._before = {"counters": loaded["counters"], "drops": loaded["drops"], "sparkplug": bridge.totals()}
+        self._before: StartCounters = {
+            "counters": loaded["counters"],
+            "drops": loaded["drops"],
+            "sparkplug": bridge.totals(),
+        }
 
-    def status(self, now: int) -> dict[str, Any]:
+    def status(self, now: int) -> Status:
         """Return the data of ``forebay status``."""
         return self._status(now, self._store.stats())
 
-    def brief(self, now: int) -> dict[str, Any]:
+    def brief(self, now: int) -> Status:
         """Return the status without the totals over all sessions, for the periodic alarm check."""
         return self._status(now, self._store.stats(), True)
 
-    def report(self, now: int, sessions: int, log_after: int) -> dict[str, Any]:
+    def report(self, now: int, sessions: int, log_after: int) -> Report:
         """Return the extended status, which is polled every second.
 
-        ``before`` has the counters at process start, so that differences stay correct after a crash lost counts.
         ``sessions`` limits the list, longest queues first. ``log`` has the lines numbered above ``log_after``.
         """
         stats = self._store.stats()
@@ -58,33 +66,37 @@ class Reporter:
             "log": self._log.after(log_after),
         }
 
-    def uplinks(self) -> list[dict[str, Any]]:
+    def uplinks(self) -> list[ListedUplink]:
         """Return the rows of ``forebay uplink list``, each with the status of its Sparkplug replay or None."""
-        replays = {row["uplink"]: row for row in self._services.status_of("replays")}
-        rows = [{**row, "sparkplug": replays.get(row["name"])} for row in self._services.status_of("uplinks")]
+        replays: dict[str | None, ReplayRow] = {row["uplink"]: row for row in self._services.status_of("replays")}
+        uplinks: list[UplinkStatus] = self._services.status_of("uplinks")
+        rows: list[ListedUplink] = [{**row, "sparkplug": replays.get(row["name"])} for row in uplinks]
         return list(mask_urls_in(rows))
 
-    def _status(self, now: int, stats: StoreStats, brief: bool = False) -> dict[str, Any]:
+    def _status(self, now: int, stats: StoreStats, brief: bool = False) -> Status:
         status = self._router.status(now, brief)
-        store = status["store"]
-        assert isinstance(store, dict)
-        store["free_bytes"] = stats.free_bytes
-        store["file_bytes"] = stats.file_bytes
-        store["old_copies"] = [{"name": name, "bytes": size} for name, size in stats.old_copies.items()]
-        store["start_damage"] = stats.start_damage
-        store["commits"] = stats.commits
-        store["failed_commits"] = stats.failed_commits
-        store["bytes_written"] = stats.bytes_written
-        store["damaged"] = stats.damaged
-        store["commit_ms_p50"] = stats.p50_commit_ms
-        store["commit_ms_p99"] = stats.p99_commit_ms
-        store["commit_ms_max"] = stats.max_commit_ms
-        store["pacing"] = self._driver.pacer.report(now)
-        store["error"] = store["error"] or stats.last_error or None
+        store: StoreStatus = {
+            **status["store"],
+            "free_bytes": stats.free_bytes,
+            "file_bytes": stats.file_bytes,
+            "old_copies": [{"name": name, "bytes": size} for name, size in stats.old_copies.items()],
+            "start_damage": stats.start_damage,
+            "commits": stats.commits,
+            "failed_commits": stats.failed_commits,
+            "bytes_written": stats.bytes_written,
+            "damaged": stats.damaged,
+            "commit_ms_p50": stats.p50_commit_ms,
+            "commit_ms_p99": stats.p99_commit_ms,
+            "commit_ms_max": stats.max_commit_ms,
+            "pacing": self._driver.pacer.report(now),
+            "error": status["store"]["error"] or stats.last_error or None,
+        }
+        services: ServicesStatus = mask_urls_in(self._services.status())
         return {
             **status,
+            "store": store,
             **self._own(now),
-            **mask_urls_in(self._services.status()),
+            **services,
             "version": __version__,
             "compiled": compiled(),
             "uptime_s": (now - self._started_ms) // 1000,

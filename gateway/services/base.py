@@ -6,6 +6,7 @@ from typing import Any, final
 
 from gateway.net.connection import Turn
 from gateway.settings.table import Settings
+from gateway.status.broker import Status
 from gateway.util.log import Log
 
 
@@ -17,7 +18,7 @@ class Context:
     turn: Turn
     log: Log
     request_rebirth: Callable[[str], None] = lambda node: None  # of a local "GROUP/NODE", within the rate limit
-    broker_status: Callable[[], dict[str, Any]] = dict  # without the totals over all sessions
+    broker_status: Callable[[], Status] = field(init=False)  # without the totals over all sessions
     service_status: Callable[[str], Any] = lambda name: None
     rows: dict[str, bytes] = field(default_factory=dict)  # stored by the last run, until their service takes them
     held: bool = False  # in safe mode or on a read-only disk: messages queue, but no service sends any

@@ -7,8 +7,9 @@ wall clock cannot add any.
 
 import math
 from collections.abc import Iterable
-from typing import Any, Final, final
+from typing import Final, final
 
+from gateway.status.store import PacingStatus
 from gateway.system.boards import Board
 from gateway.system.flash_wear import KEY_TOTAL, Meta, Wear
 from gateway.util.units import span
@@ -191,7 +192,7 @@ class CommitPacer:
         """Return the rows to store together with those of ``Wear``."""
         return {} if self.allowance is None else self.allowance.rows(now)
 
-    def report(self, now: int) -> dict[str, Any]:
+    def report(self, now: int) -> PacingStatus:
         allowance = self.allowance
         return {
             "interval_ms": self.interval_ms,

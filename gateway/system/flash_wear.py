@@ -8,8 +8,9 @@ import os
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
+from gateway.status.store import WearStatus
 from gateway.system.boards import Board
 from gateway.system.disk_info import Disk
 from gateway.util.files import replace
@@ -83,7 +84,7 @@ class Wear:
             KEY_DAY_MS: self._day_ms,
         }
 
-    def report(self, now: int) -> dict[str, Any]:
+    def report(self, now: int) -> WearStatus:
         """Return the bytes written, and the remaining life as a fraction and in years; None = unknown."""
         self._count(now)
         counted_ms = now - self._day_ms + (len(self._days) - 1) * DAY_MS

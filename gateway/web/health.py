@@ -6,11 +6,12 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from gateway.net.control_path import NOT_STARTED
+from gateway.status.broker import Report
 from gateway.web.access import Access, is_local
 from gateway.web.control import NoBrokerError
 from gateway.web.login_lockout import BusyError
 from gateway.web.metrics import encode
-from gateway.web.poll import Poll, Report
+from gateway.web.poll import Poll
 
 REALM: Final = {"www-authenticate": 'Basic realm="forebay", charset="UTF-8"'}
 

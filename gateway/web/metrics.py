@@ -5,8 +5,8 @@ decrease as a reset.
 """
 
 import os
-from collections.abc import Iterator
-from typing import Any, Final, final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, Literal, final
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.exposition import choose_encoder
@@ -19,12 +19,11 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
+from gateway.status.broker import Report
 from gateway.web.views.status import REASONS
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")
-
-Report = dict[str, Any]
 
 # name, help, label, and for each of its values the ledger's counter
 COUNTERS: Final = (
@@ -138,12 +137,18 @@ DECODED_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily]
     (CounterMetricFamily, "refused_messages", "Sparkplug messages that could not be decoded in full.", "refused"),
 )
 
+NODE_COUNTERS: Final[tuple[tuple[str, str, Literal["seq_gaps", "rebirths_asked", "rebirths_answered"]], ...]] = (
+    ("sparkplug_sequence_gaps", "Sequence gaps that were never filled.", "seq_gaps"),
+    ("sparkplug_rebirths_asked", "Rebirth requests sent.", "rebirths_asked"),
+    ("sparkplug_rebirths_answered", "Rebirth requests answered.", "rebirths_answered"),
+)
+
 ENGINE_GAUGES: Final = (
     ("engine_waiting_messages", "Messages queued locally for the engine.", "waiting"),
     ("engine_waiting_bytes", "Size of the messages queued for the engine.", "waiting_bytes"),
     ("engine_inflight_messages", "Unacknowledged messages sent to the engine.", "in_flight"),
-    ("engine_log_messages", "Messages stored in the engine.", "messages"),
-    ("engine_log_bytes", "Size of the messages stored in the engine.", "bytes"),
+    ("engine_log_messages", "Messages stored in the engine.", "log.messages"),
+    ("engine_log_bytes", "Size of the messages stored in the engine.", "log.bytes"),
 )
 
 
@@ -153,8 +158,8 @@ class Exposition(Collector):
 
     def __init__(self, report: Report, sessions: int) -> None:
         self._report = report
-        self._status: Report = report["status"]
-        self._rows: list[Report] = report["sessions"][:sessions]
+        self._status = report["status"]
+        self._rows = report["sessions"][:sessions]
         self._most = sessions
 
     def collect(self) -> Iterator[Metric]:
@@ -174,11 +179,11 @@ class Exposition(Collector):
         yield from self._store()
         yield from self._disk()
         yield self._certificates()
-        for name, help in (
-            ("safe_mode", "1 in safe mode, which pauses uplinks after repeated crashes."),
-            ("read_only", "1 while the disk has been unwritable since startup."),
+        for name, help, found in (
+            ("safe_mode", "1 in safe mode, which pauses uplinks after repeated crashes.", status["safe_mode"]),
+            ("read_only", "1 while the disk has been unwritable since startup.", status["read_only"]),
         ):
-            yield GaugeMetricFamily(PREFIX + name, help, value=bool(status[name]))
+            yield GaugeMetricFamily(PREFIX + name, help, value=bool(found))
         yield from self._sparkplug()
 
     def _certificates(self) -> Metric:
@@ -211,8 +216,8 @@ class Exposition(Collector):
         for name, help, key, divisor in SESSION_GAUGES:
             family = GaugeMetricFamily(PREFIX + name, help, labels=["client_id"])
             for row in rows:
-                if row.get(key) is not None:
-                    family.add_metric([row["client_id"]], row[key] / divisor)
+                if (value := _at(row, key)) is not None:
+                    family.add_metric([row["client_id"]], value / divisor)
             yield family
         dropped = CounterMetricFamily(
             PREFIX + "session_dropped",
@@ -233,8 +238,8 @@ class Exposition(Collector):
         for name, help, key, divisor in UPLINK_GAUGES:
             family = GaugeMetricFamily(PREFIX + name, help, labels=["uplink"])
             for row in rows:
-                if row.get(key) is not None:
-                    family.add_metric([row["name"]], row[key] / divisor)
+                if (value := _at(row, key)) is not None:
+                    family.add_metric([row["name"]], value / divisor)
             yield family
         dropped = CounterMetricFamily(
             PREFIX + "uplink_dropped", "Messages dropped over the uplink's lifetime.", labels=["uplink", "reason"]
@@ -246,18 +251,19 @@ class Exposition(Collector):
 
     def _replays(self) -> Iterator[Metric]:
         """Yield the metrics of the Sparkplug replays, if any. The uplink is empty for a directly connected host."""
-        rows = [{**row, "up": row["state"] in REPLAY_UP} for row in self._status.get("replays", ())]
+        rows = self._status.get("replays", ())
         for kind, name, help, key in REPLAY_METRICS if rows else ():
             family = kind(f"{PREFIX}sparkplug_replay_{name}", help, labels=["uplink", "primary_host"])
             for row in rows:
-                family.add_metric([row["uplink"] or "", row["primary_host"] or ""], row[key])
+                value = row["state"] in REPLAY_UP if key == "up" else _at(row, key) or 0
+                family.add_metric([row["uplink"] or "", row["primary_host"] or ""], value)
             yield family
 
     def _decoded(self) -> Iterator[Metric]:
         if row := self._status.get("decoded"):
             values = {**row, "up": row["state"] == "running"}
             for kind, name, help, key in DECODED_METRICS:
-                yield kind(f"{PREFIX}sparkplug_decoded_{name}", help, value=values[key])
+                yield kind(f"{PREFIX}sparkplug_decoded_{name}", help, value=_at(values, key))
 
     def _engine(self) -> Iterator[Metric]:
         """Yield the metrics of an external log engine, if any."""
@@ -270,7 +276,7 @@ class Exposition(Collector):
         up.add_metric([row["name"]], row["state"] == "up")
         yield up
         for name, help, key in ENGINE_GAUGES:
-            value = {**row, **row["log"]}.get(key)
+            value = _at(row, key)
             if value is not None:
                 yield GaugeMetricFamily(PREFIX + name, help, value=value)
         lag = GaugeMetricFamily(
@@ -286,13 +292,13 @@ class Exposition(Collector):
     def _store(self) -> Iterator[Metric]:
         store, times = self._status["store"], self._report["commit_ms"]
         yield GaugeMetricFamily(PREFIX + "store_up", "0 while disk writes are failing.", value=not store["error"])
-        for name, help, key in (
-            ("store_commits", "Commits to disk.", "commits"),
-            ("store_failed_commits", "Commits that failed and were retried.", "failed_commits"),
-            ("store_written_bytes", "Bytes written to disk by the store.", "bytes_written"),
-            ("store_damaged_segments", "Segments that could not be read.", "damaged"),
+        for name, help, value in (
+            ("store_commits", "Commits to disk.", store["commits"]),
+            ("store_failed_commits", "Commits that failed and were retried.", store["failed_commits"]),
+            ("store_written_bytes", "Bytes written to disk by the store.", store["bytes_written"]),
+            ("store_damaged_segments", "Segments that could not be read.", store["damaged"]),
         ):
-            yield CounterMetricFamily(PREFIX + name, help, value=store[key])
+            yield CounterMetricFamily(PREFIX + name, help, value=value)
         below, buckets = 0, []
         for bound, count in zip([*times["bounds"], None], times["counts"], strict=True):
             below += count
@@ -310,13 +316,10 @@ class Exposition(Collector):
         yield CounterMetricFamily(
             PREFIX + "disk_written_bytes", "Bytes written to the data disk by all processes.", value=wear["total_bytes"]
         )
-        pacing = status["store"].get("pacing", {})
-        for name, help, key in PACING_GAUGES:
-            if pacing.get(key) is not None:
-                yield GaugeMetricFamily(PREFIX + name, help, value=pacing[key])
-        for name, help, key in WEAR_GAUGES:
-            if wear[key] is not None:
-                yield GaugeMetricFamily(PREFIX + name, help, value=wear[key])
+        for record, gauges in ((status["store"].get("pacing", {}), PACING_GAUGES), (wear, WEAR_GAUGES)):
+            for name, help, key in gauges:
+                if (value := _at(record, key)) is not None:
+                    yield GaugeMetricFamily(PREFIX + name, help, value=value)
 
     def _sparkplug(self) -> Iterator[Metric]:
         totals, before = self._report["sparkplug"], self._report["before"]["sparkplug"]
@@ -324,11 +327,7 @@ class Exposition(Collector):
         nodes.add_metric(["online"], totals["online"])
         nodes.add_metric(["away"], totals["nodes"] - totals["online"])
         yield nodes
-        for name, help, key in (
-            ("sparkplug_sequence_gaps", "Sequence gaps that were never filled.", "seq_gaps"),
-            ("sparkplug_rebirths_asked", "Rebirth requests sent.", "rebirths_asked"),
-            ("sparkplug_rebirths_answered", "Rebirth requests answered.", "rebirths_answered"),
-        ):
+        for name, help, key in NODE_COUNTERS:
             yield CounterMetricFamily(PREFIX + name, help, value=totals[key] - before[key])
 
 
@@ -345,8 +344,10 @@ def encode(report: Report, accept: str, sessions: int) -> tuple[bytes, str]:
     return encoder(registry), content_type
 
 
-def _at(status: Report, path: str) -> float | None:
-    value: Any = status
+def _at(record: Mapping[str, object], path: str) -> float | None:
+    """Return the number at a dotted path, or None if it is absent. A test checks the paths against the records."""
+    value: Any = record
     for key in path.split("."):
-        value = value[key]
-    return None if value is None else float(value)
+        if (value := value.get(key)) is None:
+            return None
+    return float(value)

@@ -1,8 +1,9 @@
 """Poll the broker once per second while a page is open, sharing the result among all viewers."""
 
 import asyncio
-from typing import Any, Final, final
+from typing import Final, final
 
+from gateway.status.broker import LogLine, Report
 from gateway.util.log import RECENT_LINES
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.views.history import History
@@ -11,8 +12,6 @@ BUSY_S: Final = 1.0  # poll interval while a page is open
 IDLE_S: Final = 5.0  # otherwise, to keep the charts filled
 SHARE: Final = 50  # the broker's answer takes at most a fiftieth of its time
 SESSIONS: Final = 100
-
-Report = dict[str, Any]
 
 
 @final
@@ -24,7 +23,7 @@ class Poll:
         self.error = "not polled yet"  # why there is no answer; empty while there is one
         self.number = 0  # of answers, good or bad
         self.history = History()
-        self.log: list[list[Any]] = []  # [number, wall ms, level, text]
+        self.log: list[LogLine] = []
         self._control = control
         self._sessions = sessions
         self._viewers = 0

@@ -1,6 +1,6 @@
 """``forebay sessions``: inspect and manage sessions."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.table import Table
@@ -13,6 +13,7 @@ from gateway.cli.common.watch import WatchOption
 from gateway.cli.common.watch import show as show_result
 from gateway.cli.monitor.status import JsonOption, say, size, span
 from gateway.manage.operations import sessions
+from gateway.status.sessions import SessionRow, subscriptions_of
 
 app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.", no_args_is_help=True)
 
@@ -41,7 +42,7 @@ def watch_sessions(
     list_sessions(config, data_dir, as_json, every)
 
 
-def _table(rows: list[dict[str, Any]]) -> Table:
+def _table(rows: list[SessionRow]) -> Table:
     table = Table(box=None, pad_edge=False)
     table.add_column("client id", overflow="fold")
     for heading in ("state", "queued", "bytes", "oldest", "in flight", "empty in", "dropped", "expires"):
@@ -54,7 +55,7 @@ def _table(rows: list[dict[str, Any]]) -> Table:
             size(row["queue_bytes"]),
             span(row["oldest_ms"]) if row["queue_messages"] else "",
             f"{row['inflight']}/{row['window']}",
-            "" if row.get("eta_s") is None else span(row["eta_s"] * 1000),
+            "" if (eta_s := row.get("eta_s")) is None else span(eta_s * 1000),
             str(sum(row["drops"].values())),
             _end(row),
         )
@@ -75,8 +76,8 @@ def show(
     table.add_column(overflow="fold")
     table.add_row("client id", shown(row["client_id"]))
     table.add_row("state", _state(row))
-    if row.get("user"):
-        table.add_row("user", shown(row["user"]))
+    if user := row.get("user"):
+        table.add_row("user", shown(user))
     if row.get("path"):
         table.add_row("client type", row["path"])
     table.add_row("expires", _end(row))
@@ -95,7 +96,7 @@ def show(
             f"priority {rank['priority']}" if rank["priority"] else "other topics",
             f"{rank['queue_messages']} messages, {size(rank['queue_bytes'])}, {rank['dropped']} dropped",
         )
-    for subscription in row["subscriptions"]:
+    for subscription in subscriptions_of(row):
         table.add_row("subscription", f"{shown(subscription['filter'])} (QoS {subscription['qos']})")
     stdout().print(table)
 
@@ -128,19 +129,17 @@ def reassign(
     say(as_json, line, client_id=client_id, user=user or None, reassigned=True)
 
 
-def _state(row: dict[str, Any]) -> str:
+def _state(row: SessionRow) -> str:
     if row["kind"] == "group":
         return "shared group"
     return f"connected from {row['peer']} ({row['version']})" if row["connected"] else "offline"
 
 
-def _end(row: dict[str, Any]) -> str:
+def _end(row: SessionRow) -> str:
     if not row["persistent"]:
         return "on disconnect"
-    if row["expires_in_ms"] is None or row["expiry_s"] == 0xFFFFFFFF:
+    if row["expiry_s"] == "never":
         return "never"
-    return (
-        f"in {span(row['expires_in_ms'])}"
-        if not row["connected"]
-        else f"{span(row['expiry_s'] * 1000)} after disconnect"
-    )
+    if row["connected"] and row["expiry_s"]:
+        return f"{span(row['expiry_s'] * 1000)} after disconnect"
+    return "never" if row["expires_in_ms"] is None else f"in {span(row['expires_in_ms'])}"

@@ -4,7 +4,7 @@ import dataclasses
 import json
 import time
 from collections.abc import Mapping
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 from rich.progress import Progress, TimeRemainingColumn
@@ -27,6 +27,7 @@ from gateway.manage.operations import config as configuration
 from gateway.manage.operations import sessions as session_list
 from gateway.settings.groups.collector import BATCHING
 from gateway.settings.kinds import Size
+from gateway.status.broker import Status
 from gateway.system.boards import CLASSES, NONE, Board
 from gateway.system.boards import board as board_of
 from gateway.system.boards import names as board_names
@@ -165,7 +166,7 @@ def _measured(load: Load, gateway: Target, seconds: int) -> Measured:
     return queued_load(published, before, after, gateway.call(broker.facts)["flows"], passed)
 
 
-def measured(load: Load, before: Mapping[str, Any], after: Mapping[str, Any], seconds: float) -> Load:
+def measured(load: Load, before: Status, after: Status, seconds: float) -> Load:
     """Compute the published load between two status reports. Raises UsageError if nothing was published."""
 
     def grown(name: str) -> int:

@@ -1,7 +1,5 @@
 """``forebay status``."""
 
-from typing import Any
-
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
@@ -13,6 +11,11 @@ from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.pacing import check as pacing_findings
 from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
+from gateway.status.broker import DelayedStatus, DrainStatus, Status
+from gateway.status.engine import ExternalEngine
+from gateway.status.sparkplug import DecodedStatus, ReplayRow
+from gateway.status.store import WearStatus
+from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import hours
 from gateway.util.units import size as size
 from gateway.util.units import span as span
@@ -26,7 +29,7 @@ def status(
     show(lambda: gateway.call(broker.status), _table, as_json, watch)
 
 
-def _table(answer: dict[str, Any]) -> Table:
+def _table(answer: Status) -> Table:
     table = Table(show_header=False, box=None, pad_edge=False)
     table.add_column(style="bold")
     table.add_column(overflow="fold")
@@ -35,8 +38,9 @@ def _table(answer: dict[str, Any]) -> Table:
     return table
 
 
-def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
+def _rows(answer: Status) -> list[tuple[str, str]]:
     sessions, queue, store = answer["sessions"], answer["queue"], answer["store"]
+    decoded, engine = answer.get("decoded"), answer["engine"]
     kind = "compiled" if answer["compiled"] else "interpreted"
     fill = f" ({100 * store['used_bytes'] / store['max_bytes']:.0f} %)" if store["max_bytes"] else ""
     drops = ", ".join(f"{reason} {count}" for reason, count in sorted(answer["drops"].items()) if count) or "0"
@@ -68,8 +72,8 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
         ("store error", store["error"] or "none"),
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *map(_replay, answer.get("replays", ())),
-        *([("decoded topics", _decoded(answer["decoded"]))] if answer.get("decoded") else ()),
-        *(_engine(answer["engine"]) if answer["engine"]["name"] != "sqlite" else ()),
+        *([("decoded topics", _decoded(decoded))] if decoded else ()),
+        *(_engine(engine) if "state" in engine else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
         ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
         ("counters", ""),
@@ -77,7 +81,7 @@ def _rows(answer: dict[str, Any]) -> list[tuple[str, str]]:
     ]
 
 
-def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
+def _alarms(answer: Status) -> list[tuple[str, str]]:
     rows = []
     if answer["safe_mode"] is not None:
         found = answer["safe_mode"]
@@ -93,7 +97,7 @@ def _alarms(answer: dict[str, Any]) -> list[tuple[str, str]]:
     return rows + [(finding.severity.upper(), finding.what) for finding in findings]
 
 
-def _wear(wear: dict[str, Any]) -> str:
+def _wear(wear: WearStatus) -> str:
     where = " ".join(filter(None, (wear["disk"], wear["storage"]))) or "unknown device"
     parts = [f"{where}: {size(wear['total_bytes'])} written"]
     if wear["day_bytes"] is not None:
@@ -105,36 +109,36 @@ def _wear(wear: dict[str, Any]) -> str:
     return ", ".join(parts)
 
 
-def _delayed(delayed: dict[str, Any]) -> str:
+def _delayed(delayed: DelayedStatus) -> str:
     if not delayed["messages"]:
         return "none"
-    return f"{delayed['messages']} messages, {size(delayed['bytes'])}, the next in {span(delayed['next_ms'])}"
+    return f"{delayed['messages']} messages, {size(delayed['bytes'])}, the next in {span(delayed['next_ms'] or 0)}"
 
 
-def _uplink(row: dict[str, Any]) -> str:
+def _uplink(row: UplinkStatus) -> str:
     waits = f"{row['queue_messages'] + row['inflight']} messages queued"
     error = f", {row['error']}" if row["error"] else ""
     return f"{row['state']}, {waits}{error}"
 
 
-def _replay(row: dict[str, Any]) -> tuple[str, str]:
+def _replay(row: ReplayRow) -> tuple[str, str]:
     parts = [row["state"].replace("_", " "), f"{row['nodes_live']} of {row['nodes_alive']} nodes live"]
     if row["backlog"]:
         parts.append(f"about {row['backlog']} messages of history queued")
-    if row.get("seconds_left"):
-        parts.append(f"{span(1000 * row['seconds_left'])} left")
+    if left_s := row.get("seconds_left"):
+        parts.append(f"{span(1000 * left_s)} left")
     if row["dead_letters"]:
         parts.append(f"{row['dead_letters']} dead letters")
     name = f"Sparkplug {row['uplink']}" if row["uplink"] else f"primary host {row['primary_host']}"
     return name, ", ".join(filter(None, (*parts, row["error"], row.get("ignored_state"))))
 
 
-def _decoded(row: dict[str, Any]) -> str:
+def _decoded(row: DecodedStatus) -> str:
     counts = f"{row['published']} published, {row['queued']} queued, {row['dead_letters']} dead letters"
     return ", ".join(filter(None, (f"{row['state']} below {row['prefix']}/", counts, row["error"])))
 
 
-def _engine(row: dict[str, Any]) -> list[tuple[str, str]]:
+def _engine(row: ExternalEngine) -> list[tuple[str, str]]:
     log = row["log"]
     holds = ""
     if "bytes" in log:
@@ -155,7 +159,7 @@ def _buffer(lasts_s: int | None) -> list[tuple[str, str]]:
     return [] if lasts_s is None else [("buffer", f"lasts {hours(lasts_s)} at the current rate")]
 
 
-def _drain(drain: dict[str, Any]) -> str:
+def _drain(drain: DrainStatus) -> str:
     if not drain["sessions"]:
         return "none"
     end = "no estimate" if drain["eta_s"] is None else f"done in {span(drain['eta_s'] * 1000)}"

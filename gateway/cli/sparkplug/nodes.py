@@ -1,7 +1,5 @@
 """``forebay sparkplug nodes`` and ``rebirth``."""
 
-from typing import Any
-
 import typer
 from rich.table import Table
 
@@ -10,6 +8,7 @@ from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout, time_of
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import nodes as operations
+from gateway.status.sparkplug import NodeRow
 
 
 def nodes(
@@ -41,7 +40,7 @@ def rebirth(
     say(as_json, f"{node}: rebirth requested", node=node, asked=True)
 
 
-def _list(rows: list[dict[str, Any]]) -> None:
+def _list(rows: list[NodeRow]) -> None:
     table = Table(box=None, pad_edge=False)
     for heading in ("node", "state", "client id"):
         table.add_column(heading, overflow="fold")
@@ -62,7 +61,7 @@ def _list(rows: list[dict[str, Any]]) -> None:
     stdout().print(table)
 
 
-def _show(row: dict[str, Any]) -> None:
+def _show(row: NodeRow) -> None:
     table = Table(show_header=False, box=None, pad_edge=False)
     table.add_column(style="bold")
     table.add_column(overflow="fold")
@@ -78,7 +77,7 @@ def _show(row: dict[str, Any]) -> None:
     stdout().print(table)
 
 
-def _facts(row: dict[str, Any]) -> list[tuple[str, str]]:
+def _facts(row: NodeRow) -> list[tuple[str, str]]:
     will = "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}"
     clean = {None: "not seen", True: "clean", False: "persistent"}[row["clean"]]
     keep_alive = "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s"
@@ -109,11 +108,11 @@ def _facts(row: dict[str, Any]) -> list[tuple[str, str]]:
     return facts
 
 
-def _can(row: dict[str, Any]) -> str:
+def _can(row: NodeRow) -> str:
     return "" if row["rebirth"] else ", its birth has no Node Control/Rebirth"
 
 
-def _state(row: dict[str, Any]) -> str:
+def _state(row: NodeRow) -> str:
     if row.get("in_doubt"):
         return "in doubt"
     if row["connected"]:

@@ -3,7 +3,7 @@
 import contextlib
 import time
 from datetime import datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -14,6 +14,7 @@ from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operations import broker, machine
 from gateway.net.control_path import NOT_STARTED
 from gateway.settings.table import SettingsError
+from gateway.status.broker import Status
 
 RESTART_S: Final = 300.0
 _STOP_S: Final = 25.0  # by then, systemd has ended the old process
@@ -56,12 +57,12 @@ def restart(
     say(as_json, "restarted", **result, restarted=True)
 
 
-def _restarted(gateway: Target, began: float) -> dict[str, Any]:
+def _restarted(gateway: Target, began: float) -> Status:
     """Return the status of the first broker that started after ``began``. Raises RefusedError and NoBrokerError."""
     was_down, why = False, "the old process still runs"
     while (waited := time.monotonic() - began) < RESTART_S:
         try:
-            status: dict[str, Any] = gateway.call(broker.status)
+            status = gateway.call(broker.status)
         except NoBrokerError as error:
             why = str(error)
             if NOT_STARTED in why and (was_down or waited > _STOP_S):

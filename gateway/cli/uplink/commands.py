@@ -1,7 +1,7 @@
 """``forebay uplink``: manage MQTT bridges."""
 
 import time
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.console import Console
@@ -18,6 +18,8 @@ from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.cli.uplink.presets import list_presets
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import uplinks
+from gateway.status.sparkplug import ReplayRow
+from gateway.status.uplinks import ListedUplink
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
@@ -31,7 +33,6 @@ _POLL_S = 0.5  # between two lines of progress
 NameArgument = Annotated[
     str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
 ]
-Row = dict[str, Any]
 
 
 @app.command("list")
@@ -47,12 +48,12 @@ def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as
         table.add_column(heading, justify="right" if right else "left", overflow="fold")
     for row in rows:
         table.add_row(*map(shown, _cells(row)))
-        if row.get("sparkplug"):
-            table.add_row(*map(shown, _sparkplug_cells(row["sparkplug"])))
+        if sparkplug := row.get("sparkplug"):
+            table.add_row(*map(shown, _sparkplug_cells(sparkplug)))
     stdout().print(table)
 
 
-def _cells(row: Row) -> list[str]:
+def _cells(row: ListedUplink) -> list[str]:
     return [
         row["name"],
         f"{row['state']} for {span(row['since_s'] * 1000)}",
@@ -67,7 +68,7 @@ def _cells(row: Row) -> list[str]:
     ]
 
 
-def _sparkplug_cells(replay: Row) -> list[str]:
+def _sparkplug_cells(replay: ReplayRow) -> list[str]:
     nodes = f"{replay['nodes_live']} of {replay['nodes_alive']} nodes live"
     lost = str(replay["dropped"] + replay["refused"])
     state = replay["state"].replace("_", " ")
@@ -134,30 +135,30 @@ def drain(
     with console.status("") as line:
         while left := _left(row := _row(gateway, name)):
             if row["state"] == "orphaned":
-                raise RefusedError(row["error"])
+                raise RefusedError(row["error"] or "")
             line.update(_progress(row, left))
             if timeout and time.monotonic() >= end:
                 raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")
             time.sleep(_POLL_S)
     for other in gateway.call(uplinks.list_):
         if other["state"] == "orphaned":
-            console.print(shown(other["error"]))
+            console.print(shown(other["error"] or ""))
     say(as_json, f"{name}: empty", name=name, waiting=0)
 
 
-def _row(gateway: Target, name: str) -> Row:
-    rows: list[Row] = gateway.call(uplinks.list_)
+def _row(gateway: Target, name: str) -> ListedUplink:
+    rows = gateway.call(uplinks.list_)
     for row in rows:
         if row["name"] == name:
             return row
     raise RefusedError(f"no uplink {name}: expected one of {', '.join(row['name'] for row in rows) or 'none'}")
 
 
-def _left(row: Row) -> int:
-    left: int = row["queue_messages"] + row["inflight"] + (row.get("sparkplug") or {}).get("backlog", 0)
-    return left
+def _left(row: ListedUplink) -> int:
+    sparkplug = row.get("sparkplug")
+    return row["queue_messages"] + row["inflight"] + (sparkplug["backlog"] if sparkplug else 0)
 
 
-def _progress(row: Row, left: int) -> str:
+def _progress(row: ListedUplink, left: int) -> str:
     end = "" if row["eta_s"] is None else f", empty in {span(row['eta_s'] * 1000)}"
     return f"{row['name']}: {left} messages, {size(row['queue_bytes'])}, {row['rate_s']:.0f}/s{end} ({row['state']})"

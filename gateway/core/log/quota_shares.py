@@ -9,6 +9,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.quota import row_cost, share_of
 from gateway.core.model.record_format import pack_will
 from gateway.mqtt.packets import Connect
+from gateway.status.store import Share
 
 SESSION_BYTES: Final = 128  # its cursor, counters and checksums
 
@@ -102,7 +103,7 @@ def _count_sessions(core: Core) -> None:
     core.quota.sessions.used = used
 
 
-def status(core: Core) -> dict[str, dict[str, int]]:
+def status(core: Core) -> dict[str, Share]:
     _count_sessions(core)
     return {
         "retained": _row(core.retained.disk.used, limit(core, quota.RETAINED)),
@@ -114,5 +115,5 @@ def status(core: Core) -> dict[str, dict[str, int]]:
     }
 
 
-def _row(used: int, most: int) -> dict[str, int]:
+def _row(used: int, most: int) -> Share:
     return {"used_bytes": used, "max_bytes": most}

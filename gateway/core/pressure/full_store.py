@@ -8,6 +8,7 @@ from gateway.core.log import quota_shares
 from gateway.core.log.write_stall import must_wait
 from gateway.core.model.broker_state import Core
 from gateway.core.pressure import eviction, reclaim
+from gateway.status.store import QuotaStatus
 
 BLOCK: Final = "block"
 META_KEY: Final = "store.evicting"  # so that a restart does not apply backpressure again
@@ -144,7 +145,7 @@ def _evict_in_s(core: Core) -> int | None:
     return left if core.quota.evicting else left + max(0, core.limits.push_back_ms - int(core.quota.paused_ms)) // 1000
 
 
-def status(core: Core, brief: bool = False) -> dict[str, object]:
+def status(core: Core, brief: bool = False) -> QuotaStatus:
     q = core.quota
     most = core.limits.store_bytes_max
     return {

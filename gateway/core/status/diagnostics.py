@@ -14,8 +14,9 @@ from gateway.core.outbound.client_policy import is_internal, of_session
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.engine_reader import target_of
 from gateway.core.status import report
-from gateway.core.status.report import Row
+from gateway.status.sessions import SessionRow
 
+Row = dict[str, object]
 TOPICS_MAX: Final = 2000  # looked up for one report; each costs a few microseconds of the event loop
 
 
@@ -127,7 +128,7 @@ def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:
     return 1000.0 * float(s.matched - seen.matched) / float(passed)
 
 
-def _shared_fields(row: Row) -> Row:
+def _shared_fields(row: SessionRow) -> Row:
     """Take the fields that a keeper row has in common with a row of ``forebay sessions``."""
     same = ["client_id", "kind", "connected", "persistent", "inflight", "window", "max_bytes", "max_age_s"]
     return {**{key: row.get(key) for key in same}, "queued": row["queue_messages"], "queued_bytes": row["queue_bytes"]}

@@ -15,13 +15,14 @@ from gateway.core.outbound.flush_policy import NAMES
 from gateway.core.pressure import full_store
 from gateway.core.routing.fanout import deliver_all
 from gateway.core.routing.route_cache import route_of
+from gateway.status.broker import CoreStatus, DelayedStatus, DrainStatus
+from gateway.status.sessions import PriorityRow, SessionRow, SubscriptionRow
 
-Row = dict[str, object]
 SYS: Final = "$SYS/broker/"
 CLIENT_ID_CHARS_MAX: Final = 16_000  # a longer one may not fit into a topic
 
 
-def status(core: Core, now: i64, brief: bool = False) -> Row:
+def status(core: Core, now: i64, brief: bool = False) -> CoreStatus:
     """``brief`` leaves the figures that need a pass over all sessions at 0."""
     ledger = core.ledger
     messages = 0
@@ -64,7 +65,7 @@ def status(core: Core, now: i64, brief: bool = False) -> Row:
     }
 
 
-def delayed_row(core: Core, now: i64) -> Row:
+def delayed_row(core: Core, now: i64) -> DelayedStatus:
     waiting = core.delayed
     return {
         "messages": len(waiting.rows),
@@ -73,7 +74,7 @@ def delayed_row(core: Core, now: i64) -> Row:
     }
 
 
-def drain_row(core: Core) -> Row:
+def drain_row(core: Core) -> DrainStatus:
     """Summarize the draining queues: their number, total rate and longest ETA."""
     rates = [rate for s in core.apps.drains if (rate := rate_of(core, s)) is not None]
     etas = [eta_s(core, s) for s in core.apps.drains]
@@ -127,9 +128,9 @@ def waiting_bytes(queues: list[Backlog], sent: list[Delivery]) -> int:
     return max(0, sum([int(b.bytes) for b in queues]) - sum([int(d.message.size) for d in sent]))
 
 
-def rank_rows(core: Core, s: Session) -> list[Row]:
+def rank_rows(core: Core, s: Session) -> list[PriorityRow]:
     """Report queue size and drops per priority, highest first; 0 is the default priority."""
-    rows: list[Row] = []
+    rows: list[PriorityRow] = []
     for r in s.ranks or []:
         memory = [*r.qos0, *r.qos12]
         n: int = len(memory)
@@ -152,14 +153,14 @@ def oldest(core: Core, now: i64) -> int:
     return 0
 
 
-def longest(core: Core, most: int, now: i64) -> list[Row]:
+def longest(core: Core, most: int, now: i64) -> list[SessionRow]:
     """Summarize up to ``most`` sessions and groups, sorted by queue length, persistence and name."""
     found = [(-queued(s), not s.durable, s.client_id, False) for s in core.sessions.values()]
     for share, g in core.groups.items():
         b = g.backlog
         found.append((len(b.held) - b.count if b is not None else 0, b is None, share, True))
     found.sort()
-    rows: list[Row] = []
+    rows: list[SessionRow] = []
     for _, _, name, grouped in found[:most]:
         if grouped:
             rows.append(group_row(core, core.groups[name], now))
@@ -168,7 +169,7 @@ def longest(core: Core, most: int, now: i64) -> list[Row]:
     return rows
 
 
-def session_rows(core: Core, now: i64) -> Iterator[Row]:
+def session_rows(core: Core, now: i64) -> Iterator[SessionRow]:
     """Iterate over sessions and groups, skipping those that end in the meantime."""
     for client_id in list(core.sessions):
         s = core.sessions.get(client_id)
@@ -180,7 +181,7 @@ def session_rows(core: Core, now: i64) -> Iterator[Row]:
             yield group_row(core, g, now)
 
 
-def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Row:
+def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> SessionRow:
     """Describe a session; ``brief`` only counts its subscriptions and omits the priorities."""
     c = s.client
     age: i64 = 0
@@ -218,10 +219,10 @@ def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Row:
     }
 
 
-def subscription_rows(s: Session) -> list[Row]:
-    rows: list[Row] = []
+def subscription_rows(s: Session) -> list[SubscriptionRow]:
+    rows: list[SubscriptionRow] = []
     for sub in s.subscriptions.values():
-        row: Row = {
+        row: SubscriptionRow = {
             "filter": sub.filter,
             "qos": sub.qos,
             "no_local": sub.no_local,
@@ -232,7 +233,7 @@ def subscription_rows(s: Session) -> list[Row]:
     return rows
 
 
-def group_row(core: Core, g: Group, now: i64) -> Row:
+def group_row(core: Core, g: Group, now: i64) -> SessionRow:
     b = g.backlog
     age = 0
     if b is not None and b.owed:

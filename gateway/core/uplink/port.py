@@ -14,6 +14,7 @@ from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
 from gateway.core.uplink import ack_timeout, handshake, queues, side_traffic, subscriptions
 from gateway.mqtt.packets import Filter
+from gateway.status.uplinks import OrphanSession, UplinkSession
 
 
 @final
@@ -45,18 +46,20 @@ class UplinkPort:
         owners = {queues.owner_of(client_id) for client_id in core.sessions}
         self._retired = sorted(owners - {uplink.name for uplink in uplinks} - {""})
 
-    def orphans(self, now: int) -> dict[str, dict[str, object]]:
+    def orphans(self, now: int) -> dict[str, OrphanSession]:
         """Return a session row for each former uplink that has a backlog in its queue or its Sparkplug replay."""
-        found: dict[str, dict[str, object]] = {}
+        found: dict[str, OrphanSession] = {}
         for name in self._retired:
             own = self._core.sessions.get(SESSION_PREFIX + name)
             replay = self._core.sessions.get(REPLAY_PREFIX + name)
             history = replay.owed() if replay is not None else 0
             s = own if own is not None and own.owed() else (replay if history else None)
             if s is not None:
-                found[name] = report.session_row(self._core, s, now)
-                found[name]["orphaned_messages"] = history + (own.owed() if own is not None else 0)
-                found[name]["orphaned_history"] = history
+                found[name] = {
+                    **report.session_row(self._core, s, now),
+                    "orphaned_messages": history + (own.owed() if own is not None else 0),
+                    "orphaned_history": history,
+                }
         return found
 
     def rename(self, old: str, new: str, now: int) -> None:
@@ -134,32 +137,33 @@ class UplinkPort:
         self._core.uplinks.events = []
         return events
 
-    def row(self, name: str, now: int) -> dict[str, object] | None:
+    def row(self, name: str, now: int) -> UplinkSession | None:
         """Return the session's row of ``forebay sessions`` plus the uplink's fields; None for an unknown uplink."""
         core = self._core
         s = core.sessions.get(SESSION_PREFIX + name)
         if s is None or s.uplink is None:
             return None
-        row = report.session_row(core, s, now)
         c = s.client
         remote = c.remote if c is not None else None
-        row["remote"] = s.user or None
-        row["session_present"] = remote.present if remote is not None else None
         p = core.uplinks.progress_of(s)
-        row["pause_ms"] = max(0, p.until - now) if p.until else 0
-        row["blocked"] = ack_timeout.stall_text(core, s, now) or None
-        row["rejecting"] = p.rejecting
-        row["suspects"] = len(p.suspects)
-        row["throttled_rate"] = p.rate.limit or None
-        row["refused"] = {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()}
         sessions = core.uplinks.sessions.get(s.sid)
-        row["possible_duplicates"] = sessions.duplicates if sessions is not None else 0
-        row["too_large"] = core.uplinks.too_large.get(name, 0)
-        row["dead_topic"] = s.uplink.dead_topic or None
-        row["dead_session"] = DEAD_PREFIX + name if s.uplink.dead_topic or s.uplink.dead_queue else None
         dead = core.sessions.get(DEAD_PREFIX + name)
-        row["dead_letters"] = dead.owed() if dead is not None else 0
-        return row
+        return {
+            **report.session_row(core, s, now),
+            "remote": s.user or None,
+            "session_present": remote.present if remote is not None else None,
+            "pause_ms": max(0, p.until - now) if p.until else 0,
+            "blocked": ack_timeout.stall_text(core, s, now) or None,
+            "rejecting": p.rejecting,
+            "suspects": len(p.suspects),
+            "throttled_rate": p.rate.limit or None,
+            "refused": {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()},
+            "possible_duplicates": sessions.duplicates if sessions is not None else 0,
+            "too_large": core.uplinks.too_large.get(name, 0),
+            "dead_topic": s.uplink.dead_topic or None,
+            "dead_session": DEAD_PREFIX + name if s.uplink.dead_topic or s.uplink.dead_queue else None,
+            "dead_letters": dead.owed() if dead is not None else 0,
+        }
 
 
 def set_up(core: Core, uplink: Uplink, now: i64) -> None:

@@ -1,20 +1,22 @@
 """Status, diagnosis and safe mode of the running broker."""
 
 import time
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
+from gateway.status.alarms import AlarmsStatus
+from gateway.status.broker import Status
 
 WEBHOOK_WAIT_S: Final = 5
 Seconds = Annotated[int, Range(1, 315_360_000)]
 
 
 @operation("GET", "/status", READ_ONLY, control="status")
-def status(gateway: Gateway) -> Any:
+def status(gateway: Gateway) -> Status:
     """Return sessions, queues, storage, uplinks and dropped messages."""
-    return gateway.ask("status")
+    return cast(Status, gateway.ask("status"))
 
 
 @operation("GET", "/doctor/facts", READ_ONLY, control="doctor")
@@ -33,16 +35,17 @@ def doctor(gateway: Gateway, outage_s: Seconds = 28_800) -> Any:
 
 
 @operation("GET", "/alarms", READ_ONLY)
-def alarms(gateway: Gateway) -> Any:
+def alarms(gateway: Gateway) -> AlarmsStatus:
     """Return the active alarms, and the state of the webhook if there is one."""
-    return gateway.ask("alarms")
+    return cast(AlarmsStatus, gateway.ask("alarms"))
 
 
 @operation("POST", "/alarms/test", OPERATOR)
-def test_alarm(gateway: Gateway) -> Any:
+def test_alarm(gateway: Gateway) -> AlarmsStatus:
     """Send a test notice, and return the alarms once the webhook has accepted it or a few seconds have passed."""
     gateway.ask("alarm_test")
     deadline = time.monotonic() + WEBHOOK_WAIT_S
+    found: AlarmsStatus
     while (found := gateway.ask("alarms"))["webhook"] and found["webhook"]["pending"] and time.monotonic() < deadline:
         time.sleep(0.1)
     return found

@@ -1,7 +1,7 @@
 """Sparkplug edge nodes and their delivery guarantees."""
 
 import dataclasses
-from typing import Any
+from typing import Any, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.commission.node_level import standing
@@ -10,12 +10,13 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.profiles import known
 from gateway.services.nodes.facts import NodeFacts
+from gateway.status.sparkplug import NodeRow
 
 
 @operation("GET", "/sparkplug/nodes", READ_ONLY, control="sparkplug_nodes")
-def list_(gateway: Gateway) -> Any:
+def list_(gateway: Gateway) -> list[NodeRow]:
     """List the nodes with their connection details, QoS and possible data loss."""
-    return gateway.ask("sparkplug_nodes")
+    return cast(list[NodeRow], gateway.ask("sparkplug_nodes"))
 
 
 @operation("POST", "/sparkplug/rebirth", OPERATOR, control="sparkplug_rebirth")

@@ -1,22 +1,23 @@
 """MQTT sessions."""
 
-from typing import Any
+from typing import Any, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.status.sessions import SessionRow
 
 
 @operation("GET", "/sessions", READ_ONLY, control="sessions")
-def list_(gateway: Gateway) -> Any:
+def list_(gateway: Gateway) -> list[SessionRow]:
     """List the sessions and shared subscription groups."""
-    return gateway.ask("sessions")
+    return cast(list[SessionRow], gateway.ask("sessions"))
 
 
 @operation("GET", "/session", READ_ONLY, control="session")
-def show(gateway: Gateway, client_id: str) -> Any:
+def show(gateway: Gateway, client_id: str) -> SessionRow:
     """Return one session with its subscriptions."""
-    return gateway.ask("session", client_id=client_id)
+    return cast(SessionRow, gateway.ask("session", client_id=client_id))
 
 
 @operation("DELETE", "/session", OPERATOR, control="remove")

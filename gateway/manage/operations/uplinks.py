@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
@@ -19,13 +19,14 @@ from gateway.settings.file import read
 from gateway.settings.groups.uplink import UplinkRow, parsed
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.status.uplinks import ListedUplink
 from gateway.util.masking import mask_urls_in
 
 
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
-def list_(gateway: Gateway) -> Any:
+def list_(gateway: Gateway) -> list[ListedUplink]:
     """List the running broker's uplinks with state, address, backlog and rate."""
-    return gateway.ask("uplinks")
+    return cast(list[ListedUplink], gateway.ask("uplinks"))
 
 
 @operation("POST", "/uplinks", OPERATOR)

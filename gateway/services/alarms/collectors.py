@@ -1,7 +1,7 @@
 """Find the sessions of the declared collectors in one pass over all sessions."""
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.model.session import Session
@@ -10,11 +10,18 @@ from gateway.core.status.report import queued_bytes
 WILDCARDS: Final = "*?"
 
 
+class CollectorSession(TypedDict):
+    client_id: str
+    connected: bool
+    max_bytes: int  # 0 = no limit
+    queue_bytes: int  # counted only with a limit
+
+
 def sessions_by_collector(
     collectors: Sequence[tuple[str, str]], sessions: Iterable[Session]
-) -> dict[str, list[dict[str, Any]]]:
+) -> dict[str, list[CollectorSession]]:
     """Summarize the sessions of each collector, given as its user name and client id pattern."""
-    found: dict[str, list[dict[str, Any]]] = {name: [] for name, _ in collectors}
+    found: dict[str, list[CollectorSession]] = {name: [] for name, _ in collectors}
     if not collectors:
         return found
     # A session is compared only with the patterns whose literal start and end it has.
@@ -33,8 +40,14 @@ def sessions_by_collector(
                     names.add(name)
         for name in names:
             size = queued_bytes(s) if s.max_bytes else 0
-            row = {"client_id": client_id, "connected": s.client is not None}
-            found[name].append(row | {"max_bytes": s.max_bytes, "queue_bytes": size})
+            found[name].append(
+                {
+                    "client_id": client_id,
+                    "connected": s.client is not None,
+                    "max_bytes": s.max_bytes,
+                    "queue_bytes": size,
+                }
+            )
     return found
 
 

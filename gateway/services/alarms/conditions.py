@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Any, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from gateway.auth.certificates import WARN_S, kind_of
 from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
 from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
+from gateway.status.broker import Status
 from gateway.system.commit_pacer import life_text
 from gateway.util.units import size, span
 
@@ -47,8 +49,8 @@ class Key(NamedTuple):
 
 
 class Observed(NamedTuple):
-    status: Mapping[str, Any]
-    collectors: Mapping[str, Sequence[Mapping[str, Any]]]  # the sessions of each declared one
+    status: Status
+    collectors: Mapping[str, Sequence[CollectorSession]]  # the sessions of each declared one
 
 
 @final
@@ -79,9 +81,11 @@ class Conditions:
         store = seen.status["store"]
         used = store["max_bytes"] if store["full"] or store["evicting"] else store["used_bytes"] - store["kept_bytes"]
         levels = {"the store": (used, store["max_bytes"])}
-        uplinks = [{"client_id": SESSION_PREFIX + row["name"], **row} for row in seen.status["uplinks"]]
-        for row in chain(uplinks, *seen.collectors.values()):
-            if row.get("max_bytes"):
+        for uplink in seen.status["uplinks"]:
+            if limit := uplink.get("max_bytes"):
+                levels[SESSION_PREFIX + uplink["name"]] = (uplink["queue_bytes"], limit)
+        for row in chain(*seen.collectors.values()):
+            if row["max_bytes"]:
                 levels[row["client_id"]] = (row["queue_bytes"], row["max_bytes"])
         for subject, (used, most) in levels.items():
             key = Key(BUFFER, subject)
@@ -92,7 +96,7 @@ class Conditions:
                     f"the buffer of {subject} is {min(100 * used // most, 100)}% full (its limit is {size(most)})",
                 )
 
-    def _faults(self, status: Mapping[str, Any]) -> Iterator[tuple[Key, str]]:
+    def _faults(self, status: Status) -> Iterator[tuple[Key, str]]:
         known = self.dropped
         self.dropped = {reason: count for reason, count in status["drops"].items() if reason not in _EXPECTED_DROPS}
         new = {} if known is None else {why: count - known.get(why, 0) for why, count in self.dropped.items()}
@@ -101,7 +105,7 @@ class Conditions:
         store = status["store"]
         if error := status["read_only"] or store["error"] or ("read errors" if store["read_errors"] else ""):
             yield Key(DISK, ""), f"the disk is failing: {error}"
-        if (pacing := store.get("pacing", {})).get("paced"):
+        if (pacing := store.get("pacing")) and pacing["paced"]:
             yield Key(PACING, ""), f"the flash wear allowance is spent: commits are paced{life_text(pacing['life_s'])}"
         for alarm, source, lead in ((CARD, "card", "the card has errors: "), (SETTINGS, "settings", "")):
             if texts := [row["text"] for row in status.get("settings_faults", ()) if row["source"] == source]:
@@ -118,7 +122,7 @@ class Conditions:
         away = [Key(COLLECTOR, name) for name, rows in seen.collectors.items() if not any(r["connected"] for r in rows)]
         down = {row["name"] for row in seen.status["uplinks"] if row["state"] not in ("connected", "forwarding")}
         away += [
-            Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"])
+            Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"] or "")
             for row in seen.status["replays"]
             if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down
         ]
@@ -130,16 +134,16 @@ class Conditions:
                 kind = "collector" if key.alarm == COLLECTOR else "uplink"
                 yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
 
-    def _uplinks(self, status: Mapping[str, Any], settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
+    def _uplinks(self, status: Status, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
         """Only progress ends the offline alarm: neither a pause nor a restart does."""
         after_s = settings.alarms_offline_after
         for row in status["uplinks"]:
             name = row["name"]
             if row["state"] == "orphaned":
-                yield Key(ORPHAN, name), row["error"]
+                yield Key(ORPHAN, name), row["error"] or ""
                 continue
             if row["takeovers"]:
                 yield Key(TAKEOVER, name), f"the uplink {name}: {row['takeovers']}"
-            key, stuck_s = Key(UPLINK, name), row["no_progress_s"]
+            key, stuck_s = Key(UPLINK, name), row["no_progress_s"] or 0
             if after_s and (stuck_s >= after_s or (key in self.active and not row["has_progressed"])):
                 yield key, f"the uplink {name} has been offline for at least {span(1000 * max(stuck_s, after_s))}"

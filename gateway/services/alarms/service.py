@@ -15,6 +15,7 @@ from gateway.services.alarms.collectors import sessions_by_collector
 from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Observed
 from gateway.services.base import Context, Service
 from gateway.settings.table import Settings
+from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
 from gateway.util.files import replace
 from gateway.util.log import Log
 from gateway.util.threads import in_thread
@@ -64,11 +65,15 @@ class Alarms(Service):
         for task in self._tasks:
             task.cancel()
 
-    def status(self) -> dict[str, Any]:
-        webhook = {"pending": len(self._pending), "dropped": self._undelivered, "error": self._error or None}
+    def status(self) -> AlarmsStatus:
+        webhook: WebhookStatus = {
+            "pending": len(self._pending),
+            "dropped": self._undelivered,
+            "error": self._error or None,
+        }
         return {"active": self._active(), "webhook": webhook if self._has_webhook() else None}
 
-    def command(self, name: str, request: Mapping[str, Any]) -> dict[str, Any] | None:
+    def command(self, name: str, request: Mapping[str, Any]) -> AlarmsStatus | None:
         if name == "alarms":
             return self.status()
         self._tell(Key("test", ""), "test", "this is a test notice")
@@ -78,8 +83,11 @@ class Alarms(Service):
         settings = self._settings
         return bool(settings.alarms_webhook or settings.alarms_webhook_file)
 
-    def _active(self) -> list[dict[str, str]]:
-        return [{**key._asdict(), "text": text} for key, text in self._conditions.active.items()]
+    def _active(self) -> list[AlarmRow]:
+        return [
+            {"alarm": alarm, "subject": subject, "text": text}
+            for (alarm, subject), text in self._conditions.active.items()
+        ]
 
     async def _watch(self) -> None:
         while True:

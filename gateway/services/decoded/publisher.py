@@ -6,7 +6,7 @@ long as a queued message refers to it.
 """
 
 import asyncio
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.services.base import Context
 from gateway.services.decoded.decoder import Decoder, Result, Shape
@@ -15,6 +15,7 @@ from gateway.services.nodes.filters import node_filters
 from gateway.services.stream import Confirmation, Stream, StreamError
 from gateway.settings.groups.decoded import PER_METRIC
 from gateway.settings.table import Settings
+from gateway.status.sparkplug import DecodedCounts, DecodedStatus
 from sparkplug._cache.stored_message import Record
 from sparkplug.topic import Topic
 
@@ -41,7 +42,7 @@ class Decoding:
         self._checkpoint_at = 0
         self._error = ""
         self._waits = False
-        self._counts = {"decoded": 0, "published": 0, "refused": 0}
+        self._counts: DecodedCounts = {"decoded": 0, "published": 0, "refused": 0}
         self.configure(settings)
         self._read_to = self.stream.start
         self._lost = self._port.lost(STREAM)
@@ -72,16 +73,17 @@ class Decoding:
         self.stream.release(self._stored)
         return self._stored
 
-    def view(self) -> dict[str, Any]:
+    def view(self) -> DecodedStatus:
         """Return the ``decoded`` part of the status."""
         turn = self._context.turn
+        row = self._port.row(STREAM, turn.now())
         return {
             "prefix": self._settings.decoded_prefix,
             "format": self._settings.decoded_format,
             "state": "paused" if self._task is None else "waiting" if self._waits or self._error else "running",
             "error": self._error or ("the store has no room" if self._waits else None),
             "session": self.stream.client_id,
-            "queued": self._port.row(STREAM, turn.now()).get("queue_messages", 0),
+            "queued": row["queue_messages"] if row else 0,
             **self._counts,
             "dropped": max(self._port.lost(STREAM), 0),
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),

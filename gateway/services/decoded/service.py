@@ -1,11 +1,12 @@
 """Switch the decoded topics on and off, and remove what they leave behind."""
 
-from typing import Any, final
+from typing import final
 
 from gateway.services.base import Context, Service
 from gateway.services.decoded.keys import POSITION_KEY, PREFIX_KEY, STREAM
 from gateway.services.decoded.publisher import Decoding
 from gateway.settings.table import Settings
+from gateway.status.sparkplug import DecodedStatus
 
 
 @final
@@ -42,7 +43,7 @@ class DecodedTopics(Service):
         if self._decoding is not None:
             self._decoding.stop()
 
-    def status(self) -> dict[str, Any] | None:
+    def status(self) -> DecodedStatus | None:
         return None if self._decoding is None else self._decoding.view()
 
     def _clear_retained(self, prefix: str) -> None:

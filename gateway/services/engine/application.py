@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.core.model.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
 from gateway.net.connection import Turn
 from gateway.services.engine.base.protocol import Cursor, CursorTaken, Engine, EngineDown, EngineError, Entry
+from gateway.status.engine import ApplicationRow
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
 
@@ -248,7 +249,7 @@ class Application:
         else:
             self._errors.pop("receive", None)
 
-    def view(self) -> dict[str, Any]:
+    def view(self) -> ApplicationRow:
         return {
             "client_id": self.client_id,
             "connected": self._connected,

@@ -10,7 +10,7 @@ import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.core.base import counters
 from gateway.core.model.engine_state import ENGINE_ID, EngineEvent
@@ -29,6 +29,7 @@ from gateway.services.engine.base.protocol import (
 )
 from gateway.services.engine.factory import make
 from gateway.settings.table import Settings
+from gateway.status.engine import EngineLog, ExternalEngine
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
 
@@ -79,7 +80,7 @@ class Driver:
         self._since = turn.now()
         self._error = ""
         self._tries = 0
-        self._stats: dict[str, Any] = {}
+        self._stats: EngineLog = {}
         self._look_now = asyncio.Event()
         self._isolation = Isolation()
         self._failing_since: int | None = None  # the first failed append since the last stored record
@@ -431,9 +432,9 @@ class Driver:
     async def _measure(self) -> None:
         self._stats = await self._engine.stats()
 
-    def view(self, now: int) -> dict[str, Any]:
+    def view(self, now: int) -> ExternalEngine:
         """Return the engine's part of ``forebay status``."""
-        row = self._port.row(now) or {}
+        row = self._port.row(now)
         refused = self._stats.get("refused", {})
         applications = [one.view() for one in self._applications.values()]
         for one in applications:
@@ -447,9 +448,9 @@ class Driver:
             "state": state,
             "since_s": max(0, now - self._since) // 1000,
             "error": error or None,
-            "waiting": row.get("queue_messages", 0),
-            "waiting_bytes": row.get("queue_bytes", 0),
-            "in_flight": row.get("inflight", 0),
+            "waiting": row["queue_messages"] if row else 0,
+            "waiting_bytes": row["queue_bytes"] if row else 0,
+            "in_flight": row["inflight"] if row else 0,
             "log": self._stats,
             "dead_letters": self._dead_letters,
             "applications": applications,

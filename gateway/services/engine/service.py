@@ -1,11 +1,12 @@
 """Start the configured engine. While it is held or cannot be created, its messages queue locally."""
 
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.services.base import Context, Service
 from gateway.services.engine.base.protocol import EngineRefused
 from gateway.services.engine.driver import Driver
 from gateway.settings.table import Settings
+from gateway.status.engine import EngineStatus
 
 LOCAL: Final = "sqlite"
 
@@ -38,21 +39,21 @@ class EngineService(Service):
         if self._driver is not None:
             await self._driver.stop()
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> EngineStatus:
         now = self.context.turn.now()
         if self._driver is not None:
             return self._driver.view(now)
         if self._name == LOCAL:
-            return {"name": LOCAL}
-        row = self.context.turn.router.engine.row(now) or {}
+            return {"name": "sqlite"}
+        row = self.context.turn.router.engine.row(now)
         return {
             "name": self._name,
             "state": "refused" if self._refused else "down",
             "since_s": 0,
             "error": self._refused or "safe mode, or a disk that cannot be written",
-            "waiting": row.get("queue_messages", 0),
-            "waiting_bytes": row.get("queue_bytes", 0),
-            "in_flight": row.get("inflight", 0),
+            "waiting": row["queue_messages"] if row else 0,
+            "waiting_bytes": row["queue_bytes"] if row else 0,
+            "in_flight": row["inflight"] if row else 0,
             "log": {},
             "dead_letters": 0,
             "applications": [],

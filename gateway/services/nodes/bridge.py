@@ -12,6 +12,7 @@ from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
 from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.settings.table import Settings
+from gateway.status.sparkplug import NodeRow, NodeTotals
 
 COUNTERS_MS: Final = 30_000  # between two rounds in which counters are stored
 LOOKING_MS: Final = 30_000  # a node's messages are kept so long after somebody asked for its values
@@ -94,7 +95,7 @@ class Bridge:
                 self._port.keep(KEY + key, self.observer.row(node), now)
         self.observer.changed.clear()
 
-    def nodes(self) -> Iterator[dict[str, Any]]:
+    def nodes(self) -> Iterator[NodeRow]:
         """Yield the report of each node, by name. The iteration may span many event-loop iterations."""
         found = {node.key: node for node in self._port.nodes() if node.sources}
         silent = [key for key in self.observer.nodes if key not in found]
@@ -103,7 +104,7 @@ class Bridge:
             found[key] = Node(group, edge)
         return (self.observer.report(found[key]) for key in sorted(found))
 
-    def totals(self) -> dict[str, int]:
+    def totals(self) -> NodeTotals:
         """Return the counters of all nodes together. They persist across restarts."""
         facts = [seen.facts for seen in self.observer.nodes.values()]
         return {

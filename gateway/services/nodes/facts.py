@@ -1,5 +1,6 @@
 """The observed behaviour of one Sparkplug edge node, from which its guarantee level is derived."""
 
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Self
 
@@ -77,7 +78,7 @@ class NodeFacts:
         return asdict(self)
 
     @classmethod
-    def from_dict(cls, values: dict[str, Any]) -> Self:
+    def from_dict(cls, values: Mapping[str, Any]) -> Self:
         """Rebuild the facts from ``as_dict``, ignoring keys of other versions."""
         known = {name: value for name, value in values.items() if name in cls.__dataclass_fields__}
         windows = [LossWindow(**window) for window in known.pop("loss_windows", ())]

@@ -6,12 +6,13 @@ node's identity, its connection settings and its loss windows. Times are UTC ms.
 
 import json
 from collections.abc import Callable, Iterable
-from typing import Any, Final, final
+from typing import Final, cast, final
 
 from gateway.core.model.session import Channel
 from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
 from gateway.services.nodes.compressed_payloads import inflated
 from gateway.services.nodes.facts import LossWindow, NodeFacts
+from gateway.status.sparkplug import NodeFactsRow, NodeRow, OpenLoss
 from sparkplug import state
 from sparkplug.model import PayloadError
 from sparkplug.payload import decode
@@ -248,16 +249,16 @@ class Observer:
         """Whether messages came since the node was stored last."""
         return self.of(node.key).total != _total(node)
 
-    def report(self, node: Node) -> dict[str, Any]:
+    def report(self, node: Node) -> NodeRow:
         """Return a node's status report."""
         seen = self.refresh(node)
         devices: Counts = {}
         for device, kind, counts in _counted(seen, node.sources):
             if device:
                 devices.setdefault(device, {})[kind] = counts
-        away = None if seen.away is None else {"from_ms": seen.away[0], "why": seen.away[1]}
+        away: OpenLoss | None = None if seen.away is None else {"from_ms": seen.away[0], "why": seen.away[1]}
         return {
-            **seen.facts.as_dict(),
+            **cast(NodeFactsRow, seen.facts.as_dict()),
             "connected": node.client is not None,
             "born": node.born,
             "in_doubt": node.in_doubt,

@@ -1,11 +1,12 @@
 """The destination for a primary host that is connected to the gateway itself."""
 
 from contextlib import suppress
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.core.model.session import Channel
 from gateway.services.replay.host_view import HostView
 from gateway.services.replay.pump import Pump
+from gateway.status.sparkplug import DestinationFields
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.outbound_session import node_death, topic_of
 from sparkplug.model import PayloadError
@@ -116,7 +117,7 @@ class Direct:
             for node in self._pump.replay.nodes.values():
                 node.host_seen(at)
 
-    def view(self) -> dict[str, Any]:
+    def view(self) -> DestinationFields:
         session = None if self._connection is None else self._connection.session
         waiting = "disconnected" if self._connection is None else "waiting_for_host"
         wanted = any(node.wanted for node in self._pump.replay.nodes.values())

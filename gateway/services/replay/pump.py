@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Protocol, final
+from typing import Final, Protocol, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
 from gateway.services.base import Context
@@ -13,6 +13,7 @@ from gateway.services.replay.forecast import Forecast
 from gateway.services.replay.missed_births import MissedBirths, birth_at
 from gateway.services.replay.rate_limit import Pace
 from gateway.services.stream import Batch, Stream, StreamError
+from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.stream_replay import Replay
@@ -65,7 +66,7 @@ class Destination(Protocol):
 
     def tick(self) -> None: ...
 
-    def view(self) -> dict[str, Any]: ...
+    def view(self) -> DestinationFields: ...
 
     def close(self) -> None: ...
 
@@ -134,20 +135,20 @@ class Pump:
             self.replay.touched.add(node)
         self.stream.wake()
 
-    def view(self) -> dict[str, Any]:
+    def view(self) -> ReplayRow:
         """Return this replay's row of the status."""
         turn, nodes = self.context.turn, self.replay.nodes.values()
         row = self._port.row(self.stream.name, turn.now())
         behind = [node for node in nodes if node.position < node.backlog_end]
-        queued = row.get("queue_messages", 0)
-        assert isinstance(queued, int)
-        view = {} if self.destination is None else self.destination.view()
-        sending = bool(behind) and self.destination is not None and self.destination.available
+        queued = row["queue_messages"] if row else 0
+        assert self.destination is not None  # only a stopped replay has none, and that is not listed
+        view = self.destination.view()
+        sending = bool(behind) and self.destination.available
         return {
             **view,
             "session": self.stream.client_id,
-            "state": view.get("state") or ("replaying" if behind else "live"),
-            "error": self.error or view.get("error") or None,
+            "state": view["state"] or ("replaying" if behind else "live"),
+            "error": self.error or view["error"] or None,
             "history": "live_first" if self.options.live_first else "in_order",
             "nodes": len(nodes),
             "nodes_alive": sum(node.cache.alive for node in nodes),

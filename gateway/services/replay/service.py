@@ -1,7 +1,7 @@
 """Run the configured Sparkplug replays: one for each Sparkplug uplink, and one for a directly connected host."""
 
 import asyncio
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.services.base import Context, Service
 from gateway.services.replay.checkpoint import prefix_of
@@ -12,6 +12,8 @@ from gateway.services.replay.upstream import Upstream
 from gateway.services.uplink.state_machine import PAUSED
 from gateway.settings.groups.replay import AUTO, LIVE_FIRST
 from gateway.settings.table import Settings
+from gateway.status.sparkplug import ReplayRow
+from gateway.status.uplinks import UplinkStatus
 
 LOOK_S: Final = 0.25
 
@@ -88,7 +90,7 @@ class Replays(Service):
             pump.stop()
         self._pumps.clear()
 
-    def status(self) -> list[dict[str, Any]]:
+    def status(self) -> list[ReplayRow]:
         return [pump.view() for pump in self._pumps.values()]
 
     def _pump(self, name: str, options: Options) -> Pump:
@@ -109,7 +111,7 @@ class Replays(Service):
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(LOOK_S, self._look) if self._pumps else None
-        uplinks = {row["name"]: row for row in self.context.service_status("uplinks")}
+        uplinks: dict[str, UplinkStatus] = {row["name"]: row for row in self.context.service_status("uplinks")}
         for pump in self._pumps.values():
             destination = pump.destination
             if not self.context.held:

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.core.base.identity import quoted
 from gateway.services.replay.edge_session import EdgeSession
@@ -12,6 +12,7 @@ from gateway.services.replay.pump import Pump
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
 from gateway.settings.groups.replay import SparkplugRow
 from gateway.settings.groups.uplink import UplinkRow
+from gateway.status.sparkplug import DestinationFields
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug.model import PayloadError
 from sparkplug.topic import COMMANDS, NodeId, Topic, TopicError, parse
@@ -103,7 +104,7 @@ class Upstream:
         for session in list(self._sessions.values()):
             session.tick()
 
-    def view(self) -> dict[str, Any]:
+    def view(self) -> DestinationFields:
         watch = self._watch
         failing = {id: error for id, (_, _, error) in self._retries.items() if error and not self._is_connected(id)}
         error = next((f"node {id}: {error}" for id, error in failing.items()), "")

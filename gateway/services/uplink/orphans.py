@@ -1,17 +1,18 @@
 """Report the backlogs of uplinks that were renamed or removed, as rows of ``forebay uplink list``."""
 
-from typing import Any, Final
+from typing import Final
 
 from gateway.core.uplink.port import UplinkPort
+from gateway.status.uplinks import OrphanSession, UplinkStatus, without_client
 
 ORPHANED: Final = "orphaned"
 
 
-def rows(port: UplinkPort, now: int) -> list[dict[str, Any]]:
+def rows(port: UplinkPort, now: int) -> list[UplinkStatus]:
     return [_row(name, session) for name, session in port.orphans(now).items()]
 
 
-def _row(name: str, session: dict[str, Any]) -> dict[str, Any]:
+def _row(name: str, session: OrphanSession) -> UplinkStatus:
     move = f"add the uplink {name} again" if session["orphaned_history"] else f"run forebay uplink rename {name} NEW"
     error = (
         f"{session['orphaned_messages']} messages wait for the uplink {name}, which is no longer configured: "
@@ -24,5 +25,6 @@ def _row(name: str, session: dict[str, Any]) -> dict[str, Any]:
         "rejecting": False, "suspects": 0, "throttled_rate": None, "refused": {}, "too_large": 0, "dead_topic": None,
         "dead_session": None, "dead_letters": 0, "possible_duplicates": 0, "no_progress_s": None,
         "has_progressed": False, "takeovers": None,
-        **{key: value for key, value in session.items() if key not in ("client_id", "kind", "connected", "peer")},
+        **without_client(session),
+        "orphaned_messages": session["orphaned_messages"], "orphaned_history": session["orphaned_history"],
     }  # fmt: skip

@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 import random
 import secrets
-from typing import Any, Final, cast, final
+from typing import Final, cast, final
 
 from gateway.core.base.uplink_config import (
     BEAT,
@@ -34,6 +34,7 @@ from gateway.services.uplink.takeovers import Takeovers
 from gateway.services.uplink.tls_files import Files
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
+from gateway.status.uplinks import UplinkStatus, without_client
 from gateway.util.log import Log
 
 UNKNOWN_LEVEL_CODES: Final = (1, 2)  # with which a 3.1.1 CONNACK may answer the bridge bit
@@ -173,9 +174,9 @@ class Supervisor:
     def address(self) -> Remote:
         return self.row.addresses[self._course.address]
 
-    def view(self, now: int) -> dict[str, Any]:
+    def view(self, now: int) -> UplinkStatus:
         """Return the uplink's row of ``forebay uplink list``."""
-        row = self._port.row(self.row.name, now) or {}
+        row = without_client(self._port.row(self.row.name, now))
         link, health = self._link, self._health
         state, since, error = self._course.state, self._course.since, self._course.error
         if state == state_machine.PAUSED or health.stuck_ms < BLOCKED_MS:
@@ -205,7 +206,7 @@ class Supervisor:
             "remote_client_id": self.client_id,
             "denied": dict(self.denied),
             "rate_s": round(self._rate[2], 1) if link is not None else 0,
-            **{key: value for key, value in row.items() if key not in ("client_id", "kind", "connected", "peer")},
+            **row,
         }
 
     # events from the core
@@ -448,7 +449,8 @@ class Supervisor:
         if self.address.tls and self._files.changed():
             self._site.log.info(f"uplink {self.row.name}: new certificate files, reconnecting")
             self._dial(self._course.address)
-        done = (self._port.row(self.row.name, now) or {}).get("acknowledged", 0)
+        row = self._port.row(self.row.name, now)
+        done = row["acknowledged"] if row else 0
         then, before, _ = self._rate
         if isinstance(done, int) and now > then:
             self._rate = (now, done, max(done - before, 0) * 1000 / (now - then))

@@ -12,6 +12,7 @@ from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.supervisor import Site, Supervisor
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.table import Settings
+from gateway.status.uplinks import UplinkStatus
 from gateway.util.masking import mask_urls_in
 
 HOPS_MAX: Final = 8  # gateways that a message may come through
@@ -82,7 +83,7 @@ class Uplinks(Service):
         for supervisor in self._uplinks.values():
             supervisor.stop()
 
-    def status(self) -> list[dict[str, Any]]:
+    def status(self) -> list[UplinkStatus]:
         """Return the rows of ``forebay uplink list``."""
         now = self._turn.now()
         return [one.view(now) for one in self._uplinks.values()] + orphans.rows(self._turn.router.uplinks, now)
@@ -99,7 +100,7 @@ class Uplinks(Service):
             return self._pause(self._named(uplink), name == "uplink_pause")
         return None
 
-    def _pause(self, supervisor: Supervisor, paused: bool) -> "asyncio.Future[dict[str, Any]]":
+    def _pause(self, supervisor: Supervisor, paused: bool) -> "asyncio.Future[UplinkStatus]":
         """Pause or resume an uplink. The result follows once the change is saved."""
         self._remembered.pause(supervisor.row.name, paused)
         if paused:
@@ -108,14 +109,15 @@ class Uplinks(Service):
             supervisor.resume()
         return asyncio.ensure_future(self._saved(supervisor))
 
-    async def _saved(self, supervisor: Supervisor) -> dict[str, Any]:
+    async def _saved(self, supervisor: Supervisor) -> UplinkStatus:
         try:
             await self._remembered.save()
         except OSError as e:
             raise CommandError(
                 f"cannot save the uplink state, so the change lasts only until a restart: {e.filename}: {e.strerror}"
             ) from e
-        return dict(mask_urls_in(supervisor.view(self._turn.now())))
+        row: UplinkStatus = mask_urls_in(supervisor.view(self._turn.now()))
+        return row
 
     def _named(self, name: object) -> Supervisor:
         if not self._uplinks:

@@ -1,14 +1,14 @@
 """The last hour of a few figures, for the charts."""
 
 from collections import deque
-from typing import Any, Final, final
+from typing import Final, final
+
+from gateway.status.broker import Report
 
 POINTS: Final = 240
 STEP_S: Final = 1.0
 STEP_S_MAX: Final = 15.0  # of 240 points that is an hour
 SERIES_MAX: Final = 400
-
-Report = dict[str, Any]
 
 
 @final

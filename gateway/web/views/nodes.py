@@ -7,6 +7,7 @@ from gateway.commission.guarantee_levels import Step
 from gateway.commission.node_level import standing
 from gateway.commission.profiles import Profile
 from gateway.services.nodes.facts import NodeFacts
+from gateway.status.sparkplug import NodeRow
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 
@@ -37,12 +38,12 @@ WHY: Final = {
     "seq_gap": "sequence gap", "connection": "connection lost", "restart": "the gateway was restarted",
 }  # fmt: skip
 
-Row = dict[str, Any]
+Values = dict[str, Any]
 
 
-def tree(rows: Iterable[Row], known: dict[str, Profile], host_id: str) -> Row:
+def tree(rows: Iterable[NodeRow], known: dict[str, Profile], host_id: str) -> Values:
     """Return the groups with their nodes."""
-    groups: dict[str, list[Row]] = {}
+    groups: dict[str, list[Values]] = {}
     all_rows = list(rows)
     for row in all_rows[:NODES_MAX]:
         group, _, edge = row["node"].partition("/")
@@ -54,7 +55,7 @@ def tree(rows: Iterable[Row], known: dict[str, Profile], host_id: str) -> Row:
     }  # fmt: skip
 
 
-def brief(row: Row, known: dict[str, Profile], host_id: str) -> Row:
+def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
     """Return the template values of a node in a list."""
     facts = NodeFacts.from_dict(row)
     profile, stands = standing(known.values(), facts, host_id)
@@ -67,7 +68,7 @@ def brief(row: Row, known: dict[str, Profile], host_id: str) -> Row:
     }  # fmt: skip
 
 
-def node(row: Row, known: dict[str, Profile], host_id: str, values: NodeValues) -> Row:
+def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValues) -> Values:
     """Return the template values of a node's page."""
     facts = NodeFacts.from_dict(row)
     _, stands = standing(known.values(), facts, host_id)
@@ -76,7 +77,7 @@ def node(row: Row, known: dict[str, Profile], host_id: str, values: NodeValues) 
         "why": stands.why, "remains": stands.remains, "source": SOURCES.get(stands.source, stands.source),
         "advice": [advice.text for advice in stands.advice],
         "made": " ".join(filter(None, (row["make"], row["model"], row["firmware"]))),
-        "version": {3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0"}.get(row["mqtt_version"], ""),
+        "version": {3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0"}.get(row["mqtt_version"] or 0, ""),
         "clean": {None: "not seen", True: "clean", False: "persistent"}[row["clean"]],
         "keep_alive": "not seen" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
         "will": "none seen" if row["will_qos"] is None else f"QoS {row['will_qos']}",
@@ -97,11 +98,11 @@ def node(row: Row, known: dict[str, Profile], host_id: str, values: NodeValues) 
     }  # fmt: skip
 
 
-def _online(row: Row) -> bool:
+def _online(row: NodeRow) -> bool:
     return bool(row["connected"] and row["born"])
 
 
-def _state(row: Row) -> str:
+def _state(row: NodeRow) -> str:
     if _online(row):
         return "online"
     return "connected, no birth yet" if row["connected"] else "offline"

@@ -2,22 +2,23 @@
 
 from typing import Any, Final
 
+from gateway.status.sparkplug import ReplayRow
 from gateway.util.units import count, span
 
 LEVELS: Final = {"live": "good", "replaying": "", "paused": ""}
 
 
-def title(row: dict[str, Any]) -> str:
+def title(row: ReplayRow) -> str:
     return f"{row['uplink']} (Sparkplug)" if row["uplink"] else f"{row['primary_host']} (primary host)"
 
 
-def problem(rows: list[dict[str, Any]]) -> str:
+def problem(rows: list[ReplayRow]) -> str:
     """Name a host for which Sparkplug data waits; "" if there is none."""
     waiting = [row for row in rows if row["backlog"] and row["state"] not in LEVELS]
     return f"Sparkplug data waits for {title(waiting[0])}: {waiting[0]['state'].replace('_', ' ')}" if waiting else ""
 
 
-def card(row: dict[str, Any]) -> dict[str, Any]:
+def card(row: ReplayRow) -> dict[str, Any]:
     facts = [
         ("primary host", (row["primary_host"] or "none") + (", with a stand-in" if row["stand_in"] else "")),
         ("nodes", f"{count(row['nodes_live'])} live of {count(row['nodes_alive'])} online"),
@@ -25,8 +26,8 @@ def card(row: dict[str, Any]) -> dict[str, Any]:
     ]
     if row["history_age_s"]:
         facts.append(("replaying", f"data of {span(row['history_age_s'] * 1000)} ago"))
-    if row.get("seconds_left"):
-        facts.append(("time left", span(row["seconds_left"] * 1000)))
+    if left_s := row.get("seconds_left"):
+        facts.append(("time left", span(left_s * 1000)))
     facts += [
         ("sent", f"{count(row['sent_live'])} live, {count(row['sent_history'])} historical"),
         ("dead letters", count(row["dead_letters"])),

@@ -5,13 +5,16 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from gateway.core.base import counters
+from gateway.status.broker import DelayedStatus, LogLine, Report, Status
+from gateway.status.sessions import SessionRow, subscriptions_of
+from gateway.status.store import WearStatus
+from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import count, hours, rate, size, span
 from gateway.web.views import replays
 from gateway.web.views.charts import Chart, chart
 from gateway.web.views.history import History
 from gateway.web.views.times import clock_of
 
-Report = dict[str, Any]
 Values = dict[str, Any]
 
 SESSION_ROWS: Final = 50
@@ -66,8 +69,8 @@ def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) 
         return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {names}"}
     if store["full"]:
         return {"level": "bad", "text": "Disk quota reached: publishers are paused"}
-    if status.get("safe_mode"):
-        return {"level": "bad", "text": f"Safe mode after {status['safe_mode']['crashes']} crashes: uplinks are paused"}
+    if safe_mode := status.get("safe_mode"):
+        return {"level": "bad", "text": f"Safe mode after {safe_mode['crashes']} crashes: uplinks are paused"}
     if doctor_errors:
         errors = f"{len(doctor_errors)} error{'' if len(doctor_errors) == 1 else 's'}"
         return {"level": "bad", "text": f"Doctor reports {errors}: see Flows"}
@@ -120,7 +123,7 @@ def overview(report: Report, history: History) -> Values:
         "delayed": _delayed(status.get("delayed")),
         "drops": drops, "dropping": rates.get("dropped", 0) > 0,
         "fill": fill, "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
-        "lasts": None if store.get("lasts_s") is None else hours(store["lasts_s"]),
+        "lasts": None if (lasts_s := store.get("lasts_s")) is None else hours(lasts_s),
         "percent": percent(store["used_bytes"], store["max_bytes"]),
         "used": size(store["used_bytes"]), "budget": size(store["max_bytes"]), "free": size(store["free_bytes"]),
         "file": size(store["file_bytes"]), "written": size(store["bytes_written"]), "per_day": size(int(per_day)),
@@ -145,10 +148,10 @@ def sessions(report: Report, history: History) -> Values:
     return {"rows": rows[:SESSION_ROWS], "total": total, "more": max(0, total - SESSION_ROWS)}
 
 
-def session_row(row: Report, drawn: Chart) -> Values:
+def session_row(row: SessionRow, drawn: Chart) -> Values:
     """Return the template values of a session or shared group."""
     group = row["kind"] == "group"
-    queued = row["queue_messages"]
+    queued, drained_s = row["queue_messages"], row.get("drained_s")
     return {
         "id": row["client_id"], "name": row["client_id"] or "(no name)", "chart": drawn, "group": group,
         "state": "group" if group else "here" if row["connected"] else "away",
@@ -156,22 +159,22 @@ def session_row(row: Report, drawn: Chart) -> Values:
         "persistent": row["persistent"],
         "queued": count(queued), "waits": queued > 0, "bytes": size(row["queue_bytes"]),
         "oldest": span(row["oldest_ms"]) if queued else "", "inflight": row["inflight"], "window": row["window"],
-        "rate": None if row.get("drained_s") is None else rate(row["drained_s"]),
-        "eta": eta(row.get("eta_s")) if row.get("drained_s") is not None else "",
+        "rate": None if drained_s is None else rate(drained_s),
+        "eta": eta(row.get("eta_s")) if drained_s is not None else "",
         "drops": sorted(row["drops"].items()), "dropped": count(sum(row["drops"].values())),
         "lost": sum(n for reason, n in row["drops"].items() if reason not in HARMLESS),
         "ends": _ends(row),
     }  # fmt: skip
 
 
-def session(row: Report, history: History) -> Values:
+def session(row: SessionRow, history: History) -> Values:
     shown = session_row(row, chart(history.sessions.get(row["client_id"])))
     filters = [
         {
             "filter": one["filter"], "qos": one["qos"], "members": one.get("members", [])[:MEMBERS_MAX],
             "more": max(0, len(one.get("members", [])) - MEMBERS_MAX),
         }
-        for one in row["subscriptions"]
+        for one in subscriptions_of(row)
     ]  # fmt: skip
     return shown | {
         "filters": filters[:FILTERS_MAX], "more_filters": max(0, len(filters) - FILTERS_MAX),
@@ -188,7 +191,7 @@ def session(row: Report, history: History) -> Values:
     }  # fmt: skip
 
 
-def _is_stuck(uplink: Report) -> bool:
+def _is_stuck(uplink: UplinkStatus) -> bool:
     return uplink["state"] in STUCK and (uplink.get("no_progress_s") or uplink["since_s"]) >= STUCK_S
 
 
@@ -196,11 +199,11 @@ def uplinks(report: Report) -> Values:
     return {"uplinks": _uplink_cards(report["status"])}
 
 
-def _uplink_cards(status: Report) -> list[Values]:
+def _uplink_cards(status: Status) -> list[Values]:
     return [*map(_uplink, status.get("uplinks", [])), *map(replays.card, status.get("replays", []))]
 
 
-def _uplink(row: Report) -> Values:
+def _uplink(row: UplinkStatus) -> Values:
     state = row["state"]
     waits = row.get("queue_messages", 0) + row.get("inflight", 0)
     facts = [("address", row["address"] or ", ".join(row["addresses"]))]
@@ -223,8 +226,10 @@ def _uplink(row: Report) -> Values:
     }
 
 
-def log(lines: list[list[Any]]) -> Values:
-    rows = [{"number": n, "at": clock_of(at), "level": level, "text": text} for n, at, level, text in lines[-LOG_ROWS:]]
+def log(lines: list[LogLine]) -> Values:
+    rows: list[Values] = [
+        {"number": n, "at": clock_of(at), "level": level, "text": text} for n, at, level, text in lines[-LOG_ROWS:]
+    ]
     return {"lines": rows[::-1], "earlier": rows[0]["number"] - 1 if rows else 0}
 
 
@@ -239,7 +244,7 @@ def eta(seconds: int | None) -> str:
     return "no estimate" if seconds is None else f"empty in {span(seconds * 1000)}"
 
 
-def _wear(wear: Report | None) -> str:
+def _wear(wear: WearStatus | None) -> str:
     """How long the storage lasts, where that is known."""
     if not wear or wear["life_left"] is None:
         return ""
@@ -247,21 +252,21 @@ def _wear(wear: Report | None) -> str:
     return f"{percent(wear['life_left'], 1)}{years}"
 
 
-def _delayed(row: Report | None) -> str:
+def _delayed(row: DelayedStatus | None) -> str:
     if not row or not row["messages"]:
         return ""
     return f"{count(row['messages'])}, the next in {span(row['next_ms'] or 0)}"
 
 
-def _all(status: Report, prefix: str) -> str:
+def _all(status: Status, prefix: str) -> str:
     return count(sum(status["counters"][f"{prefix}{qos}"] for qos in range(3)))
 
 
-def _ends(row: Report) -> str:
+def _ends(row: SessionRow) -> str:
     if not row["persistent"]:
         return "on disconnect"
-    if row["expiry_s"] == "never" or (row["expires_in_ms"] is None and not row["connected"]):
+    if row["expiry_s"] == "never":
         return "never"
     if row["connected"]:
         return f"{span(row['expiry_s'] * 1000)} after disconnect" if row["expiry_s"] else "on disconnect"
-    return f"in {span(row['expires_in_ms'])}"
+    return "never" if row["expires_in_ms"] is None else f"in {span(row['expires_in_ms'])}"

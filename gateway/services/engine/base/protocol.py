@@ -5,9 +5,10 @@ and deletes segments itself. Only the driver calls these methods, on the event l
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from gateway.core.base.topics import matches
+from gateway.status.engine import EngineLog
 
 
 class EngineError(Exception):
@@ -134,11 +135,8 @@ class Engine(Protocol):
     async def trim(self) -> None:
         """Delete the records that all applications have acknowledged, and count those deleted unread."""
 
-    async def stats(self) -> dict[str, Any]:
-        """Return message and byte counts, and engine-specific figures, for ``forebay status``.
-
-        ``warnings`` lists risky settings and failed cleanups; ``refused`` maps applications to why writes fail.
-        """
+    async def stats(self) -> EngineLog:
+        """Return message and byte counts, and engine-specific figures, for ``forebay status``."""
 
     async def close(self) -> None:
         """Disconnect. Never raises."""

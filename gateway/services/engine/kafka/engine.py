@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Sequence
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.services.engine.base.protocol import (
     Cursor,
@@ -24,6 +24,7 @@ from gateway.services.engine.kafka import topics
 from gateway.services.engine.kafka.consumer import ApplicationState, KafkaCursor
 from gateway.services.engine.kafka.options import KafkaOptions
 from gateway.services.engine.kafka.producer import Lane, Numbered, Writer
+from gateway.status.engine import EngineLog
 
 CHUNK: Final = 256  # records inflight; a crash can duplicate this many more
 CHUNK_BYTES: Final = 1_048_576
@@ -283,7 +284,7 @@ class KafkaEngine:
                 self._warn(place.lane.topic, "trim", why and f"read messages cannot be deleted, so it grows: {why}")
                 place.first = before
 
-    async def stats(self) -> dict[str, Any]:
+    async def stats(self) -> EngineLog:
         places = [place for place in self._places.values() if place.ready]
         ends = [(place.lane.end, place.committed) for place in places]
         found = await self._inspect(places) if places else []

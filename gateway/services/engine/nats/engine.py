@@ -33,6 +33,7 @@ from gateway.services.engine.nats.consumer import Consumers, NatsCursor
 from gateway.services.engine.nats.monitoring import syncs
 from gateway.services.engine.nats.stream import Stream
 from gateway.services.engine.nats.subjects import is_long, subject, topic
+from gateway.status.engine import EngineLog
 
 VERSION_MIN: Final = (2, 10)  # several filter subjects for one consumer
 BURST: Final = 512  # records inflight
@@ -354,7 +355,7 @@ class NatsEngine:
     async def trim(self) -> None:
         await self._stream.trim()
 
-    async def stats(self) -> dict[str, Any]:
+    async def stats(self) -> EngineLog:
         info = await self._stream.info()
         state, cluster = info["state"], info.get("cluster") or {}
         replicas = cluster.get("replicas") or []

@@ -1,0 +1,107 @@
+"""The data of ``forebay status``, and the report that the web process polls.
+
+The records of this package describe this release. The CLI and doctor also read those of older gateways, so they use
+``get`` for a key that was added later.
+"""
+
+from collections.abc import Sequence
+from typing import TypedDict
+
+from gateway.status.engine import EngineStatus
+from gateway.status.process import ProcessStatus
+from gateway.status.sessions import SessionRow
+from gateway.status.sparkplug import DecodedStatus, NodeTotals, ReplayRow
+from gateway.status.store import LogStatus, StoreStatus
+from gateway.status.uplinks import UplinkStatus
+
+LogLine = tuple[int, int, str, str]  # number, UTC ms, level, text; an array in JSON
+
+
+class SessionTotals(TypedDict):
+    total: int
+    connected: int
+    persistent: int
+
+
+class QueueStatus(TypedDict):
+    messages: int
+    bytes: int
+    oldest_ms: int
+
+
+class DrainStatus(TypedDict):
+    sessions: int
+    messages_s: int
+    eta_s: int | None
+
+
+class DelayedStatus(TypedDict):
+    messages: int
+    bytes: int
+    next_ms: int | None
+
+
+class ClockStatus(TypedDict):
+    gateway_ms: int
+    synchronised: bool
+
+
+class TrafficStatus(TypedDict):
+    connections: int
+    sessions: SessionTotals
+    queue: QueueStatus
+    inflight: int
+    waiting_bytes: int  # in RAM, for slow clients
+    drain: DrainStatus
+    retained: int
+    delayed: DelayedStatus
+    subscriptions: int
+    parked: int  # publishers that backpressure has paused
+    counters: dict[str, int]
+    drops: dict[str, int]  # by reason
+
+
+class CoreStatus(TrafficStatus):
+    store: LogStatus
+
+
+class ServicesStatus(TypedDict):
+    """Each service has a key in the status. It needs an entry here only if other code reads it."""
+
+    uplinks: list[UplinkStatus]
+    replays: list[ReplayRow]
+    decoded: DecodedStatus | None
+    engine: EngineStatus
+
+
+class Status(TrafficStatus, ProcessStatus, ServicesStatus):
+    store: StoreStatus
+    version: str
+    compiled: bool
+    uptime_s: int
+    exact: bool  # False if the counters may be incomplete after an unclean shutdown
+    clock: ClockStatus
+
+
+class StartCounters(TypedDict):
+    """The counters at process start, so that differences stay correct after a crash lost counts."""
+
+    counters: dict[str, int]
+    drops: dict[str, int]
+    sparkplug: NodeTotals
+
+
+class CommitHistogram(TypedDict):
+    bounds: Sequence[float]
+    counts: list[int]  # the last one is above all bounds
+    sum: float
+
+
+class Report(TypedDict):
+    status: Status
+    before: StartCounters
+    pid: int
+    commit_ms: CommitHistogram
+    sparkplug: NodeTotals
+    sessions: list[SessionRow]  # brief rows, longest queue first
+    log: Sequence[LogLine]

@@ -1,0 +1,60 @@
+"""The rows of ``forebay sessions``."""
+
+from typing import Literal, NotRequired, TypedDict
+
+
+class SubscriptionRow(TypedDict):
+    filter: str
+    qos: int
+    no_local: NotRequired[bool]  # these three: only of a session
+    retain_as_published: NotRequired[bool]
+    identifier: NotRequired[int]
+    members: NotRequired[list[str]]  # only of a shared subscription group
+
+
+class PriorityRow(TypedDict):
+    priority: int  # 0 is the default
+    queue_messages: int
+    queue_bytes: int
+    dropped: int
+
+
+class SessionFields(TypedDict):
+    """The state and queue of a session. A shared subscription group lacks the keys that are not required."""
+
+    user: NotRequired[str | None]
+    version: str  # of MQTT
+    persistent: bool
+    expiry_s: int | Literal["never"]
+    expires_in_ms: int | None  # None while it is connected, or if it never expires
+    subscriptions: list[SubscriptionRow] | int  # a brief row has only their number
+    queue_messages: int
+    queue_bytes: int
+    oldest_ms: int
+    inflight: int
+    window: int
+    path: NotRequired[str | None]  # the client type
+    awaiting_rel: int
+    drain_rate: NotRequired[int | None]  # the limit, in messages/s
+    drained_s: NotRequired[int | None]  # the measured rate
+    eta_s: NotRequired[int | None]
+    max_bytes: NotRequired[int | None]
+    max_age_s: NotRequired[int | None]
+    matched: NotRequired[int]
+    acknowledged: NotRequired[int]
+    will_pending: NotRequired[bool]
+    drops: dict[str, int]  # by reason
+    priorities: NotRequired[list[PriorityRow]]
+
+
+class SessionRow(SessionFields):
+    client_id: str
+    kind: Literal["session", "group"]
+    connected: bool
+    peer: str | None
+
+
+def subscriptions_of(row: SessionRow) -> list[SubscriptionRow]:
+    """Return the listed subscriptions; a brief row lists none."""
+    subscriptions = row["subscriptions"]
+    return [] if isinstance(subscriptions, int) else subscriptions

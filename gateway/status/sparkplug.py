@@ -1,0 +1,121 @@
+"""The status of Sparkplug edge nodes, replays and decoded topics."""
+
+from typing import TypedDict
+
+
+class NodeTotals(TypedDict):
+    nodes: int
+    online: int
+    seq_gaps: int
+    rebirths_asked: int
+    rebirths_answered: int
+
+
+class OpenLoss(TypedDict):
+    from_ms: int
+    why: str
+
+
+class LossWindowRow(OpenLoss):
+    to_ms: int
+    messages: int | None
+
+
+class NodeFactsRow(TypedDict):
+    """The fields of ``services.nodes.facts.NodeFacts``, which describes them."""
+
+    node: str
+    client_id: str
+    mqtt_version: int | None
+    make: str
+    model: str
+    firmware: str
+    qos: dict[str, list[int]]
+    since: dict[str, list[int]]
+    clean: bool | None
+    connects: int
+    client_ids: int
+    keep_alive_s: int | None
+    will_qos: int | None
+    bdseq_match: int
+    bdseq_differ: int
+    seq_gaps: int
+    resends: int
+    rebirths_asked: int
+    rebirths_answered: int
+    historical: int
+    doubts: int
+    upgrade_written: list[int]
+    loss_windows: list[LossWindowRow]
+
+
+class NodeRow(NodeFactsRow):
+    """A row of ``forebay sparkplug nodes``."""
+
+    connected: bool
+    born: bool
+    in_doubt: bool
+    bd_seq: int | None
+    next_seq: int | None
+    missing: list[int]  # sequence numbers
+    heard_ms: int | None
+    late: int
+    repeated: int
+    unreadable: int
+    rebirth: bool  # its birth has Node Control/Rebirth
+    loss_open: OpenLoss | None
+    devices: dict[str, dict[str, list[int]]]  # like ``qos``, for each device
+
+
+class DestinationFields(TypedDict):
+    """The receiver of a replay: an uplink's remote broker, or a directly connected primary host."""
+
+    uplink: str | None
+    client_id: str | None
+    primary_host: str | None
+    stand_in: bool
+    state: str
+    error: str | None
+    ignored_state: str | None  # why the host's last STATE was ignored
+    host_in_doubt: bool
+    nodes_failing: int
+    commands: int
+    commands_dropped: int
+
+
+class ReplayRow(DestinationFields):
+    session: str
+    history: str  # "live_first" or "in_order"
+    nodes: int
+    nodes_alive: int
+    nodes_live: int
+    nodes_behind: int
+    backlog: int  # estimated messages
+    seconds_left: int | None
+    rate: int | None
+    unlimited: bool
+    history_age_s: int
+    queued: int
+    dropped: int
+    sent_live: int
+    sent_history: int
+    unrepeated: int  # messages that the host may have missed
+    refused: int
+    dead_letters: int
+
+
+class DecodedCounts(TypedDict):
+    decoded: int
+    published: int
+    refused: int
+
+
+class DecodedStatus(DecodedCounts):
+    prefix: str
+    format: str
+    state: str
+    error: str | None
+    session: str
+    queued: int
+    dropped: int
+    dead_letters: int

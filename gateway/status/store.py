@@ -1,0 +1,80 @@
+"""The status of the message store and its disk."""
+
+from typing import TypedDict
+
+
+class Share(TypedDict):
+    used_bytes: int
+    max_bytes: int
+
+
+class QuotaStatus(TypedDict):
+    used_bytes: int
+    max_bytes: int
+    full: bool  # publishers are paused
+    when_full: str
+    evicting: bool
+    full_in_s: int | None
+    lasts_s: int | None  # if nothing were collected
+    stored_share: float | None  # bytes on disk per message byte, in recent commits
+    evict_in_s: int | None
+    evict_from: list[str]  # client ids
+    shares: dict[str, Share]  # the limited parts of the quota, such as retained messages
+
+
+class LogStatus(QuotaStatus):
+    """What the core knows of the store."""
+
+    segments: int
+    kept_bytes: int  # delivered, and kept for replay
+    error: str | None
+    read_errors: bool
+    unreadable_messages: int
+
+
+class OldCopy(TypedDict):
+    name: str
+    bytes: int
+
+
+class PacingStatus(TypedDict):
+    """The figures of the wear allowance are None on a machine without one."""
+
+    interval_ms: int
+    fixed: bool  # by store.commit_interval_ms
+    paced: bool
+    allowance_bytes: int | None
+    reserve_bytes: int | None
+    earned_day_bytes: int | None
+    life_s: int | None
+    retained_share: float  # of the commits
+    limited: list[str]  # the publishers that pacing slows down
+
+
+class StoreStatus(LogStatus):
+    free_bytes: int
+    file_bytes: int
+    old_copies: list[OldCopy]
+    start_damage: list[str]
+    commits: int
+    failed_commits: int
+    bytes_written: int
+    damaged: int  # segments
+    commit_ms_p50: float
+    commit_ms_p99: float
+    commit_ms_max: float
+    pacing: PacingStatus
+
+
+class WearStatus(TypedDict):
+    """None means unknown."""
+
+    disk: str | None
+    storage: str | None
+    total_bytes: int
+    day_bytes: int | None
+    counted_s: int
+    life_left: float | None  # from 0 to 1
+    life_from: str | None  # the source of ``life_left``
+    spares_low: bool
+    years_left: float | None
