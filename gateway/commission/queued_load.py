@@ -3,11 +3,12 @@
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, final
+from typing import Any, Final, Literal, final
 
 from gateway.commission.sizing import Load
 from gateway.status.broker import Status
-from gateway.status.sessions import SessionRow
+from gateway.status.sessions import SessionRow, subscriptions_of
+from gateway.status.store import StoreStatus
 
 Row = Mapping[str, Any]
 
@@ -47,12 +48,14 @@ class _Intake:
 def queued_load(published: Load, before: Reading, after: Reading, flows: Iterable[Row], seconds: float) -> Measured:
     """Narrow the load that clients ``published`` to what is queued, which includes decoded Sparkplug messages."""
 
-    def grown(part: str, *names: str) -> int:
-        old, new = before.status.get(part) or {}, after.status.get(part) or {}
+    def grown(part: Literal["counters", "decoded"], *names: str) -> int:
+        old: Row = before.status.get(part) or {}
+        new: Row = after.status.get(part) or {}
         return sum(max(0, new.get(name, 0) - old.get(name, 0)) for name in names)
 
     received, decoded = published.rate * seconds, grown("decoded", "published")
-    decoder = (after.status.get("decoded") or {}).get("session")
+    decoding = after.status.get("decoded")
+    decoder = decoding["session"] if decoding else None
     intakes = _intakes(before, after, decoder)
     names = {decoder, *(one.name for same in intakes for one in same)}
     routes = [flow for flow in flows if not intakes or any(to["client_id"] in names for to in flow["targets"])]
@@ -90,25 +93,25 @@ def queued_load(published: Load, before: Reading, after: Reading, flows: Iterabl
 
 def _intakes(before: Reading, after: Reading, decoder: str | None) -> list[list[_Intake]]:
     """Group the busy queues by their subscriptions. The decoder's is left out: it drains during an outage too."""
-    earlier = {row["client_id"]: row for row in before.sessions}
+    earlier: dict[str, Row] = {row["client_id"]: row for row in before.sessions}
     found: dict[object, list[_Intake]] = {}
     for row in after.sessions:
         name = row["client_id"]
         if not row["persistent"] or name == decoder:
             continue
-        matched, waiting, size = (
-            max(0, row.get(key, 0) - earlier.get(name, {}).get(key, 0))
-            for key in ("matched", "queue_messages", "queue_bytes")
-        )
+        old = earlier.get(name, {})
+        matched = max(0, row.get("matched", 0) - old.get("matched", 0))
+        waiting = max(0, row["queue_messages"] - old.get("queue_messages", 0))
+        size = max(0, row["queue_bytes"] - old.get("queue_bytes", 0))
         if matched or waiting:
-            filters = frozenset(one["filter"] for one in row["subscriptions"])
+            filters = frozenset(one["filter"] for one in subscriptions_of(row))
             alone = not filters or any(one.startswith(("$share/", "$queue/")) for one in filters)
             found.setdefault(name if alone else filters, []).append(_Intake(name, max(matched, waiting), waiting, size))
     return list(found.values())
 
 
-def _entering_bytes_s(store: Row) -> float:
+def _entering_bytes_s(store: StoreStatus) -> float:
     """Return the uncompressed bytes per second that entered the log in the last minute; 0 = unknown."""
-    if not store.get("lasts_s"):
+    if not (lasts_s := store.get("lasts_s")):
         return 0
-    return float(max(0, store["max_bytes"] - store["used_bytes"]) / store["lasts_s"] / (store["stored_share"] or 1))
+    return float(max(0, store["max_bytes"] - store["used_bytes"]) / lasts_s / (store["stored_share"] or 1))

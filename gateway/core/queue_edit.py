@@ -10,7 +10,6 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
-from gateway.core.base.counters import DISCARDED, EXPIRED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, source_of
@@ -28,6 +27,7 @@ from gateway.core.session.lifecycle import disconnect
 from gateway.core.uplink.dead_letter import is_durable, original_of
 from gateway.core.uplink.queues import prepare_move
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
+from gateway.status.drop_reasons import DISCARDED, EXPIRED
 
 EDIT: Final = "edit"  # the reason of this module's reads
 

@@ -4,7 +4,6 @@ from bisect import bisect_left, bisect_right
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DAMAGED
 from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
@@ -48,6 +47,7 @@ from gateway.core.session.wills import publish_will
 from gateway.core.sparkplug.births import load_births
 from gateway.core.sparkplug.ingest import IDS_KEY
 from gateway.core.uplink import remote_session
+from gateway.status.drop_reasons import DAMAGED
 
 
 def load(core: Core, snapshot: Snapshot, now: int) -> None:

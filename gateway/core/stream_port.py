@@ -8,7 +8,6 @@ from typing import final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import REFUSED
 from gateway.core.base.ingest_properties import is_late
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.log.durable_queue import release_segment
@@ -25,6 +24,7 @@ from gateway.core.session.lifecycle import end_session
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.mqtt.packets import Filter
+from gateway.status.drop_reasons import REFUSED
 from gateway.status.sessions import SessionRow
 
 

@@ -5,7 +5,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED
 from gateway.core.inbound import delayed
 from gateway.core.log import replay_retention, retention
 from gateway.core.log.deferred_write import expire, next_expiry
@@ -21,6 +20,7 @@ from gateway.core.session.subscribe import release_queue
 from gateway.core.sparkplug.births import prune
 from gateway.core.uplink import handshake
 from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT
+from gateway.status.drop_reasons import EXPIRED
 
 CHECK_MS: Final = 1000
 ALARM_MS: Final = 60_000  # between two alarms on one subject

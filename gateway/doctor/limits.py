@@ -18,24 +18,13 @@ from gateway.doctor.finding import (
 )
 from gateway.doctor.snapshot import Session
 from gateway.doctor.snapshot_index import Case, setting_span, span
+from gateway.status.drop_reasons import REFUSED, drop_reason
 
 HERE: Final = "this gateway"
 RECORD_BYTES: Final = 40  # of topic and record beside a payload, about
 WORN: Final = 0.2  # of its life left
 LASTS_YEARS: Final = 2
 RATE_LEAST: Final = 0.01  # messages/s below which sizes are not checked
-# reasons of drops that another finding covers or that were intentional
-_NOT_REPORTED: Final = ("session_end", "qos0_offline", "acl", "too_large", "congested", "shared_qos2", "discarded")
-_DROP_SETTINGS: Final = {
-    "queue_full": "mqtt.max_mqueue_len",
-    "expired": "mqtt.message_expiry_interval",
-    "disk": "store.max_bytes",
-    "evicted": "store.max_bytes",
-    "retention": "application_log.max_age",
-    "damaged": "the disk",
-    "refused": "the uplink's publish permissions on the remote broker",
-    "no_rule": "the rules of the uplink",
-}
 
 
 def check(case: Case) -> Iterator[Finding]:
@@ -201,12 +190,12 @@ def _queue_limit(code: str, what: str, setting: str, lasts: float, common: Mappi
 
 
 def _drops(case: Case, session: Session) -> Iterator[Finding]:
-    lost = {reason: count for reason, count in session.drops.items() if count and reason not in _NOT_REPORTED}
+    lost = {reason: count for reason, count in session.drops.items() if count and drop_reason(reason).fix}
     if lost and session.persistent:
         worst = max(lost, key=lambda reason: lost[reason])
         shown = ", ".join(f"{count} {reason}" for reason, count in sorted(lost.items()))
-        fix = _DROP_SETTINGS.get(worst, worst)
-        if worst == "refused" and session.client_id.startswith(STREAM_PREFIX):  # by the gateway itself
+        fix = drop_reason(worst).fix or worst
+        if worst == REFUSED and session.client_id.startswith(STREAM_PREFIX):  # by the gateway itself
             fix = f"the causes in forebay queue peek '$dead/{session.client_id}'"
         yield Finding(
             "messages_dropped", WARNING, f"messages for {session.client_id} were dropped: {shown}",

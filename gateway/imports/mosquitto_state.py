@@ -7,7 +7,6 @@ from typing import Final, final
 
 from gateway.core.base.acl import reads_at_least
 from gateway.core.base.commands import is_command
-from gateway.core.base.counters import EXPIRED
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.base.limits import NEVER, Limits, users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
@@ -19,6 +18,7 @@ from gateway.core.outbound.client_policy import is_internal
 from gateway.imports import mosquitto_db
 from gateway.imports.table import ImportFileError
 from gateway.settings.table import Settings
+from gateway.status.drop_reasons import EXPIRED
 
 COMMIT_BYTES: Final = 1 << 20
 _LOCAL: Final = "local."  # precedes a bridge's remote client id in the id of its own session

@@ -20,7 +20,7 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from gateway.status.broker import Report
-from gateway.web.views.status import REASONS
+from gateway.status.drop_reasons import DROP_REASONS
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")
@@ -202,7 +202,7 @@ class Exposition(Collector):
             yield family
         drops, dropped_before = self._status["drops"], self._report["before"]["drops"]
         family = CounterMetricFamily(PREFIX + "messages_dropped", "Messages dropped.", labels=["reason"])
-        for reason in sorted({*REASONS, *drops}):
+        for reason in sorted({*DROP_REASONS, *drops}):
             family.add_metric([reason], drops.get(reason, 0) - dropped_before.get(reason, 0))
         yield family
 

@@ -155,7 +155,8 @@ def _measured(load: Load, gateway: Target, seconds: int) -> Measured:
     """Measure the running broker's load."""
 
     def read() -> Reading:
-        return Reading(gateway.call(broker.status), gateway.call(session_list.list_))
+        status, sessions = gateway.call(broker.status), gateway.call(session_list.list_)
+        return Reading(status, sessions)
 
     before, began = read(), time.monotonic()
     with Progress(*Progress.get_default_columns()[:-1], TimeRemainingColumn(), transient=True) as progress:

@@ -2,26 +2,6 @@
 
 from typing import Final, final
 
-QUEUE_FULL: Final = "queue_full"
-EXPIRED: Final = "expired"
-QOS0_OFFLINE: Final = "qos0_offline"
-TOO_LARGE: Final = "too_large"  # above the client's Maximum Packet Size
-SESSION_END: Final = "session_end"
-DISK: Final = "disk"
-EVICTED: Final = "evicted"
-SHARED_QOS2: Final = "shared_qos2"  # sent to a member that ended; nobody else may get it [MQTT-4.8.2-5]
-CONGESTED: Final = "congested"  # QoS 0 for a congested connection
-ACL: Final = "acl"
-DISCARDED: Final = "discarded"  # by the operator
-DAMAGED: Final = "damaged"  # corrupt in the log
-REFUSED: Final = "refused"  # by a subscriber, or for good by the remote of an uplink
-NO_RULE: Final = "no_rule"  # no uplink rule covers the topic any longer
-LOOP: Final = "loop"  # routing loop, or too many hops
-DELAYED: Final = "delayed"  # malformed $delayed/ topic, or too many delayed messages
-RETENTION: Final = "retention"  # beyond an APPLICATION's age or size limit
-BACKPRESSURE: Final = "backpressure"  # a paused PUBLISH that was discarded unacknowledged
-RETAINED_FULL: Final = "retained_full"  # refused or not retained: retained messages or births are at their limit
-
 DROPPED: Final = "dropped."  # prefix of stored drop counters
 
 

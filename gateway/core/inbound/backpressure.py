@@ -9,7 +9,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import BACKPRESSURE
 from gateway.core.base.fifo import Fifo
 from gateway.core.inbound import publish, rate_limit
 from gateway.core.model.broker_state import Core
@@ -18,6 +17,7 @@ from gateway.core.model.session import COMMIT, FULL, RATE, Channel, Paused, Sess
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import PUBLISH, Packet, Publish
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
+from gateway.status.drop_reasons import BACKPRESSURE
 
 PACKET_BYTES: Final = 256  # of RAM that a PUBLISH takes beyond its frame
 SMALL_BYTES: Final = 16_384  # the buffer that every connection gets

@@ -10,7 +10,6 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
-from gateway.core.base.counters import ACL, DISK, EXPIRED
 from gateway.core.base.identity import Identity, quoted
 from gateway.core.log.quota_shares import admits_delayed
 from gateway.core.log.write_stall import RETRY_MS, disk_behind
@@ -25,6 +24,7 @@ from gateway.core.routing.route_cache import is_closed, route_of
 from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Publish
 from gateway.mqtt.reasons import NOT_AUTHORIZED, QUOTA_EXCEEDED, TOPIC_NAME_INVALID
+from gateway.status.drop_reasons import ACL, DISK, EXPIRED
 
 OFFERS_DELAYED: Final = ("forebay-delayed", "1")  # CONNACK user property that announces the feature
 BURST: Final = 100  # messages published per tick

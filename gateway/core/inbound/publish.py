@@ -4,7 +4,6 @@ from zlib import crc32
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
 from gateway.core.base.identity import quoted
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
@@ -48,6 +47,7 @@ from gateway.mqtt.reasons import (
     RECEIVE_MAXIMUM_EXCEEDED,
     TOPIC_ALIAS_INVALID,
 )
+from gateway.status.drop_reasons import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
 
 
 def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:

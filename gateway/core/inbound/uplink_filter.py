@@ -3,7 +3,6 @@
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
-from gateway.core.base.counters import EXPIRED, LOOP
 from gateway.core.base.identity import quoted
 from gateway.core.base.loop_prevention import is_from
 from gateway.core.inbound.publisher_acks import acknowledge, repeat_pubrec
@@ -14,6 +13,7 @@ from gateway.core.model.uplink.peer import Remote
 from gateway.core.outbound.client_policy import replayed_by_uplink
 from gateway.core.outbound.uplink_nack import too_large
 from gateway.mqtt.packets import Publish
+from gateway.status.drop_reasons import EXPIRED, LOOP
 
 
 def consumes(core: Core, c: Channel, s: Session, topic: bytes, p: Publish, now: i64) -> bool:

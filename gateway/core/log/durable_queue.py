@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DAMAGED, DISK, QUEUE_FULL
 from gateway.core.log import gaps
 from gateway.core.log.group_commit import prune_ahead, skip_write
 from gateway.core.log.segments import retire as settle_segment
@@ -11,6 +10,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import RELEASED, SENT, WAITING
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.session import AHEAD_MAX, LANE, Backlog, Delivery, Session, Target
+from gateway.status.drop_reasons import DAMAGED, DISK, QUEUE_FULL
 
 
 def placeholder(engine_reader: Session | None) -> Backlog:

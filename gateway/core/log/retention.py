@@ -7,7 +7,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import RETENTION
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log.durable_queue import drop_entry
 from gateway.core.log.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, request, rows_by_segment
@@ -16,6 +15,7 @@ from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.session import Backlog, Session
+from gateway.status.drop_reasons import RETENTION
 
 EVERYTHING: Final = 1 << 60  # bytes
 

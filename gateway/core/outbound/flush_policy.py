@@ -8,13 +8,13 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, QUEUE_FULL
 from gateway.core.base.limits import Limits
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import APPLICATION, DEVICE, DIRECT, Backlog, Channel, Delivery, Session
 from gateway.core.model.write_coalescer import EVICTED, FlushCache
 from gateway.core.outbound.client_policy import apply_login, of_session
+from gateway.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
 

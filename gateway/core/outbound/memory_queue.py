@@ -4,13 +4,13 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import CONGESTED, QOS0_OFFLINE, QUEUE_FULL
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import DROP_NEWEST, PUSH_BACK
 from gateway.core.log.priority_queues import queue_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Delivery, Session
 from gateway.core.outbound.send import drop, send_qos0, start
+from gateway.status.drop_reasons import CONGESTED, QOS0_OFFLINE, QUEUE_FULL
 
 SHARE_BYTES: Final = 65_536  # every queue may use this much, even above the broker-wide limit
 

@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import pop, put_back
 from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_round
@@ -24,6 +23,7 @@ from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
 from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
+from gateway.status.drop_reasons import EXPIRED, TOO_LARGE
 
 
 def send_staged(core: Core, s: Session, packet_id: int, now: i64) -> None:

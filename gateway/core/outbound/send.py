@@ -4,7 +4,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
@@ -20,6 +19,7 @@ from gateway.core.outbound.flush_policy import coalesce
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
+from gateway.status.drop_reasons import EXPIRED, TOO_LARGE
 
 ALIASES_MAX: Final = 1024  # of one connection, whatever its client offers
 ALIAS_BYTES_MAX: Final = 256  # of a topic that gets one

@@ -6,7 +6,6 @@ remains available to the others.
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2
 from gateway.core.base.limits import HASH_TOPIC
 from gateway.core.log.durable_queue import add, delivery, online, pop, put_back, requeue, settle, take, unload
 from gateway.core.log.priority_queues import in_memory
@@ -20,6 +19,7 @@ from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_qos0, start
 from gateway.core.outbound.shared_strategies import next_pair, pick
+from gateway.status.drop_reasons import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2
 
 
 def adapt(core: Core, g: Group, s: Session, d: Delivery) -> None:

@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import REFUSED
 from gateway.core.base.identity import quoted
 from gateway.core.log.deferred_write import record_ack
 from gateway.core.log.durable_queue import settle
@@ -20,6 +19,7 @@ from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import ProtocolError
 from gateway.mqtt.packets import PUBREL, V5, Ack
 from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND, reason_name
+from gateway.status.drop_reasons import REFUSED
 
 
 def complete(core: Core, s: Session, d: Delivery, now: i64) -> None:

@@ -9,7 +9,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED, REFUSED, TOO_LARGE
 from gateway.core.base.identity import quoted
 from gateway.core.log.durable_queue import forget_inflight, recall, requeue
 from gateway.core.model.broker_state import Core
@@ -33,6 +32,7 @@ from gateway.core.outbound.uplink_verdict import (
     is_poison,
     is_poison_tail,
 )
+from gateway.status.drop_reasons import EXPIRED, REFUSED, TOO_LARGE
 
 PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
 PAUSE_MS_MAX: Final = 30_000

@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import TOO_LARGE
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
@@ -14,6 +13,7 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.uplink_isolation import PAUSE_MS
 from gateway.core.outbound.uplink_verdict import WHY_CLOSED, WHY_SILENT, kind_of_ack, why_of
 from gateway.mqtt.packets import Publish
+from gateway.status.drop_reasons import TOO_LARGE
 
 
 def refused(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery, reason: int, now: i64) -> None:

@@ -3,7 +3,6 @@
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
-from gateway.core.base.counters import LOOP, NO_RULE, REFUSED, TOO_LARGE
 from gateway.core.base.loop_prevention import add_hop, hops
 from gateway.core.base.topics import matches
 from gateway.core.model.broker_state import Core
@@ -13,6 +12,7 @@ from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
+from gateway.status.drop_reasons import LOOP, NO_RULE, REFUSED, TOO_LARGE
 
 
 def accepts(c: Channel, remote: Remote, d: Delivery, now: i64) -> bool:

@@ -9,7 +9,6 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EVICTED
 from gateway.core.base.name_patterns import any_of, matches
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.log import gaps
@@ -28,6 +27,7 @@ from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
 from gateway.core.model.session import Backlog, Delivery, Gap, Group, Session
 from gateway.core.outbound.client_policy import is_internal, of_session
+from gateway.status.drop_reasons import EVICTED
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
 TINY: Final = 16  # a queue below one part in so many of an equal share claims no share

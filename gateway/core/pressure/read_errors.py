@@ -9,7 +9,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DAMAGED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import gaps, replay
 from gateway.core.log.deferred_write import append_copy
@@ -20,6 +19,7 @@ from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.session import Backlog, Gap, Target
 from gateway.core.outbound.shared_subscriptions import pump_owner
+from gateway.status.drop_reasons import DAMAGED
 
 LASTING_MS: Final = 5000  # after which a queue may pass over what it cannot read
 QUIET_MS: Final = 3 * RETRY_MS_MAX  # without an error, after which a fault is over

@@ -8,7 +8,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EVICTED
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import replay_retention
 from gateway.core.log.durable_queue import owner_name
@@ -20,6 +19,7 @@ from gateway.core.model.session import Backlog
 from gateway.core.outbound.shared_subscriptions import pump_owner
 from gateway.core.pressure import compaction, eviction
 from gateway.core.pressure.eviction import Holder
+from gateway.status.drop_reasons import EVICTED
 
 RECLAIM: Final = "reclaim"  # the reason of this module's reads
 ROUND_BYTES: Final = 1_048_576  # read in one round

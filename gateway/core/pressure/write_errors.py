@@ -4,7 +4,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DISK
 from gateway.core.inbound import delayed
 from gateway.core.inbound.publisher_acks import release_acks, release_pongs
 from gateway.core.log.durable_queue import drop_entry
@@ -23,6 +22,7 @@ from gateway.core.session.lifecycle import disconnect, turn_away
 from gateway.core.sparkplug.ingest import reset_duplicates
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import QUOTA_EXCEEDED, SERVER_UNAVAILABLE
+from gateway.status.drop_reasons import DISK
 
 HANG_MS: Final = 5000  # a commit takes less on any working disk
 COMPACTION_RETRY_MS: Final = 1000

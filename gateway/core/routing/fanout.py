@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DISK, RETAINED_FULL
 from gateway.core.log.deferred_write import append_copy, defer_write
 from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
@@ -18,6 +17,7 @@ from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_directly
 from gateway.core.outbound.shared_subscriptions import dispatch
+from gateway.status.drop_reasons import DISK, RETAINED_FULL
 
 
 def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> bool:

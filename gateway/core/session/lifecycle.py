@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import QOS0_OFFLINE, SESSION_END
 from gateway.core.base.identity import UNVERIFIED, describe, quoted
 from gateway.core.base.limits import NEVER, UNSET
 from gateway.core.base.loop_prevention import ORIGIN, first_mark
@@ -52,6 +51,7 @@ from gateway.mqtt.reasons import (
     reason_name,
     to_server,
 )
+from gateway.status.drop_reasons import QOS0_OFFLINE, SESSION_END
 
 
 def on_connect(core: Core, c: Channel, p: Connect) -> None:

@@ -4,10 +4,10 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DISCARDED
 from gateway.core.log.durable_queue import end, forget_inflight, reopen
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
+from gateway.status.drop_reasons import DISCARDED
 
 NO_QUEUE: Final = -1
 PRESENT: Final = -2  # the client is connected, and sent messages cannot be recalled

@@ -9,7 +9,6 @@ from zlib import crc32
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import DAMAGED
 from gateway.core.base.realm import REALM_COUNTER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
 from gateway.core.log import awaiting_content
@@ -17,6 +16,7 @@ from gateway.core.log.durable_queue import by_sid, end
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Session
+from gateway.status.drop_reasons import DAMAGED
 
 VERSION_COUNTER: Final = "session.version"
 INFLIGHT_KEY: Final = "session.inflight"

@@ -5,7 +5,6 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.acl import Rights
-from gateway.core.base.counters import SESSION_END
 from gateway.core.base.topics import SHARE, Subscription, check_filter, split_share
 from gateway.core.log.durable_queue import end
 from gateway.core.log.quota_shares import admits_subscription
@@ -28,6 +27,7 @@ from gateway.mqtt.reasons import (
     QUOTA_EXCEEDED,
     TOPIC_FILTER_INVALID,
 )
+from gateway.status.drop_reasons import SESSION_END
 
 TOLD_MAX: Final = 10  # filters listed in one log line
 SUBSCRIBE_MS: Final = 3000  # how long a queue is held back for a client that does not subscribe

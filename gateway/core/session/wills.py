@@ -2,7 +2,6 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import ACL
 from gateway.core.base.identity import Identity
 from gateway.core.inbound.publish import ingest
 from gateway.core.model.broker_state import WILL, Core
@@ -15,6 +14,7 @@ from gateway.core.routing.fanout import deliver_own, retain
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Will
+from gateway.status.drop_reasons import ACL
 from sparkplug.aware import stamp_death
 
 

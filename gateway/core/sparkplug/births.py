@@ -10,7 +10,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import RETAINED_FULL
 from gateway.core.log import quota_shares
 from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.write_stall import disk_behind
@@ -22,6 +21,7 @@ from gateway.core.model.sparkplug_nodes import EARLIER_BIRTHS, NBIRTH, Birth, No
 from gateway.core.routing.fanout import deliver_own
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.order import is_resuming
+from gateway.status.drop_reasons import RETAINED_FULL
 from sparkplug.aware import certificate
 
 KEY: Final = "birth "  # a row is "birth ID TOPIC"

@@ -7,7 +7,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import EXPIRED
 from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
@@ -27,6 +26,7 @@ from gateway.core.model.sparkplug_nodes import (
 from gateway.core.sparkplug.births import store_backlog
 from gateway.core.sparkplug.order import LATE, LIVE, SEQ, emit, end_sequence, on_birth, on_data, on_death
 from gateway.mqtt.user_properties import without_prefix
+from gateway.status.drop_reasons import EXPIRED
 
 REPEATED: Final = 2  # beside LIVE and LATE
 

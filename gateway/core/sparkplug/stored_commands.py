@@ -10,9 +10,9 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.commands import COMMANDS, is_command
-from gateway.core.base.counters import EXPIRED
 from gateway.core.model.broker_state import Core
 from gateway.core.model.record_format import unpack_delayed
+from gateway.status.drop_reasons import EXPIRED
 
 ERA_KEY: Final = "commands.era"  # meta key: the boot and the database file of the last start
 FROM_KEY: Final = "commands.from"  # meta key: the commands below this log offset have expired

@@ -8,7 +8,6 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.base.counters import REFUSED
 from gateway.core.base.identity import quoted
 from gateway.core.base.uplink_config import Uplink, dead_queue_of
 from gateway.core.log.deferred_write import append_copy
@@ -26,6 +25,7 @@ from gateway.core.routing.fanout import deliver_all
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import ensure_dead_letter_session, ensure_private_queue
 from gateway.mqtt.user_properties import encode_pair
+from gateway.status.drop_reasons import REFUSED
 
 WHY: Final = b"dead-letter-reason"  # user property of a private copy
 WHY_CHARS_MAX: Final = 500

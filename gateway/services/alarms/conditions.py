@@ -5,11 +5,13 @@ from itertools import chain
 from typing import Final, NamedTuple, final
 
 from gateway.auth.certificates import WARN_S, kind_of
-from gateway.core.base.counters import ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
 from gateway.status.broker import Status
+from gateway.status.drop_reasons import (
+    drop_reason,
+)
 from gateway.system.commit_pacer import life_text
 from gateway.util.units import size, span
 
@@ -40,7 +42,6 @@ RECOVERED: Final = {
 }
 QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
-_EXPECTED_DROPS: Final = (ACL, BACKPRESSURE, CONGESTED, DISCARDED, LOOP, QOS0_OFFLINE, SESSION_END)
 
 
 class Key(NamedTuple):
@@ -85,7 +86,7 @@ class Conditions:
             if limit := uplink.get("max_bytes"):
                 levels[SESSION_PREFIX + uplink["name"]] = (uplink["queue_bytes"], limit)
         for row in chain(*seen.collectors.values()):
-            if row["max_bytes"]:
+            if row.get("max_bytes"):
                 levels[row["client_id"]] = (row["queue_bytes"], row["max_bytes"])
         for subject, (used, most) in levels.items():
             key = Key(BUFFER, subject)
@@ -98,7 +99,7 @@ class Conditions:
 
     def _faults(self, status: Status) -> Iterator[tuple[Key, str]]:
         known = self.dropped
-        self.dropped = {reason: count for reason, count in status["drops"].items() if reason not in _EXPECTED_DROPS}
+        self.dropped = {reason: count for reason, count in status["drops"].items() if drop_reason(reason).alarm}
         new = {} if known is None else {why: count - known.get(why, 0) for why, count in self.dropped.items()}
         if told := ", ".join(f"{count} {why}" for why, count in sorted(new.items()) if count > 0):
             yield Key(DROPS, ""), f"messages were dropped: {told}"

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 from typing import Final, final
 
-from gateway.core.base import counters
 from gateway.core.model.engine_state import ENGINE_ID, EngineEvent
 from gateway.mqtt.packets import Publish
 from gateway.net.connection import Turn
@@ -29,6 +28,7 @@ from gateway.services.engine.base.protocol import (
 )
 from gateway.services.engine.factory import make
 from gateway.settings.table import Settings
+from gateway.status import drop_reasons
 from gateway.status.engine import EngineLog, ExternalEngine
 from gateway.system.clock import read_clocks
 from gateway.util.log import Log
@@ -246,7 +246,7 @@ class Driver:
             error = await self._append([head])
         except Unconfirmed as e:
             if isolation.is_poison(number):
-                self._dead_letter(head, counters.REFUSED, str(e))
+                self._dead_letter(head, drop_reasons.REFUSED, str(e))
                 self._tries = 0
             elif isolation.needs_witness(number, self._turn.now()):
                 self._witness_due = number
@@ -255,7 +255,7 @@ class Driver:
             return
         if not packet_id or isolation.is_poison(number):
             self._queue.popleft()
-            self._dead_letter(head, counters.TOO_LARGE if error.too_large else counters.REFUSED, str(error))
+            self._dead_letter(head, drop_reasons.TOO_LARGE if error.too_large else drop_reasons.REFUSED, str(error))
             self._release([head])
             self._drops += not packet_id
             if self._drops >= DROPS_MAX:
@@ -332,7 +332,7 @@ class Driver:
         if undelivered:
             for one in done:
                 if one[0] in undelivered:
-                    self._dead_letter(one, counters.REFUSED, undelivered[one[0]])
+                    self._dead_letter(one, drop_reasons.REFUSED, undelivered[one[0]])
         ids = [packet_id for number, packet_id, _ in done if packet_id and number not in undelivered]
         for packet_id in ids:
             self._numbers.pop(packet_id, 0)

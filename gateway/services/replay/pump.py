@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Protocol, final
+from typing import Final, Protocol, cast, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
 from gateway.services.base import Context
@@ -141,14 +141,13 @@ class Pump:
         row = self._port.row(self.stream.name, turn.now())
         behind = [node for node in nodes if node.position < node.backlog_end]
         queued = row["queue_messages"] if row else 0
-        assert self.destination is not None  # only a stopped replay has none, and that is not listed
-        view = self.destination.view()
-        sending = bool(behind) and self.destination.available
+        view = cast(DestinationFields, {}) if self.destination is None else self.destination.view()
+        sending = bool(behind) and self.destination is not None and self.destination.available
         return {
             **view,
             "session": self.stream.client_id,
-            "state": view["state"] or ("replaying" if behind else "live"),
-            "error": self.error or view["error"] or None,
+            "state": view.get("state") or ("replaying" if behind else "live"),
+            "error": self.error or view.get("error") or None,
             "history": "live_first" if self.options.live_first else "in_order",
             "nodes": len(nodes),
             "nodes_alive": sum(node.cache.alive for node in nodes),

@@ -4,9 +4,10 @@ import sqlite3
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from gateway.core.base.counters import DAMAGED, DROPPED
+from gateway.core.base.counters import DROPPED
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.record_format import Corrupt, Reader, read_message
+from gateway.status.drop_reasons import DAMAGED
 from gateway.store.db import retained_log
 from gateway.store.db.damage.read_errors import reading
 from gateway.store.db.damage.repairs import Repairs

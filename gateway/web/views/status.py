@@ -4,8 +4,8 @@ import math
 from collections.abc import Sequence
 from typing import Any, Final
 
-from gateway.core.base import counters
 from gateway.status.broker import DelayedStatus, LogLine, Report, Status
+from gateway.status.drop_reasons import drop_reason
 from gateway.status.sessions import SessionRow, subscriptions_of
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UplinkStatus
@@ -25,31 +25,9 @@ FILL_WARNS: Final = 0.8  # of the disk quota
 BASIN_FLOOR: Final = 150  # of the drawing
 BASIN_DEPTH: Final = 118
 
-REASONS: Final = {
-    counters.QUEUE_FULL: "the queue of a client was full",
-    counters.EXPIRED: "message expiry reached",
-    counters.QOS0_OFFLINE: "QoS 0, and the client was offline",
-    counters.TOO_LARGE: "larger than the client's maximum packet size",
-    counters.SESSION_END: "their session ended",
-    counters.DISK: "the disk failed",
-    counters.EVICTED: "the disk quota was reached",
-    counters.SHARED_QOS2: "QoS 2 in flight to a group member whose session ended",
-    counters.CONGESTED: "QoS 0, and the connection's output buffer was full",
-    counters.ACL: "denied by an ACL",
-    counters.DISCARDED: "dropped by an operator: forebay queue drop",
-    counters.DAMAGED: "stored in a damaged part of the log",
-    counters.REFUSED: "permanently rejected by an uplink's remote broker",
-    counters.NO_RULE: "no longer matched by an uplink rule",
-    counters.LOOP: "routing loop, or too many hops",
-    counters.DELAYED: "a malformed $delayed/ topic, or too many delayed messages",
-    counters.BACKPRESSURE: "discarded unacknowledged while the publisher was paused",
-    counters.RETAINED_FULL: "not retained: retained messages are at their limit",
-    counters.RETENTION: "beyond the application log's age or size limit",
-}
 UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
 STUCK: Final = ("waiting", "dialling", "refused", "stalled", "orphaned")
 STUCK_S: Final = 30  # shorter outages are not reported
-HARMLESS: Final = ("qos0_offline", "congested")  # QoS 0 promises nothing
 
 
 def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) -> Values:
@@ -90,8 +68,11 @@ def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) 
 
 def lost(report: Report) -> int:
     """Count messages dropped since startup, except best-effort QoS 0 drops."""
-    before = report["before"]["drops"]
-    return sum(n - before.get(reason, 0) for reason, n in report["status"]["drops"].items() if reason not in HARMLESS)
+    return _losses(report["status"]["drops"]) - _losses(report["before"]["drops"])
+
+
+def _losses(drops: dict[str, int]) -> int:
+    return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)
 
 
 def overview(report: Report, history: History) -> Values:
@@ -101,7 +82,8 @@ def overview(report: Report, history: History) -> Values:
     drops = [
         {
             "reason": reason, "count": count(n), "since": count(n - before.get(reason, 0)),
-            "why": REASONS.get(reason, ""), "fresh": n > before.get(reason, 0), "harmless": reason in HARMLESS,
+            "why": drop_reason(reason).description, "fresh": n > before.get(reason, 0),
+            "harmless": drop_reason(reason).best_effort,
         }
         for reason, n in sorted(status["drops"].items(), key=lambda item: -item[1]) if n
     ]  # fmt: skip
@@ -162,7 +144,7 @@ def session_row(row: SessionRow, drawn: Chart) -> Values:
         "rate": None if drained_s is None else rate(drained_s),
         "eta": eta(row.get("eta_s")) if drained_s is not None else "",
         "drops": sorted(row["drops"].items()), "dropped": count(sum(row["drops"].values())),
-        "lost": sum(n for reason, n in row["drops"].items() if reason not in HARMLESS),
+        "lost": _losses(row["drops"]),
         "ends": _ends(row),
     }  # fmt: skip
 

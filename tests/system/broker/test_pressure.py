@@ -5,9 +5,7 @@ import os
 import subprocess
 import sys
 from contextlib import ExitStack
-from pathlib import Path
 
-from gateway.web.views.status import REASONS
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
@@ -48,8 +46,3 @@ def test_stalled_subscribers_share_large_payloads_and_get_them_intact(tmp_path):
         assert broker.rss_bytes() - before < 48 * MIB
         for panel in panels[:2]:
             assert {got["payload"] for got in panel.quiet(1)} == {picture}
-
-
-def test_the_manual_lists_every_drop_reason():
-    page = next((Path(__file__).parents[3] / "docs").rglob("guarantees.md")).read_text()
-    assert [reason for reason in REASONS if f"| `{reason}` |" not in page] == []

@@ -4,7 +4,8 @@ import sqlite3
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.base.counters import DAMAGED, DROPPED
+from gateway.core.base.counters import DROPPED
+from gateway.status.drop_reasons import DAMAGED
 from gateway.store.db.damage.quarantine import quarantine
 
 COUNT_LOST: Final = (

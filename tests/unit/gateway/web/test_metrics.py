@@ -9,7 +9,6 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as openmetrics
 
 from gateway.web.metrics import ACKS, encode
-from gateway.web.views.status import REASONS
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web.reports import engine, report, session, uplink
 
@@ -146,12 +145,6 @@ def test_the_documentation_names_every_metric_and_no_other() -> None:
     # the format without type information beyond a line names the times of counters apart
     names = {name for name in families if not name.endswith("_created")}
     assert documented() == names
-
-
-def test_the_documentation_names_every_reason_to_drop_a_message() -> None:
-    text = (ROOT / "docs/reference/metrics.md").read_text()
-    _, _, paragraph = text.partition("Reasons of `forebay_messages_dropped_total`")
-    assert set(REASONS) <= set(re.findall(r"`(\w+)`", paragraph.partition("\n\n")[0]))
 
 
 def test_every_expression_of_the_dashboard_names_metrics_that_exist() -> None:

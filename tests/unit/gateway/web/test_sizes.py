@@ -11,10 +11,10 @@ from typing import Any, Final
 import pytest
 
 from gateway.doctor.snapshot import Client, Gateway, Session
+from gateway.status.drop_reasons import DROP_REASONS
 from gateway.web.render import HERE
 from gateway.web.site import VIEWS
 from gateway.web.views.history import POINTS, History
-from gateway.web.views.status import REASONS
 from tests.support.sparkplug import spb_bytes as spb
 from tests.unit.gateway.web.reports import report, session, uplink
 from tests.unit.gateway.web.rig import Rig
@@ -74,13 +74,13 @@ async def fill(rig: Rig) -> None:
         log=[[number, 1_700_000_000_000, "warning", '"' * 1000] for number in range(1, 501)],
     )
     given["status"]["sessions"]["total"] = MANY
-    given["status"]["drops"] = dict.fromkeys(REASONS, 123_456_789)
+    given["status"]["drops"] = dict.fromkeys(DROP_REASONS, 123_456_789)
     given["status"]["uplinks"] = [uplink(name=name(number), error=topic(number)) for number in range(MANY)]
     filters = [{"filter": topic(number), "qos": 1} for number in range(MANY)]
     devices = {name(number): {"DDATA": [0, 4, 0]} for number in range(MANY)}
     rig.answers |= {
         "report": given,
-        "session": session("collector", subscriptions=filters, drops=dict.fromkeys(REASONS, 123_456_789)),
+        "session": session("collector", subscriptions=filters, drops=dict.fromkeys(DROP_REASONS, 123_456_789)),
         "sparkplug_nodes": [row(f"{name(number)}/{name(number)}", devices=devices) for number in range(250)],
         "sparkplug_values": values(),
         "doctor": doctor(),

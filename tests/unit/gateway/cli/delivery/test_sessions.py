@@ -75,3 +75,10 @@ def test_list_show_remove(forebay: Forebay, tmp_path: Path) -> None:
         assert "many" in err
         assert err.count("\n") == 1
         assert forebay("sessions", "show", "none", *data).code == 1
+
+
+def test_a_connected_session_shows_its_expiry_interval(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "data", {"mqtt.session_expiry_interval": "2h"}) as broker:
+        with Wire.connect(broker.port, "s", 4, clean=False):
+            shown = forebay("sessions", "show", "s", "--data-dir", str(tmp_path / "data")).out
+    assert "after disconnect" in shown

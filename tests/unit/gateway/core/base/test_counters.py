@@ -1,15 +1,15 @@
-from gateway.core.base import counters
 from gateway.core.base.counters import Ledger
+from gateway.status import drop_reasons
 from tests.support.core.core_rig import unaccounted
 
 
 def test_drops_count_for_the_session_and_in_total() -> None:
     book = Ledger()
-    book.drop(4, counters.QUEUE_FULL)
-    book.drop(4, counters.QUEUE_FULL, 2)
-    book.drop(4, counters.EXPIRED)
-    book.drop(5, counters.EXPIRED)
-    book.drop(0, counters.ACL, 7)
+    book.drop(4, drop_reasons.QUEUE_FULL)
+    book.drop(4, drop_reasons.QUEUE_FULL, 2)
+    book.drop(4, drop_reasons.EXPIRED)
+    book.drop(5, drop_reasons.EXPIRED)
+    book.drop(0, drop_reasons.ACL, 7)
     assert book.drops(4) == {"queue_full": 3, "expired": 1}
     assert book.drops(5) == {"expired": 1}
     assert book.drops(6) == {}
@@ -19,7 +19,7 @@ def test_drops_count_for_the_session_and_in_total() -> None:
 
 def test_returned_counters_are_a_copy() -> None:
     book = Ledger()
-    book.drop(4, counters.DISK)
+    book.drop(4, drop_reasons.DISK)
     book.drops(4).clear()
     book.drops(0).clear()
     book.snapshot().clear()
@@ -28,7 +28,7 @@ def test_returned_counters_are_a_copy() -> None:
 
 def test_unaccounted_message_is_detected() -> None:
     book = Ledger()
-    book.drop(4, counters.QUEUE_FULL, 3)
+    book.drop(4, drop_reasons.QUEUE_FULL, 3)
     assert unaccounted(book, 4, matched=20, acknowledged=10, held=7) == 0
     assert unaccounted(book, 4, matched=20, acknowledged=9, held=7) == 1
     assert unaccounted(book, 4, matched=20, acknowledged=11, held=7) == -1
@@ -38,7 +38,7 @@ def test_changes_are_absolute_and_taken_once() -> None:
     book = Ledger()
     assert book.take_changes() == []
     book.received_qos1 += 2
-    book.drop(4, counters.EXPIRED, 2)
+    book.drop(4, drop_reasons.EXPIRED, 2)
     assert sorted(book.take_changes()) == [
         (0, "dropped.expired", 2),
         (0, "received_qos1", 2),
@@ -46,7 +46,7 @@ def test_changes_are_absolute_and_taken_once() -> None:
     ]
     assert book.take_changes() == []
     book.received_qos1 += 1
-    book.drop(4, counters.EXPIRED)
+    book.drop(4, drop_reasons.EXPIRED)
     assert sorted(book.take_changes()) == [
         (0, "dropped.expired", 3),
         (0, "received_qos1", 3),
@@ -57,7 +57,7 @@ def test_changes_are_absolute_and_taken_once() -> None:
 def test_drops_can_be_taken_alone() -> None:
     book = Ledger()
     book.bytes_sent += 9
-    book.drop(0, counters.CONGESTED)
+    book.drop(0, drop_reasons.CONGESTED)
     assert book.take_drops() == [(0, "dropped.congested", 1)]
     assert book.take_drops() == []
     assert book.take_changes() == [(0, "bytes_sent", 9)]
@@ -65,8 +65,8 @@ def test_drops_can_be_taken_alone() -> None:
 
 def test_forgetting_a_session_keeps_the_totals_and_stores_no_row_for_it() -> None:
     book = Ledger()
-    book.drop(4, counters.SESSION_END, 5)
-    book.drop(5, counters.SESSION_END)
+    book.drop(4, drop_reasons.SESSION_END, 5)
+    book.drop(5, drop_reasons.SESSION_END)
     book.forget(4)
     book.forget(99)
     assert book.dropped(4) == 0
@@ -77,7 +77,7 @@ def test_forgetting_a_session_keeps_the_totals_and_stores_no_row_for_it() -> Non
 def test_counting_goes_on_after_a_restart() -> None:
     before = Ledger()
     before.puback_sent += 10
-    before.drop(4, counters.DISK, 3)
+    before.drop(4, drop_reasons.DISK, 3)
     rows = before.take_changes()
     after = Ledger()
     after.load([*rows, (0, "from_a_newer_version", 8), (4, "of_a_newer_session", 8)])
@@ -86,7 +86,7 @@ def test_counting_goes_on_after_a_restart() -> None:
     assert after.snapshot()["from_a_newer_version"] == 8
     assert after.drops(4) == {"disk": 3}
     after.puback_sent += 1
-    after.drop(4, counters.DISK)
+    after.drop(4, drop_reasons.DISK)
     assert sorted(after.take_changes()) == [
         (0, "dropped.disk", 4),
         (0, "packets_sent", 11),

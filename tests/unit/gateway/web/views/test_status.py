@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from gateway.core.base import counters
 from gateway.web.views import status
 from gateway.web.views.charts import EMPTY
 from gateway.web.views.history import History
@@ -158,11 +157,6 @@ def test_the_newest_line_of_the_log_is_the_first() -> None:
     assert len(found["lines"]) == status.LOG_ROWS
     assert found["lines"][0]["text"] == "299"
     assert found["earlier"] == 99
-
-
-def test_every_reason_to_drop_a_message_has_words() -> None:
-    counted = {value for name, value in vars(counters).items() if name.isupper() and isinstance(value, str)}
-    assert set(status.REASONS) == counted - {counters.DROPPED}
 
 
 @pytest.mark.parametrize(
