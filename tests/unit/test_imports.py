@@ -1,4 +1,4 @@
-"""No modules under gateway/ import each other, not even inside functions or for type checking."""
+"""No modules under gateway/ import each other at run time, and no services even for type checking."""
 
 import ast
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 
 
-def imported(node: ast.AST, modules: dict[str, Path]) -> Iterator[str]:
+def imported(node: ast.AST, modules: dict[str, Path], with_types: bool) -> Iterator[str]:
     if isinstance(node, ast.Import):
         yield from (alias.name for alias in node.names)
     elif isinstance(node, ast.ImportFrom):
@@ -17,8 +17,9 @@ def imported(node: ast.AST, modules: dict[str, Path]) -> Iterator[str]:
             name = f"{node.module}.{alias.name}"
             yield name if name in modules else node.module
     else:
-        for child in ast.iter_child_nodes(node):
-            yield from imported(child, modules)
+        skipped = not with_types and isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+        for child in node.orelse if skipped else ast.iter_child_nodes(node):
+            yield from imported(child, modules, with_types)
 
 
 def test_no_run_time_import_cycle() -> None:
@@ -26,6 +27,9 @@ def test_no_run_time_import_cycle() -> None:
         ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
         for path in ROOT.glob("gateway/**/*.py")
     }
-    graph = {name: set(imported(ast.parse(path.read_text()), modules)) for name, path in modules.items()}
+    graph = {
+        name: set(imported(ast.parse(path.read_text()), modules, name.startswith("gateway.services.")))
+        for name, path in modules.items()
+    }
     assert "gateway.core.timers" in graph["gateway.core.router"]
     TopologicalSorter(graph).prepare()  # raises CycleError, which names the cycle

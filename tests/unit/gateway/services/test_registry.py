@@ -116,12 +116,16 @@ async def test_service_reads_a_plain_queue_and_gets_a_durable_confirmation(copie
     collector.subscribe("out")
     TimedClient(broker, "plc", persistent=False).publish("in/a", b"21.5")
     broker.advance(100)
-    reading = asyncio.ensure_future(stream.read(stream.start))
-    while not reading.done():
-        await asyncio.sleep(0)
-        broker.pump()
-        services.run()
-    batch = reading.result()
+
+    async def read(after):
+        reading = asyncio.ensure_future(stream.read(after))
+        while not reading.done():
+            await asyncio.sleep(0)
+            broker.pump()
+            services.run()
+        return reading.result()
+
+    batch = await read(stream.start)
     assert [(record.topic, record.payload) for record in batch.records] == [("in/a", b"21.5")]
     broker.hold()
     confirmation = stream.publish("out", batch.records[0].payload)
@@ -129,6 +133,8 @@ async def test_service_reads_a_plain_queue_and_gets_a_durable_confirmation(copie
     assert not confirmation.durable
     broker.release()
     assert confirmation.durable
-    stream.release(batch.upto)
+    rest = await read(batch.upto)  # the output shares a segment with the input, and only whole ones are released
+    assert rest.records == []
+    stream.release(rest.upto)
     assert broker.router.streams.queued("copier") == 0
     assert collector.take() == [b"21.5"]
