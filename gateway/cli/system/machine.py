@@ -86,7 +86,7 @@ def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
 @app.command("set")
 def set_(
     when: Annotated[
-        str, typer.Argument(metavar="[TIME]", help="Such as 2027-01-31T14:30:00+01:00 (default: this machine's time).")
+        str, typer.Argument(metavar="TIME", help="Such as 2027-01-31T14:30:00+01:00 (default: this machine's time).")
     ] = "",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,

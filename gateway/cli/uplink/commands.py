@@ -92,7 +92,7 @@ def remove(
 @app.command()
 def rename(
     name: NameArgument,
-    to: Annotated[str, typer.Argument(help="Its new name.", show_default=False)],
+    to: Annotated[str, typer.Argument(help="New name of the uplink.", show_default=False)],
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
