@@ -201,6 +201,7 @@ class Broker:
             self._safe_mode.withdrawn()
             raise
         self._driver.start(self._store, self._router, self._turn.touch)
+        self._services.load(settings)
         self._access.open(self._turn, settings)
         self._apply(settings)
         reporter = Reporter(self._services, self._bridge, self._store, self._driver, self._own_status)

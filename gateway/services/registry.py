@@ -73,11 +73,18 @@ class Services:
             or any(key.startswith(entry.rows) for key in context.rows)
         }
 
-    def configure(self, settings: Settings) -> None:
+    def load(self, settings: Settings) -> list[Service]:
+        """Create the needed services. Do this before anything is published, because the engine changes the routing."""
         self._settings = settings
-        for name, entry in self._table.items():
-            if name in self._loaded or name in self._left_state or entry.wanted(settings):
-                self._load(entry).configure(settings)
+        return [
+            self._load(entry)
+            for name, entry in self._table.items()
+            if name in self._loaded or name in self._left_state or entry.wanted(settings)
+        ]
+
+    def configure(self, settings: Settings) -> None:
+        for service in self.load(settings):
+            service.configure(settings)
 
     def release(self) -> None:
         """Let the services send, at the end of safe mode."""

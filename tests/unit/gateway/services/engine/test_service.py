@@ -63,3 +63,19 @@ async def test_failed_engine_creation_is_reported_and_messages_queue(
     view = services.status_of("engine")
     assert (view["state"], view["error"], view["waiting"]) == ("refused", "another package is needed", 1)
     await services.finish()
+
+
+async def test_state_published_at_the_start_is_queued_for_the_engine_only() -> None:
+    """The replay is configured before the engine. An APPLICATION with a local copy would get the STATE twice."""
+    broker = MemoryBroker({"client_type": "app-*=application"})
+    TimedClient(broker, "app-1").subscribe("spBv1.0/STATE/#")
+    broker.advance(2000)
+    broker.crash()
+    turn = Turn(broker.router, lambda: broker.now, lambda run: None, lambda now: None, lambda peer, e: None)
+    table = [one for one in SERVICES if one.name != "alarms"]
+    services = Services(Context(turn, Log(sys.stderr), held=True), [], table)
+    sets = ("application_log.engine=kafka", "primary_host.id=scada", "primary_host.stand_in=true")
+    services.configure(load(Sources(sets=sets), {}))
+    services.stop()
+    assert broker.router.session("app-1", broker.now)["queue_messages"] == 0
+    assert services.status_of("engine")["waiting"] >= 2
