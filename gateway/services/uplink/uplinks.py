@@ -29,7 +29,6 @@ class Uplinks(Service):
         if self._remembered.note:
             log.warning(self._remembered.note)
         self._site = Site(turn, log, self._remembered)
-        self._site.save_soon()
         self._renaming = ("", "")  # the old and the new name, announced for the next settings
         self._uplinks: dict[str, Supervisor] = {}
 
@@ -41,6 +40,8 @@ class Uplinks(Service):
     def apply(self, rows: Sequence[UplinkRow], now: int) -> None:
         """Apply the configuration without interrupting unchanged uplinks."""
         wanted = {row.name: row for row in rows}
+        if wanted and not self._uplinks:
+            self._site.save_soon()  # a new gateway ID
         old, new = self._renaming
         self._renaming = ("", "")
         if old in self._uplinks and old not in wanted and new in wanted and new not in self._uplinks:

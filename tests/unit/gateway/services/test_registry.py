@@ -77,6 +77,8 @@ async def test_command_of_an_unconfigured_service_is_refused(tmp_path):
     services.configure(Settings(data_dir=tmp_path))
     with pytest.raises(CommandError, match="no uplink is configured"):
         services.command("uplink_pause", {"name": "x"})
+    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_service_is_loaded_by_a_reload_and_by_its_leftover_session(copier):
