@@ -55,5 +55,13 @@ class _Importer:
         sys.modules[placeholder.__name__] = module
 
 
+def _attribute(name: str) -> ModuleType:
+    """Resolve ``sparkplug.NAME`` in a program that relied on another module to import it."""
+    if name not in MOVED:
+        raise AttributeError(f"module 'sparkplug' has no attribute {name!r}")
+    return importlib.import_module(f"sparkplug.{name}")
+
+
 def install() -> None:
     sys.meta_path.append(_Importer())
+    vars(sys.modules["sparkplug"])["__getattr__"] = _attribute  # assigned here, so that type checkers stay strict

@@ -3,6 +3,8 @@
 import importlib
 import pickle
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -23,6 +25,13 @@ def test_pickle_of_a_release_loads():
     from sparkplug._republish.sources import StoredBirth
 
     assert pickle.loads(b"csparkplug.origin\nKept\n.") is StoredBirth
+
+
+def test_released_module_is_an_attribute_of_the_package():
+    """A released program could use a module that another one had imported."""
+    code = "import sparkplug.payload; print(sparkplug.reading.__name__, hasattr(sparkplug, 'unknown'))"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout == "sparkplug._codec.decoder False\n"
 
 
 def test_unknown_module_is_not_found():
