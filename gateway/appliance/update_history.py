@@ -31,7 +31,7 @@ class Version:
 @final
 @dataclass(frozen=True)
 class Pending:
-    """An unconfirmed update that boots next. ``boot_id`` identifies the boot that installed it."""
+    """An update that is installed but not confirmed. ``boot_id`` identifies the boot that installed it."""
 
     slot: str
     version: str

@@ -48,7 +48,7 @@ def address_of(url: str, password: str | None = None, tls: ssl.SSLContext | None
 
 
 def _masked(url: str) -> str:
-    """Mask a possible password in a URL."""
+    """Remove a possible password from a URL."""
     before, at, after = url.rpartition("@")
     scheme, slashes, user = before.partition("://")
     return f"{scheme}{slashes}{user.partition(':')[0]}{at}{after}" if at else url
