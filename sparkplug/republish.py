@@ -5,6 +5,7 @@ historical values with their original timestamps. ``settled()`` returns a messag
 confirmed. Times are UTC in ms.
 """
 
+from collections import deque
 from collections.abc import Hashable, Iterable
 from dataclasses import replace
 from typing import Final, final
@@ -31,6 +32,7 @@ from sparkplug.topic import CERTIFICATES, COMMANDS, MessageType, NodeId, Topic, 
 __all__ = ["Republisher"]
 
 _ASK_MS: Final = 30_000
+_UNBORN_MAX: Final = 1000
 _DEFINE_MS: Final = 5000  # between two NBIRTHs for new template definitions, since each repeats all DBIRTHs
 _AHEAD_MS: Final = 60_000  # a value dated so far ahead had a wrong clock, and does not outrank later ones
 _EARNED_MAX: Final = 1000
@@ -74,6 +76,7 @@ class Republisher:
         self.rate_limited = rate > 0
         self._live_ms, self._settle_ms, self._commands = live_ms, settle_ms, commands
         self._nodes: dict[NodeId, Node] = {}
+        self._unborn: deque[NodeId] = deque()  # the newest nodes, which are kept even without a birth
         self._definitions: dict[str, Metric] = {}
         self._defined_at: int | None = None  # the last NBIRTH for new definitions
         self._scan = Scan()
@@ -281,7 +284,12 @@ class Republisher:
 
     def _node(self, id: NodeId) -> Node:
         if id not in self._nodes:
+            if len(self._unborn) >= _UNBORN_MAX:
+                oldest = self._unborn.popleft()
+                if not any(self._nodes[oldest].epochs):
+                    del self._nodes[oldest]
             self._nodes[id] = Node(id)
+            self._unborn.append(id)
         return self._nodes[id]
 
     def _follow(self, topic: Topic, data: bytes, now: int, new: bool) -> None:

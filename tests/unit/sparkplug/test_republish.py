@@ -3,6 +3,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from sparkplug import republish
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._codec.compression import COMPRESSED
 from sparkplug._metrics.metric_table import REBIRTH
@@ -541,3 +542,13 @@ def test_a_duplicate_birth_ends_the_use_of_a_repeated_one() -> None:
     rig.machine.take("repeat", *nbirth(T0), T0, late=True, repeated=True)
     assert rig.machine.take(rig.key, *swapped(T0 + 1000), T0) == []
     assert rig.take(data(T0 + 1001, 1, 6)) == [("DDATA/g:e", {"load": 6}, False)]
+
+
+def test_nodes_that_never_send_a_birth_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(republish, "_UNBORN_MAX", 3)
+    rig = Rig()
+    rig.take(nbirth())
+    for number in range(10):
+        rig.take((f"spBv1.0/g/NDATA/unborn{number}", data(T0 + 1, 1, 11)[1]))
+    assert len(rig.machine._nodes) == 4
+    assert rig.take(data(T0 + 1, 1, 11)) == [("DDATA/g:e", {"speed": 11}, False)]
