@@ -13,7 +13,7 @@ from gateway.store.db.connection import (
 )
 from gateway.store.db.damage.read_errors import ReadError, reading
 from gateway.store.disk_space import DiskSpace
-from gateway.store.failure import Damaged, Failure, failure_of
+from gateway.store.failure import Failure, Fatal, failure_of
 from gateway.store.reserve_file import is_full
 from gateway.store.stats import CommitTimes
 from gateway.store.write_connection import WriteConnection
@@ -21,7 +21,7 @@ from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
 
-_IDLE_S: Final = 1.0
+_FLUSH_RETRY_S: Final = 1.0
 _BLOCKED_S: Final = 60.0  # commits fail on a bad sector for this long before the database is rebuilt
 _BLOCKED_GAP_S: Final = 20.0  # failures further apart are unrelated
 _CHECKED_S: Final = 0.001  # the checks after a commit also serve the next one, if it starts this soon
@@ -125,7 +125,7 @@ class Commits:
                 return False
             self._write(Batch(0))
         except Exception as error:  # the journal keeps them
-            self.flush_at = time.monotonic() + _IDLE_S
+            self.flush_at = time.monotonic() + _FLUSH_RETRY_S
             self._db.upkeep_failed("flush", error)
             return is_full(error) and self._space.spare.spend() and self.flush()
         self._db.checkpoint()
@@ -150,4 +150,4 @@ class Commits:
             self._db.suspect.touch()
         except (sqlite3.Error, OSError):
             return None
-        return Damaged(f"{DAMAGED}: a page that commits need has been unreadable for {_BLOCKED_S:.0f} s")
+        return Fatal(f"{DAMAGED}: a page that commits need has been unreadable for {_BLOCKED_S:.0f} s")

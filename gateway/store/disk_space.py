@@ -17,7 +17,7 @@ from gateway.store.db.connection import (
 )
 from gateway.store.db.damage.read_errors import reading
 from gateway.store.deferred_deletes import DeferredDeletes
-from gateway.store.failure import Failure, NoSpace
+from gateway.store.failure import Failure
 from gateway.store.reserve_file import ReserveFile
 from gateway.store.write_connection import WriteConnection
 
@@ -44,15 +44,18 @@ class DiskSpace:
         self.free_bytes = 0
         self.free_pages = 0
         self.gauge_error = ""
-        self.wal_bytes_max = _WAL_BYTES_LEAST
+        self._wal_bytes_max = _WAL_BYTES_LEAST
         self.gauge()
+
+    def set_quota(self, quota_bytes: int) -> None:
+        self._wal_bytes_max = max(quota_bytes, _WAL_BYTES_LEAST)
 
     def refusal(self, batch: Batch, figures: os.statvfs_result, flush: Callable[[], bool]) -> Failure | None:
         """Return why a batch with messages does not fit, after trying to make room for it."""
-        if self._db.wal_held > self.wal_bytes_max:
+        if self._db.wal_held > self._wal_bytes_max:
             self._db.checkpoint()
-            if self._db.wal_held > self.wal_bytes_max:
-                return NoSpace(
+            if self._db.wal_held > self._wal_bytes_max:
+                return Failure(
                     f"write-ahead log full: another program keeps a read transaction open on {self._db.path}"
                 )
         size = len(batch.records) + len(batch.targets) + sum([len(row[3]) for row in batch.more_rows])
@@ -72,7 +75,7 @@ class DiskSpace:
             return None
         if space.make_room(Path(self._db.directory), self.free_bytes + least - left, "messages"):
             return self.refusal(batch, os.statvfs(self._db.directory), flush)
-        return NoSpace(f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free")
+        return Failure(f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free")
 
     def gauge(self) -> int:
         """Refresh the gauges; the number of free pages in the file."""

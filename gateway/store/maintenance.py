@@ -17,7 +17,7 @@ from gateway.store.write_connection import WriteConnection
 _log: Final = logging.getLogger("forebay.store")
 
 _CHECKPOINT_BYTES: Final = 4 * 1024 * 1024  # of the write-ahead log
-_IDLE_S: Final = 1.0
+IDLE_S: Final = 1.0
 _VACUUM_PAUSE_S: Final = 0.02
 _VACUUM_PAGES: Final = 512  # freed in one go, while idle
 _SLACK_PAGES: Final = 1024  # free pages that stay in the file: they will be needed again
@@ -84,13 +84,13 @@ class Maintenance:
         free = self._space.gauge()
         if (self._db.upkeep_error or self._db.wal_held) and self._db.connection is not None:
             self._db.checkpoint()
-            return _IDLE_S
+            return IDLE_S
         if free > _SLACK_PAGES and self._vacuum():
             return _VACUUM_PAUSE_S
         if self._idle_work_due() and not self._commits.last_error:
             return max(_VACUUM_PAUSE_S, self._maintain_at - time.monotonic())
         return (
-            _IDLE_S
+            IDLE_S
             if self._space.deferred.count or self._space.gauge_error or self._db.committer.pending.commits
             else None
         )
@@ -165,7 +165,7 @@ class Maintenance:
         elif now >= self._shrink_at:
             if self._db.wal_held:  # vacuuming would only add to the write-ahead log
                 self._db.checkpoint()
-                self._shrink_at = now + _IDLE_S
+                self._shrink_at = now + IDLE_S
                 return
             # catch up when commits are rare, but take at most a fifth of the writer's time
             while (worked := self._vacuum()) and self._space.gauge() > _SLACK_PAGES:

@@ -22,7 +22,7 @@ from gateway.store.db.connection import (
 )
 from gateway.store.db.damage.read_errors import ReadError, reading, retrying
 from gateway.store.db.journal import Position
-from gateway.store.failure import Failure, Gone
+from gateway.store.failure import Failure, Fatal
 from gateway.store.stats import WriteMeter
 from gateway.util.files import is_read_only
 
@@ -64,10 +64,10 @@ class WriteConnection:
             if _identity(self.path) == self._file:
                 return None
         except FileNotFoundError:
-            return Gone(f"database gone: {self.path} was deleted")
+            return Fatal(f"database gone: {self.path} was deleted")
         except OSError:
             return None  # the error says nothing about the file
-        return Gone(f"database gone: {self.path} was replaced")
+        return Fatal(f"database gone: {self.path} was replaced")
 
     def unsynced(self) -> Failure | None:
         """Detect a file system that turned read-only during the commit: fsync may have falsely succeeded."""
@@ -75,7 +75,7 @@ class WriteConnection:
         if not is_read_only(figures):
             self.checked = time.monotonic(), figures
             return None
-        return Gone(f"database gone: {self.directory} became read-only in the middle of a commit")
+        return Fatal(f"database gone: {self.directory} became read-only in the middle of a commit")
 
     def drop_connection(self, error: Exception) -> None:
         """Drop the connection after a failure: what a failed fsync left in its caches cannot be relied on."""

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from typing import Final, final
+from typing import final
 
 from gateway.core.base.store_batch import Batch
 from gateway.store.commits import Commits
@@ -15,13 +15,10 @@ from gateway.store.db.connection import (
 )
 from gateway.store.disk_space import DiskSpace
 from gateway.store.failure import Failure
-from gateway.store.maintenance import Maintenance
+from gateway.store.maintenance import IDLE_S, Maintenance
 from gateway.store.reserve_file import ReserveFile
 from gateway.store.stats import StoreStats
 from gateway.store.write_connection import WriteConnection
-
-_IDLE_S: Final = 1.0
-_WAL_BYTES_LEAST: Final = 16 * 1024 * 1024  # lowest limit of the write-ahead log
 
 OnDone = Callable[[int, Failure | None], None]
 
@@ -55,7 +52,7 @@ class Writer:
         return self._db.committer.format
 
     def set_quota(self, quota_bytes: int) -> None:
-        self._space.wal_bytes_max = max(quota_bytes, _WAL_BYTES_LEAST)
+        self._space.set_quota(quota_bytes)
         self._db.committer.pending_bytes_max = min(quota_bytes // 64, PENDING_BYTES) or PENDING_BYTES
 
     def start(self) -> None:
@@ -130,5 +127,5 @@ class Writer:
             self._space.estimate()
             self._on_done(job.number, reason)
             self._maintenance.after_commit(job)
-            wait = _IDLE_S
+            wait = IDLE_S
         self._db.meter.detach()
