@@ -176,14 +176,13 @@ class Broker:
         await self._drain()
         await self._page.stop()
         control.close()
-        self._close_store()
-        if self._writable_again:
-            return EXIT_RESTART
         if self._driver.fatal:
             self._log.error(f"{self._driver.fatal}: the next start will recover the readable data")
-            return 1
-        self._safe_mode.ended()
-        return 0
+        status = EXIT_RESTART if self._writable_again else 1 if self._driver.fatal else 0
+        self._close_store(status)
+        if not status:
+            self._safe_mode.ended()
+        return status
 
     async def _start(self) -> ControlServer:
         """Prepare to accept. Permission and port errors surface before the slow load."""
@@ -366,7 +365,8 @@ class Broker:
             self._safe_mode.stays(str(e))
             raise
         self._safe_mode.left()
-        self._services.release()
+        if not self._read_only:
+            self._services.release()
         self._turn.touch()
 
     def _arm(self, due: int, now: int) -> None:
@@ -459,14 +459,14 @@ class Broker:
                 return False
             await asyncio.sleep(0.02)
 
-    def _close_store(self) -> None:
-        """Close the store, or exit without it if the disk hangs."""
+    def _close_store(self, status: int) -> None:
+        """Close the store, or exit with this status if the disk hangs."""
         self._log.flush()
         closing = threading.Thread(target=self._store.close, daemon=True)
         closing.start()
         closing.join(STORE_CLOSE_S)
         if closing.is_alive():
-            process.leave(0)
+            process.leave(status)
 
     def _on_fault(self, peer: str, error: Exception) -> None:
         self._log.defect(f"{peer} closed", error)

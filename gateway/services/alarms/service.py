@@ -172,8 +172,8 @@ class Alarms(Service):
             data, self._saving = json.dumps(state).encode(), True
             try:
                 await in_thread(functools.partial(replace, self._path, data))
-            except OSError as error:
-                self._log.noise("alarms", f"{self._path}: cannot be written: {error.strerror}")
+            except (OSError, RuntimeError) as error:  # the latter if no thread can be started
+                self._log.noise("alarms", f"{self._path}: cannot be written: {getattr(error, 'strerror', error)}")
             self._saving = False
 
 
