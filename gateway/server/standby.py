@@ -114,14 +114,22 @@ class Standby:
     async def _watch(self, first: tuple[object, list[str]]) -> None:
         """Retry once the settings or a problem have changed. For a cause that no check sees, retry after a time."""
         failures = _count_failure()
-        end = time.monotonic() + (RETRY_S_MAX if first[1] else min(RETRY_S * 2 ** min(failures, 10), RETRY_S_MAX))
+        wait_s = RETRY_S_MAX if first[1] else RETRY_S * 2 ** min(failures, 10)
+        end = latest = time.monotonic() + RETRY_S_MAX
         while time.monotonic() < end:
             await asyncio.sleep(LOOK_S)
             if await in_thread(self._state) != first:
                 break
+            # a slow machine needs longer than the first intervals to start management
+            if end == latest and wait_s < RETRY_S_MAX and await in_thread(self._is_management_up):
+                end = min(end, time.monotonic() + wait_s)
         await asyncio.sleep(LOOK_S)  # for the response to the request that made the change
         self._log.info("trying to start the broker again")
         self._end(EXIT_RESTART)
+
+    def _is_management_up(self) -> bool:
+        ports = [port for port in self._own if port.is_management]
+        return not ports or any(start_check.unavailable(ports, []))
 
     def _state(self) -> tuple[object, list[str]]:
         """Return the versions of the files that a start reads, and the problems that can be seen."""

@@ -1,5 +1,7 @@
 """Under a service manager, management outlives a broker that cannot start, and a failed change is undone."""
 
+import asyncio
+import io
 import json
 import signal
 import socket
@@ -19,9 +21,10 @@ from gateway.appliance.slots import TRIAL
 from gateway.auth.passwords import Passwords
 from gateway.net import served_https
 from gateway.root_service import backup_settings
-from gateway.server import last_good
+from gateway.server import last_good, standby
 from gateway.settings.file import edited
 from gateway.settings.table import Settings, Sources, load
+from gateway.util.log import Log
 from tests.support.process.harness import answers, free_port
 from tests.support.process.status_page import Page
 from tests.support.process.supervised_gateway import PASSWORD, Supervised, supervised
@@ -221,3 +224,17 @@ def test_an_update_on_trial_leaves_the_settings_to_the_other_version(tmp_path: P
     assert last_good.fall_back(Sources(config), "a defect", [], tmp_path) == "" and config.read_text() == text
     trial.unlink()
     assert "data_dir was undone" in last_good.fall_back(Sources(config), "a defect", [], tmp_path)
+
+
+async def test_the_retry_interval_starts_once_management_listens(monkeypatch: pytest.MonkeyPatch) -> None:
+    looks, port = [], free_port()
+    monkeypatch.setattr(standby, "RETRY_S", 0.0)
+    monkeypatch.setattr(standby, "LOOK_S", 0.0)
+    monkeypatch.setattr(standby.Standby, "_state", lambda _: looks.append(1) or (None, []))
+    waiting = standby.Standby(Settings(http_listen=[("127.0.0.1", port)]), "", [], Log(io.StringIO()), None)
+    watch = asyncio.create_task(waiting._watch((None, [])))
+    while len(looks) < 3:
+        assert not watch.done()
+        await asyncio.sleep(0.01)
+    with socket.create_server(("127.0.0.1", port)):
+        await watch
