@@ -46,7 +46,7 @@ class _Intake:
 
 
 def queued_load(published: Load, before: Reading, after: Reading, flows: Iterable[Row], seconds: float) -> Measured:
-    """Narrow the load that clients ``published`` to what is queued, which includes decoded Sparkplug messages."""
+    """Estimate the part of the ``published`` load that is queued on disk, including decoded Sparkplug messages."""
 
     def grown(part: Literal["counters", "decoded"], *names: str) -> int:
         old: Row = before.status.get(part) or {}

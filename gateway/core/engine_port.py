@@ -168,7 +168,7 @@ class EnginePort:
         return core.engine.drained - core.engine.recorded
 
     def take_news(self) -> bool:
-        """Whether ``repeats`` may be fewer than at the last call."""
+        """Tell whether the count of ``repeats()`` may have fallen since the last call."""
         engine = self._core.engine
         news = engine.news
         engine.news = False

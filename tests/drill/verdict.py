@@ -69,7 +69,7 @@ class Account:
         self._open_run = 0
 
     def take(self, session: int, index: int, one: Delivered) -> None:
-        """The next message of the node; ``index`` WILL for the death by will."""
+        """Check the node's next delivered message. ``index`` is WILL for an NDEATH that was published as a will."""
         if session < self._session or (session == self._session and self._dead):
             self._fault("order", f"session {session} goes on after it was over, at id {one.id}")
             return

@@ -1,7 +1,7 @@
-"""An uplink's own publications, the status message and the heartbeat, which some brokers disconnect for.
+"""An uplink's status message and heartbeat, which make some remote brokers disconnect.
 
-They are withheld while messages are isolated. If connections keep ending right after them, each is tried alone on a
-connection that has lasted, and the driver is told which one the remote rejects.
+They are withheld while the uplink searches for a message that the remote rejects. If connections keep ending right
+after them, each is tried alone on a stable connection, and the driver is told which one the remote rejects.
 """
 
 from typing import Final

@@ -76,7 +76,7 @@ def test_acl_of_the_featured_broker_admits_the_load(bench: Bench) -> None:
     assert found.keys() >= {"rate", "cpu", "page_cpu"}
 
 
-def test_the_interpreted_row_is_interpreted(bench: Bench) -> None:
+def test_interpreted_benchmark_runs_an_uncompiled_broker(bench: Bench) -> None:
     with bench.serving(INTERPRETED, {}, 20) as broker:
         assert "(interpreted)" in broker.log()
 

@@ -70,7 +70,7 @@ def test_issue_renew_and_revoke(authority: Authority) -> None:
     ]
 
 
-def test_a_client_is_no_server_and_a_server_no_client(authority: Authority) -> None:
+def test_client_and_server_certificates_are_not_interchangeable(authority: Authority) -> None:
     server = authority.issue("gateway", server=True, hosts=["gateway.plant"])
     client = authority.issue("plc-1", hosts=["gateway.plant"])
     for one, other in ((client, client), (server, server)):

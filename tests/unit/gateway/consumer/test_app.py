@@ -41,7 +41,7 @@ def test_invalid_arguments_are_refused(said: dict[str, Any], why: str) -> None:
         Consumer(given.pop("url"), **given)
 
 
-def test_a_registration_is_checked_where_it_stands() -> None:
+def test_invalid_handler_declaration_raises_in_subscribe() -> None:
     app = Consumer("mqtt://nowhere", client_id="c", version="3.1.1")
     with pytest.raises(DeclarationError, match=r"max_attempts needs MQTT 5\.0"):
         app.subscribe("t", max_attempts=2)(print)

@@ -48,7 +48,7 @@ def test_invalid_registrations_are_refused(said: dict[str, Any], why: str) -> No
     assert "\n" not in str(raised.value)
 
 
-def test_no_registration_is_refused() -> None:
+def test_consumer_without_handlers_is_refused() -> None:
     with pytest.raises(DeclarationError, match="no handlers are registered"):
         subscriptions([], 5)
 

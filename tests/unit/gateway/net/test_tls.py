@@ -48,7 +48,7 @@ def test_invalid_certificate_gives_one_line(tmp_path: Path) -> None:
     assert "\n" not in str(caught.value)
 
 
-def test_an_encrypted_key_is_refused_and_asks_nobody(tmp_path: Path) -> None:
+def test_encrypted_key_is_refused_without_a_password_prompt(tmp_path: Path) -> None:
     cert, key = issue(tmp_path)
     plain = serialization.load_pem_private_key(key.read_bytes(), None)
     key.write_bytes(

@@ -96,7 +96,7 @@ def test_the_clocks_of_this_machine() -> None:
     assert now.synced is clock.ntp_synchronised()
 
 
-def test_the_kernel_structure_is_large_enough() -> None:
+def test_timex_structure_matches_the_kernel_layout() -> None:
     assert ctypes.sizeof(clock._Timex) >= 208  # struct timex on 64-bit Linux
     assert clock._Timex.status.offset == (40 if ctypes.sizeof(ctypes.c_long) == 8 else 20)
 

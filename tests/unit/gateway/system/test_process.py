@@ -52,7 +52,7 @@ print(os.sched_getscheduler(0) == os.SCHED_BATCH, os.nice(0) == nice)
     assert printed(code) == "True True\n"
 
 
-def test_settle_sets_switch_interval_and_collector() -> None:
+def test_settle_tunes_thread_switching_and_garbage_collection() -> None:
     before = sys.getswitchinterval(), gc.get_threshold()
     try:
         process.settle()

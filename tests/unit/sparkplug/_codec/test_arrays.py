@@ -27,7 +27,7 @@ EXAMPLES = [
 
 
 @pytest.mark.parametrize(("datatype", "value", "packed"), EXAMPLES)
-def test_examples(datatype: DataType, value: list[Any], packed: str) -> None:
+def test_example_arrays_pack_and_unpack(datatype: DataType, value: list[Any], packed: str) -> None:
     assert pack(value, datatype).hex() == packed
     assert unpack(bytes.fromhex(packed), datatype) == value
 

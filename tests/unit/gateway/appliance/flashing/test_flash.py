@@ -176,7 +176,7 @@ def test_image_that_does_not_match_its_map_is_refused(image: Path, bmap: Bmap, t
               tmp_path / "target", False, quiet)  # fmt: skip
 
 
-def test_room_for_a_file(tmp_path: Path) -> None:
+def test_target_file_needs_free_space_and_an_existing_folder(tmp_path: Path) -> None:
     require_room(tmp_path / "target", 1)
     with pytest.raises(FlashError, match="too small"):
         require_room(tmp_path / "target", 1 << 60)

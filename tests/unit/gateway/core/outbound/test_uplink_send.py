@@ -63,7 +63,7 @@ def test_3_1_1_gets_the_bare_message() -> None:
     assert (p.topic, p.payload, p.props) == (b"r/t", b"x", b"")
 
 
-def test_retained_messages_stay_retained_where_that_can_be() -> None:
+def test_retain_flag_is_forwarded_if_uplink_and_remote_allow_it() -> None:
     for own, allowed, kept in ((True, {}, True), (True, {"retain_available": 0}, False), (False, {}, False)):
         up = uplink(Rule(OUT, "t"))
         up.retain = own

@@ -33,7 +33,7 @@ def test_a_certificate_names_as_the_birth_does() -> None:
     assert found[3].metrics[0].name == "x"
 
 
-def test_node_and_device_have_names_of_their_own_and_a_new_birth_its_own() -> None:
+def test_aliases_are_resolved_per_node_device_and_birth() -> None:
     names = Names()
     said(names, NBIRTH, nbirth(0, 0, 5, metric("of node", 1, 7)))
     said(names, DBIRTH, payload(metric("of device", 1, 7), seq=1))

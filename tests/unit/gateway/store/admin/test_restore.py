@@ -239,7 +239,7 @@ def test_a_link_stays_a_link(data: Path, tmp_path: Path) -> None:
     assert (tmp_path / "behind.old").read_text() == "later"
 
 
-def test_two_files_that_would_be_one_are_refused(data: Path, tmp_path: Path) -> None:
+def test_restoring_two_files_to_the_same_path_is_refused(data: Path, tmp_path: Path) -> None:
     other = tmp_path / "other" / "passwd"
     other.parent.mkdir()
     other.write_text("nobody")

@@ -35,7 +35,7 @@ def test_a_birth_gives_names_and_data_gives_values() -> None:
     assert not any(metric["live"] for row in values.rows() for metric in row["metrics"])
 
 
-def test_devices_stand_below_their_node() -> None:
+def test_device_metrics_are_listed_after_node_metrics() -> None:
     values = NodeValues("g/e")
     device = spb.payload(spb.metric("Level", 3, alias=9), seq=1)
     values.take(answer(1, said("NBIRTH", BIRTH), said("DBIRTH", device, "tank"), fresh=True))
