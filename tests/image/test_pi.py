@@ -30,7 +30,7 @@ OPTIONAL = {"brcm,bcm2711-dsi1", "brcm,bcm2835-dsi0", "brcm,bcm2835-dsi1"}
 
 
 class Pi(NamedTuple):
-    """What was built: the boot partition's files in ``boot``; ``early``: modules in the initrd."""
+    """A built Raspberry Pi image. ``boot`` has the boot partition's files, and ``early`` the initrd's modules."""
 
     boot: Path
     head: bytes
