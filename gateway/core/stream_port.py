@@ -9,7 +9,7 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import is_late
-from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
 from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
@@ -23,6 +23,7 @@ from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
+from gateway.core.uplink import queues
 from gateway.mqtt.packets import Filter
 from gateway.status.drop_reasons import REFUSED
 from gateway.status.sessions import SessionRow
@@ -75,6 +76,13 @@ class StreamPort:
         if filters is not None:
             max_bytes, max_age_s = self._core.nodes.stream_limits[client_id]
             self.open(client_id[len(STREAM_PREFIX) :], filters, max_bytes, max_age_s, now)
+
+    def rename(self, old: str, new: str, now: int) -> None:
+        """Give a stream and its dead letters to a name that has no stream. Open it again afterwards."""
+        self._filters.pop(STREAM_PREFIX + old, None)
+        self._core.nodes.stream_limits.pop(STREAM_PREFIX + old, None)
+        queues.rename(self._core, STREAM_PREFIX, old, new, now)
+        queues.rename(self._core, DEAD_PREFIX + STREAM_PREFIX, old, new, now)
 
     def names(self) -> list[str]:
         """List the streams, including those that are no longer configured."""

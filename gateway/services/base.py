@@ -22,6 +22,7 @@ class Context:
     service_status: Callable[[str], Any] = lambda name: None
     rows: dict[str, bytes] = field(default_factory=dict)  # stored by the last run, until their service takes them
     held: bool = False  # in safe mode or on a read-only disk: messages queue, but no service sends any
+    renamed_uplink: tuple[str, str] | None = None  # old and new name, while the settings that rename it are applied
 
     def utc(self) -> int:
         return self.turn.router.bridge.utc_ms(self.turn.now())

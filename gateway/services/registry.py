@@ -85,6 +85,7 @@ class Services:
     def configure(self, settings: Settings) -> None:
         for service in self.load(settings):
             service.configure(settings)
+        self.context.renamed_uplink = None
 
     def release(self) -> None:
         """Let the services send, at the end of safe mode."""

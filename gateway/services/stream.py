@@ -59,6 +59,12 @@ class Stream:
         self._turn.touch()
         return new
 
+    def rename(self, name: str) -> None:
+        """Take a name that has no stream, and keep the messages. Call ``open`` afterwards."""
+        self._port.rename(self.name, name, self._turn.now())
+        self.name, self.client_id = name, STREAM_PREFIX + name
+        self._turn.touch()
+
     @property
     def start(self) -> int:
         """The offset up to which messages are released or dropped."""

@@ -63,6 +63,8 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]
     path = gateway.settings_file
     uplink_named(gateway.settings.uplink, name)
     history = _sparkplug_backlog(gateway, name)
+    if not discard:
+        _refuse_stopped_replay(gateway, name, "use --discard")
     if not discard and (waiting := (_backlog(gateway, name) or 0) + history):
         raise RefusedError(f"{name} has {waiting} queued messages: run forebay uplink drain {name}, or use --discard")
     saved = save(gateway, without_rows(path, read(path), {"uplink": lambda row: row.get("name") == name}))
@@ -88,8 +90,7 @@ def rename(gateway: Gateway, name: str, to: str) -> dict[str, Any]:
         raise RefusedError(rows[to]["error"] if rows[to]["state"] == ORPHANED else f"the uplink {to} exists already")
     if name not in rows:
         raise RefusedError(f"the running broker has no uplink {name}: reload its settings first")
-    if history := _sparkplug_backlog(gateway, name):
-        raise RefusedError(f"{name} has {history} Sparkplug messages to replay: run forebay uplink drain {name} first")
+    _refuse_stopped_replay(gateway, name, f"drop them with forebay sessions remove '{REPLAY_PREFIX}{name}'")
     # A derived client id contains the name, and the remote session must stay the same.
     keys = {"name": to, "client_id": old.client_id or rows[name]["remote_client_id"]}
     path = gateway.settings_file
@@ -100,14 +101,14 @@ def rename(gateway: Gateway, name: str, to: str) -> dict[str, Any]:
         raise RefusedError(f"{path}: saved, but the running broker could not apply it: {fault}")
     if orphan := _orphan(gateway, name):
         gateway.warn(orphan["error"])
-    return {"name": to, "from": name, "moved": _backlog(gateway, to) or 0}
+    return {"name": to, "from": name, "moved": (_backlog(gateway, to) or 0) + _sparkplug_backlog(gateway, to)}
 
 
 def _move(gateway: Gateway, orphan: dict[str, Any], to: str) -> int:
     name = orphan["name"]
     uplink_named(gateway.settings.uplink, to)
     if orphan["orphaned_history"]:
-        raise RefusedError(f"Sparkplug history cannot be moved: {orphan['error']}")
+        raise RefusedError(f"Sparkplug history cannot be merged into another uplink: {orphan['error']}")
     gateway.ask("uplink_move", name=name, to=to)
     client_id = SESSION_PREFIX + name
     moved = finish_edit(gateway, client_id, gateway.ask("queue_edit", client_id=client_id))
@@ -171,10 +172,10 @@ def _rule_problem(row: UplinkRow) -> str:
     return rule_problem(row)
 
 
-def _backlog(gateway: Gateway, name: str) -> int | None:
+def _backlog(gateway: Gateway, name: str, prefix: str = SESSION_PREFIX) -> int | None:
     """Count an uplink's queued and inflight messages; None if the broker is not running."""
     try:
-        row = gateway.ask("session", client_id=SESSION_PREFIX + name)
+        row = gateway.ask("session", client_id=prefix + name)
     except NoBrokerError:
         return None
     except RefusedError:
@@ -184,11 +185,25 @@ def _backlog(gateway: Gateway, name: str) -> int | None:
 
 def _sparkplug_backlog(gateway: Gateway, name: str) -> int:
     """Estimate the history that an uplink's Sparkplug replay has not sent yet."""
+    replay = _replay(gateway, name)
+    return int(replay["backlog"]) if replay else _backlog(gateway, name, REPLAY_PREFIX) or 0
+
+
+def _replay(gateway: Gateway, name: str) -> dict[str, Any] | None:
+    """Return the status of an uplink's Sparkplug replay, if one is running."""
     try:
         rows = gateway.ask("uplinks")
     except (NoBrokerError, RefusedError):
-        return 0
-    return sum(row["sparkplug"]["backlog"] for row in rows if row["name"] == name and row.get("sparkplug"))
+        return None
+    return next((row.get("sparkplug") for row in rows if row["name"] == name), None)
+
+
+def _refuse_stopped_replay(gateway: Gateway, name: str, otherwise: str) -> None:
+    """Raise RefusedError if an uplink has history from a time when it forwarded Sparkplug."""
+    if not _replay(gateway, name) and (history := _backlog(gateway, name, REPLAY_PREFIX)):
+        raise RefusedError(
+            f"{name} has {history} Sparkplug messages but no [uplink.sparkplug] table: add it again, or {otherwise}"
+        )
 
 
 def _client_id(gateway: Gateway, row: UplinkRow) -> tuple[str, bool]:

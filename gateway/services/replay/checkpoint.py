@@ -35,12 +35,13 @@ class Checkpoints:
         self._prefix = prefix_of(name)
         self._bd_seqs: dict[NodeId, int] = {}
         self._unsaved: dict[NodeReplay, tuple[int, int]] = {}  # the offset after which it changed, and when it is due
-        self._sizes: dict[NodeId, int] = {}
+        self._rows: dict[str, bytes] = {}  # as last written, without the prefix
         self._written = 0  # the head of the last row, which may not be on disk yet
 
     def load(self, rows: dict[str, bytes]) -> list[str]:
         """Restore the replay from the rows with its prefix; return a warning for each invalid one."""
         warnings, end = [], self._turn.router.streams.end()
+        self._rows = {key.removeprefix(self._prefix): data for key, data in rows.items()}
         for key, data in rows.items():
             kind, _, name = key.removeprefix(self._prefix).partition(" ")
             group, _, node = name.partition("/")
@@ -71,20 +72,26 @@ class Checkpoints:
     def changed(self, node: NodeReplay, after: int, now: int) -> None:
         """Note that a node has taken messages after this offset."""
         if node not in self._unsaved:
-            wait_ms = min(self.interval_ms + self._sizes.get(node.id, 0), INTERVAL_MS_MAX)
+            wait_ms = min(self.interval_ms + len(self._rows.get(f"node {node.id}", b"")), INTERVAL_MS_MAX)
             self._unsaved[node] = (after, now + wait_ms)
 
     def forget(self, id: NodeId) -> None:
         self._unsaved = {node: entry for node, entry in self._unsaved.items() if node.id != id}
-        self._sizes.pop(id, None)
         self._bd_seqs.pop(id, None)
         self._keep(f"node {id}", None)
         self._keep(f"bdSeq {id}", None)
 
     def delete(self) -> None:
-        for id in {*self._replay.nodes, *self._bd_seqs}:
-            self.forget(id)
-        self._keep("head", None)
+        for key in list(self._rows):
+            self._keep(key, None)
+
+    def rename(self, name: str) -> None:
+        """Move the rows to another name, in one commit."""
+        rows = dict(self._rows)
+        self.delete()
+        self._prefix = prefix_of(name)
+        for key, data in rows.items():
+            self._keep(key, data)
 
     def tick(self, now: int) -> None:
         """Store the nodes that are due."""
@@ -108,7 +115,6 @@ class Checkpoints:
         self._keep(f"node {node.id}", data)
         node.saved()
         self._unsaved.pop(node, None)
-        self._sizes[node.id] = len(data)
         return len(data)
 
     def _save_head(self) -> None:
@@ -118,5 +124,9 @@ class Checkpoints:
             self._keep("head", b"%d" % head)
 
     def _keep(self, key: str, data: bytes | None) -> None:
+        if data is None:
+            self._rows.pop(key, None)
+        else:
+            self._rows[key] = data
         self._turn.router.bridge.keep(self._prefix + key, data, self._turn.now())
         self._turn.touch()

@@ -30,6 +30,8 @@ class Replays(Service):
 
     def configure(self, settings: Settings) -> None:
         """Apply the settings without interrupting unchanged replays."""
+        if self.context.renamed_uplink is not None:
+            self._rename(*(f"uplink/{name}" for name in self.context.renamed_uplink))
         wanted = set()
         for row, sparkplug in settings.sparkplug_uplinks:
             options = Options(
@@ -64,6 +66,19 @@ class Replays(Service):
         self._look()
         self._retire(wanted)
 
+    def _rename(self, old: str, new: str) -> None:
+        """Continue a replay under a new name. Its queue and its stored state move in one commit."""
+        router, now = self.context.turn.router, self.context.turn.now()
+        if old not in self._pumps or not router.streams.retire(new, now):
+            return
+        if new in self._retired:  # left by an earlier uplink of that name
+            self._retired.pop(new).checkpoints.delete()
+        self._delete_unused_rows()
+        pump = self._pumps[new] = self._pumps.pop(old)
+        pump.stream.rename(new)
+        pump.checkpoints.rename(new)
+        pump.configure(pump.options)
+
     def _retire(self, wanted: set[str]) -> None:
         """End the streams that are no longer configured once they are empty, and delete their state."""
         router, now = self.context.turn.router, self.context.turn.now()
@@ -71,6 +86,10 @@ class Replays(Service):
             ours = name == "host" or name.startswith("uplink/")
             if ours and name not in wanted and router.streams.retire(name, now) and name in self._retired:
                 self._retired.pop(name).checkpoints.delete()
+        self._delete_unused_rows()
+
+    def _delete_unused_rows(self) -> None:
+        router, now = self.context.turn.router, self.context.turn.now()
         for key in [key for key in self._rows if not router.streams.exists(key.split(" ")[1])]:
             del self._rows[key]
             router.bridge.keep(key, None, now)

@@ -13,7 +13,9 @@ def rows(port: UplinkPort, now: int) -> list[UplinkStatus]:
 
 
 def _row(name: str, session: OrphanSession) -> UplinkStatus:
-    move = f"add the uplink {name} again" if session["orphaned_history"] else f"run forebay uplink rename {name} NEW"
+    move = f"run forebay uplink rename {name} NEW"
+    if session["orphaned_history"]:
+        move = f"add the uplink {name} again with its [uplink.sparkplug] table"
     error = (
         f"{session['orphaned_messages']} messages wait for the uplink {name}, which is no longer configured: "
         f"{move}, or forebay uplink remove {name} --discard"

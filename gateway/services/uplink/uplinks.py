@@ -47,6 +47,7 @@ class Uplinks(Service):
         if old in self._uplinks and old not in wanted and new in wanted and new not in self._uplinks:
             self._uplinks.pop(old).stop()
             self._turn.router.uplinks.rename(old, new, now)
+            self.context.renamed_uplink = (old, new)
             self._remembered.rename(old, new)
             self._site.save_soon()
         for name in [name for name in self._uplinks if name not in wanted]:

@@ -1,0 +1,72 @@
+"""The history of a Sparkplug uplink follows its new name, or the command refuses and keeps it."""
+
+import asyncio
+import shutil
+
+import pytest
+
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.support.process.waiting import until
+from tests.support.sparkplug.replay_rig import control
+from tests.system.sparkplug.test_sparkplug_replay import Host, Site
+from tests.system.sparkplug.test_sparkplug_replay import site as site
+
+pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="mosquitto is not installed")
+COUNT = 100
+
+
+async def with_backlog(site: Site) -> Host:
+    """Queue data that has only aliases, whose births are only in the stored cache."""
+    site.configure("replay_window = 0")
+    host = await site.live()
+    site.source.send("DATA", "plc", [Pb.Metric(alias=99, long_value=1)])
+    await site.status(lambda row: row["queued"] == 0 and row["dead_letters"] == 1)
+    site.wan.fail()
+    await site.status(lambda row: row["state"] == "disconnected")
+    site.source.data(times=COUNT)
+    await site.status(lambda row: row["backlog"] == COUNT)
+    return host
+
+
+def reload(site: Site, text: str) -> None:
+    site.file.write_text(text)
+    control(site.gateway, "reload")
+
+
+async def check_renamed(site: Site, host: Host) -> None:
+    site.wan.mend()
+    await until(lambda: host.faults or host.got >= set(site.source.made))
+    assert host.faults == []
+    assert [(row["name"], row["sparkplug"]["dead_letters"]) for row in control(site.gateway, "uplinks")] == [("sky", 1)]
+    assert not [row for row in control(site.gateway, "sessions") if row["client_id"].endswith("/wan")]
+    bd_seqs = [one.long_value for _, m in host.messages for one in m.metrics if one.name == "bdSeq"]
+    assert sorted(set(bd_seqs)) == [0, 1]
+
+
+async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site) -> None:
+    host = await with_backlog(site)
+    assert f"with {COUNT} queued" in await site.forebay("uplink", "rename", "wan", "sky")
+    site.source.data(times=5)
+    await site.status(lambda row: row["backlog"] == COUNT + 5)  # the replay reads only what is committed
+    site.gateway.kill9()
+    await asyncio.to_thread(site.gateway.start)
+    await check_renamed(site, host)
+
+
+async def test_history_without_a_replay_is_kept_until_its_uplink_is_restored(site: Site) -> None:
+    host = await with_backlog(site)
+    original = site.file.read_text()
+    reload(site, original.replace('"wan"', '"sky"'))
+    assert "add the uplink wan again" in await site.forebay("uplink", "rename", "wan", "sky", code=1)
+    reload(site, original.partition("[uplink.sparkplug]")[0] + 'rules = [{direction = "out", filter = "a"}]\n')
+    for words in (("rename", "wan", "other"), ("remove", "wan")):
+        assert f"{COUNT} Sparkplug messages but no" in await site.forebay("uplink", *words, code=1)
+    reload(site, original)
+    await site.forebay("uplink", "rename", "wan", "sky")
+    await check_renamed(site, host)
+    site.source.births()  # the replay was stopped, so its cached values are no longer current
+    await host.has(site.source)
+    await site.forebay("uplink", "rename", "sky", "sea")
+    site.source.data()
+    await host.has(site.source)
+    assert [row["name"] for row in control(site.gateway, "uplinks")] == ["sea"]
