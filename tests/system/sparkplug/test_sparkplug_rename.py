@@ -6,13 +6,25 @@ import shutil
 import pytest
 
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.support.process.command import Forebay
 from tests.support.process.waiting import until
 from tests.support.sparkplug.replay_rig import control
 from tests.system.sparkplug.test_sparkplug_replay import Host, Site
 from tests.system.sparkplug.test_sparkplug_replay import site as site
+from tests.unit.gateway.cli.conftest import forebay as forebay
 
 pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="mosquitto is not installed")
 COUNT = 100
+
+
+@pytest.fixture
+def uplink(site: Site, forebay: Forebay):
+    def run(*words: str, code: int = 0) -> str:
+        result = forebay("uplink", *words, "--config", str(site.file))
+        assert result.code == code, result
+        return result.out + result.err
+
+    return run
 
 
 async def with_backlog(site: Site) -> Host:
@@ -43,9 +55,9 @@ async def check_renamed(site: Site, host: Host) -> None:
     assert sorted(set(bd_seqs)) == [0, 1]
 
 
-async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site) -> None:
+async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site, uplink) -> None:
     host = await with_backlog(site)
-    assert f"with {COUNT} queued" in await site.forebay("uplink", "rename", "wan", "sky")
+    assert f"with {COUNT} queued" in uplink("rename", "wan", "sky")
     site.source.data(times=5)
     await site.status(lambda row: row["backlog"] == COUNT + 5)  # the replay reads only what is committed
     site.gateway.kill9()
@@ -53,20 +65,20 @@ async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site) -> N
     await check_renamed(site, host)
 
 
-async def test_history_without_a_replay_is_kept_until_its_uplink_is_restored(site: Site) -> None:
+async def test_history_without_a_replay_is_kept_until_its_uplink_is_restored(site: Site, uplink) -> None:
     host = await with_backlog(site)
     original = site.file.read_text()
     reload(site, original.replace('"wan"', '"sky"'))
-    assert "add the uplink wan again" in await site.forebay("uplink", "rename", "wan", "sky", code=1)
+    assert "add the uplink wan again" in uplink("rename", "wan", "sky", code=1)
     reload(site, original.partition("[uplink.sparkplug]")[0] + 'rules = [{direction = "out", filter = "a"}]\n')
     for words in (("rename", "wan", "other"), ("remove", "wan")):
-        assert f"{COUNT} Sparkplug messages but no" in await site.forebay("uplink", *words, code=1)
+        assert f"{COUNT} Sparkplug messages but no" in uplink(*words, code=1)
     reload(site, original)
-    await site.forebay("uplink", "rename", "wan", "sky")
+    uplink("rename", "wan", "sky")
     await check_renamed(site, host)
     site.source.births()  # the replay was stopped, so its cached values are no longer current
     await host.has(site.source)
-    await site.forebay("uplink", "rename", "sky", "sea")
+    uplink("rename", "sky", "sea")
     site.source.data()
     await host.has(site.source)
     assert [row["name"] for row in control(site.gateway, "uplinks")] == ["sea"]
