@@ -23,6 +23,10 @@ def test_a_kill_while_the_publisher_has_many_open_handshakes() -> None:
     in_memory(608)
 
 
+def test_a_repeated_pubrel_ends_the_alarm() -> None:
+    in_memory(1431)
+
+
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 @pytest.mark.parametrize("topology", ["one broker", "balancer"])
 @pytest.mark.parametrize("between", ["nothing", "kill"])

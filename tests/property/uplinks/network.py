@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from gateway.mqtt import packets as mqtt
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
+from gateway.mqtt.reasons import PACKET_IDENTIFIER_NOT_FOUND
 from tests.property.uplinks.peers import now
 
 LATENCY_S = 0.02
@@ -156,4 +157,6 @@ class Pipe:
             record.completed.append(now())
             if ack.packet_id in self._sent:
                 record.acknowledged.append(now())
+        elif kind == mqtt.PUBCOMP and ack.reason == PACKET_IDENTIFIER_NOT_FOUND:
+            record.completed.append(now())  # the first PUBCOMP was lost: "not an error during recovery" (5.0, 3.7.2.1)
         return True
