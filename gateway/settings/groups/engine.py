@@ -89,30 +89,35 @@ class EngineSettings:
         Text("a user name, or none", re.compile(r"[^\s]*")),
         "",
         "User name for authentication to the engine.",
+        restart=True,
     )
     application_log_engine_password_file: Path | None = setting(
         "application_log.engine_password_file",
         FilePath(),
         "",
         "File with the engine user's password. Like the TLS files, it is read on every connect.",
+        restart=True,
     )
     application_log_engine_ca: Path | None = setting(
         "application_log.engine_ca",
         FilePath(),
         "",
         "CA certificates used to verify the engine's servers; empty = system CAs.",
+        restart=True,
     )
     application_log_engine_cert: Path | None = setting(
         "application_log.engine_cert",
         FilePath(),
         "",
         "Client certificate presented to the engine.",
+        restart=True,
     )
     application_log_engine_key: Path | None = setting(
         "application_log.engine_key",
         FilePath(),
         "",
         "Private key of application_log.engine_cert.",
+        restart=True,
     )
     application_log_nats_servers: list[str] = setting(
         "application_log.nats.servers",
